@@ -16,10 +16,18 @@ fn main() -> io::Result<()> {
         println!("cargo::rustc-link-arg-bins=-no-pie");
         println!("cargo::rustc-link-arg-tests=-no-pie");
     }
-    let root = PathBuf::from(env::var_os("CARGO_MANIFEST_DIR").ok_or_else(|| io::Error::other("cargo names no CARGO_MANIFEST_DIR"))?);
-    let out = PathBuf::from(env::var_os("OUT_DIR").ok_or_else(|| io::Error::other("cargo names no OUT_DIR"))?);
+    let root = PathBuf::from(
+        env::var_os("CARGO_MANIFEST_DIR")
+            .ok_or_else(|| io::Error::other("cargo names no CARGO_MANIFEST_DIR"))?,
+    );
+    let out = PathBuf::from(
+        env::var_os("OUT_DIR").ok_or_else(|| io::Error::other("cargo names no OUT_DIR"))?,
+    );
     println!("cargo::rustc-env=REDIS_CONFORMANCE_BUILD={}", digest(&root)?);
-    println!("cargo::rustc-env=REDIS_CONFORMANCE_TRIPLE={}", env::var("TARGET").map_err(io::Error::other)?);
+    println!(
+        "cargo::rustc-env=REDIS_CONFORMANCE_TRIPLE={}",
+        env::var("TARGET").map_err(io::Error::other)?
+    );
     record_source(&root);
     fs::write(out.join("embedded.rs"), embedded(&root, &["features", "k8s"], "include_bytes")?)?;
     fs::write(out.join("rendered.rs"), embedded(&root, &["fixtures/rendered"], "include_str")?)?;
@@ -30,20 +38,29 @@ fn main() -> io::Result<()> {
 /// A commit that changes no input keeps the earlier one, because watching `HEAD` would compile the crate again after each.
 fn record_source(root: &Path) {
     // The job is from this page, and runs the script of the pinned commit.
-    for name in ["docs/changes/ci.md", "ci/bootstrap"].into_iter().filter(|name| root.join(name).is_file()) {
+    for name in
+        ["docs/changes/ci.md", "ci/bootstrap"].into_iter().filter(|name| root.join(name).is_file())
+    {
         println!("cargo::rerun-if-changed={name}");
     }
     if let Some(commit) = git(root, &["rev-parse", "--verify", "HEAD"]) {
         println!("cargo::rustc-env=REDIS_CONFORMANCE_BUILD_COMMIT={commit}");
     }
-    if let Some(url) = git(root, &["config", "remote.origin.url"]).and_then(|remote| origin::public_url(&remote)) {
+    if let Some(url) =
+        git(root, &["config", "remote.origin.url"]).and_then(|remote| origin::public_url(&remote))
+    {
         println!("cargo::rustc-env=REDIS_CONFORMANCE_BUILD_ORIGIN={url}");
     }
 }
 
 fn git(root: &Path, arguments: &[&str]) -> Option<String> {
     // A vendored copy must not get the answer of the repository around it.
-    let output = Command::new("git").arg("--git-dir").arg(root.join(".git")).args(arguments).output().ok()?;
+    let output = Command::new("git")
+        .arg("--git-dir")
+        .arg(root.join(".git"))
+        .args(arguments)
+        .output()
+        .ok()?;
     output.status.success().then(|| String::from_utf8_lossy(&output.stdout).trim().to_owned())
 }
 
@@ -74,9 +91,13 @@ fn digest(root: &Path) -> io::Result<String> {
 fn embedded(root: &Path, folders: &[&str], include: &str) -> io::Result<String> {
     let mut table = String::from("&[\n");
     for file in inputs(root, folders)? {
-        let name = file.strip_prefix(root).map_err(io::Error::other)?.to_string_lossy().into_owned();
+        let name =
+            file.strip_prefix(root).map_err(io::Error::other)?.to_string_lossy().into_owned();
         // By the manifest's folder as the compiler sees it: build products may outlive the checkout that they were made in.
-        table.push_str(&format!("    ({name:?}, {include}!(concat!(env!(\"CARGO_MANIFEST_DIR\"), {:?}))),\n", format!("/{name}")));
+        table.push_str(&format!(
+            "    ({name:?}, {include}!(concat!(env!(\"CARGO_MANIFEST_DIR\"), {:?}))),\n",
+            format!("/{name}")
+        ));
     }
     table.push_str("]\n");
     Ok(table)
@@ -95,8 +116,12 @@ fn explanations(root: &Path) -> io::Result<String> {
         for (line, number) in text.lines().zip(1..) {
             if let Some(words) = line.strip_prefix("///") {
                 explanation.push(words.trim());
-            } else if ["#[given(", "#[when(", "#[then("].iter().any(|attribute| line.starts_with(attribute)) {
-                table.push_str(&format!("    ({name:?}, {number}, {:?}),\n", explanation.join(" ")));
+            } else if ["#[given(", "#[when(", "#[then("]
+                .iter()
+                .any(|attribute| line.starts_with(attribute))
+            {
+                table
+                    .push_str(&format!("    ({name:?}, {number}, {:?}),\n", explanation.join(" ")));
             } else {
                 explanation.clear();
             }

@@ -56,7 +56,9 @@ extern crate cucumber as cucumber_rs;
 extern crate self as cucumber;
 pub use cli::{
     cargo_test::cargo_test,
-    own_code::{Answer, Deployment, DeploymentBuilder, DeploymentWorld, Error, Scenario, StepFn, Steps},
+    own_code::{
+        Answer, Deployment, DeploymentBuilder, DeploymentWorld, Error, Scenario, StepFn, Steps,
+    },
 };
 use cucumber_rs::{Parameter, World, feature, gherkin, given, step, tag, then, when};
 pub use redis;
@@ -90,7 +92,11 @@ fn seeded(cases: u32) -> proptest::test_runner::Config {
 /// run a file that is open for writing.
 #[cfg(test)]
 fn write_script(path: &std::path::Path, text: &str) {
-    let status = std::process::Command::new("sh").args(["-c", r#"printf %s "$1" >"$0" && chmod 755 "$0""#]).arg(path).arg(text).status();
+    let status = std::process::Command::new("sh")
+        .args(["-c", r#"printf %s "$1" >"$0" && chmod 755 "$0""#])
+        .arg(path)
+        .arg(text)
+        .status();
     assert!(status.expect("sh runs").success(), "{} cannot be written", path.display());
 }
 

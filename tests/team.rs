@@ -69,7 +69,10 @@ fn main() -> ExitCode {
     if env::var_os(manual::VARIABLE).is_some() {
         return manual::MAIN();
     }
-    if !Path::new(&name).file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"team-")) {
+    if !Path::new(&name)
+        .file_name()
+        .is_some_and(|name| name.as_encoded_bytes().starts_with(b"team-"))
+    {
         return own_code::steps().cargo_test(&[]);
     }
     let trials = trials![
@@ -102,7 +105,9 @@ fn main() -> ExitCode {
         a_missing_cluster_tool_is_named_before_any_test_runs,
     ];
     // An image is built for it.
-    let slow = |trial: Trial| if trial.name().contains("in_docker_") { trial.with_ignored_flag(true) } else { trial };
+    let slow = |trial: Trial| {
+        if trial.name().contains("in_docker_") { trial.with_ignored_flag(true) } else { trial }
+    };
     libtest_mimic::run(&Arguments::from_args(), trials.into_iter().map(slow).collect()).exit_code()
 }
 
@@ -112,7 +117,11 @@ impl Team {
     fn new(config: &str, redis: &str) -> Self {
         let folder = tempfile::tempdir().expect("a folder");
         fs::create_dir(folder.path().join("k8s")).expect("a folder");
-        for (file, text) in [("redis-conformance.yaml", config), ("shop.feature", FEATURE), ("k8s/redis.yaml", redis)] {
+        for (file, text) in [
+            ("redis-conformance.yaml", config),
+            ("shop.feature", FEATURE),
+            ("k8s/redis.yaml", redis),
+        ] {
             fs::write(folder.path().join(file), text).expect("written");
         }
         Self(folder)
@@ -120,7 +129,12 @@ impl Team {
 
     fn test(&self, arguments: &[&str]) -> Command {
         let mut command = Command::new(env::current_exe().expect("this program"));
-        command.arg0("redis-test").args(arguments).current_dir(self.0.path()).env_remove(SHARD).env_remove("NEXTEST");
+        command
+            .arg0("redis-test")
+            .args(arguments)
+            .current_dir(self.0.path())
+            .env_remove(SHARD)
+            .env_remove("NEXTEST");
         command
     }
 }
@@ -137,18 +151,28 @@ fn expect(command: &mut Command, code: i32, parts: &[&str]) -> String {
 }
 
 fn guarantees_and_events_are_listed_without_a_run() {
-    let team = Team::new(&format!("{SYSTEM}limits: {{k8s/redis.yaml: {{require: [power-cut]}}}}"), REDIS);
-    let names = ["local::shop::SHOP-1: test", "local::k8s::pod-deleted: test", "local::k8s::power-cut: test"];
+    let team =
+        Team::new(&format!("{SYSTEM}limits: {{k8s/redis.yaml: {{require: [power-cut]}}}}"), REDIS);
+    let names = [
+        "local::shop::SHOP-1: test",
+        "local::k8s::pod-deleted: test",
+        "local::k8s::power-cut: test",
+    ];
     let list = expect(&mut team.test(&["--list", "local::"]), 0, &names);
     assert_eq!(list.matches(": test").count(), 4 + 8 + 1, "{list}");
     assert!(!team.0.path().join(".redis-conformance").exists());
 }
 
 fn the_events_of_a_system_get_its_values() {
-    let team = Team::new("systems: {shop: {features: shop.feature, manifests: k8s, set: cache=true}}", "");
-    let (chart, template) = (team.0.path().join("k8s"), format!("{{{{- if .Values.cache }}}}\n{REDIS}\n{{{{- end }}}}"));
+    let team =
+        Team::new("systems: {shop: {features: shop.feature, manifests: k8s, set: cache=true}}", "");
+    let (chart, template) = (
+        team.0.path().join("k8s"),
+        format!("{{{{- if .Values.cache }}}}\n{REDIS}\n{{{{- end }}}}"),
+    );
     fs::create_dir(chart.join("templates")).expect("a folder");
-    fs::write(chart.join("Chart.yaml"), "apiVersion: v2\nname: shop\nversion: 1.0.0\n").expect("written");
+    fs::write(chart.join("Chart.yaml"), "apiVersion: v2\nname: shop\nversion: 1.0.0\n")
+        .expect("written");
     fs::write(chart.join("templates/redis.yaml"), template).expect("written");
     for name in ["local::shop::SHOP-1", "local::k8s::pod-deleted"] {
         expect(&mut team.test(&[name]), 0, &["1 passed; 0 failed"]);
@@ -157,11 +181,16 @@ fn the_events_of_a_system_get_its_values() {
 
 fn a_built_in_system_gets_the_manifests_of_the_config_file() {
     let team = Team::new("systems: {mcp: {manifests: k8s}}", &REDIS.replace(CLAIM, "emptyDir: {}"));
-    expect(&mut team.test(&["--exact", "local::mcp::MCP-P2"]), 101, &["k8s/redis.yaml", "0 passed; 1 failed"]);
+    expect(
+        &mut team.test(&["--exact", "local::mcp::MCP-P2"]),
+        101,
+        &["k8s/redis.yaml", "0 passed; 1 failed"],
+    );
 }
 
 fn a_filter_runs_only_its_test() {
-    let team = Team::new(&format!("{SYSTEM}limits: {{k8s: {{require: [pod-deleted, rollout]}}}}"), REDIS);
+    let team =
+        Team::new(&format!("{SYSTEM}limits: {{k8s: {{require: [pod-deleted, rollout]}}}}"), REDIS);
     for name in ["local::shop::SHOP-1", "local::k8s::pod-deleted"] {
         expect(&mut team.test(&[name, "--nocapture"]), 0, &[": 1 scenario,", "1 passed; 0 failed"]);
     }
@@ -170,7 +199,11 @@ fn a_filter_runs_only_its_test() {
 fn the_flags_and_variables_of_libtest_are_taken() {
     let team = Team::new(SYSTEM, REDIS);
     let arguments = ["--no-capture", "local::shop::SHOP-1", "local::k8s::pod-deleted"];
-    expect(team.test(&arguments).env("RUST_TEST_THREADS", "1"), 0, &["lowers --jobs on local", ": 2 scenarios,", "2 passed; 0 failed"]);
+    expect(
+        team.test(&arguments).env("RUST_TEST_THREADS", "1"),
+        0,
+        &["lowers --jobs on local", ": 2 scenarios,", "2 passed; 0 failed"],
+    );
     expect(team.test(&arguments).env("RUST_TEST_THREADS", "many"), 2, &["invalid value 'many'"]);
 }
 
@@ -186,33 +219,56 @@ fn each_test_is_listed_in_exactly_one_shard() {
     together.sort();
     assert_eq!(together, all);
     assert!(shards.iter().all(|names| !names.is_empty()), "{shards:?}");
-    let of_events: Vec<String> = shards[1].iter().filter(|name| name.contains("::k8s::")).cloned().collect();
+    let of_events: Vec<String> =
+        shards[1].iter().filter(|name| name.contains("::k8s::")).cloned().collect();
     assert_eq!(listed("2/3", "::k8s::"), of_events, "a filter moves no test");
-    expect(team.test(&["--list"]).env(SHARD, "4/3"), 2, &["REDIS_CONFORMANCE_SHARD is \"4/3\": expected K/N"]);
+    expect(
+        team.test(&["--list"]).env(SHARD, "4/3"),
+        2,
+        &["REDIS_CONFORMANCE_SHARD is \"4/3\": expected K/N"],
+    );
 }
 
 fn a_shard_runs_only_its_tests() {
     let team = Team::new("limits: {k8s: {require: [pod-deleted, rollout]}}", REDIS);
     let name = "local::k8s::pod-deleted";
-    let outputs = ["1/2", "2/2"].map(|shard| expect(team.test(&[name]).env(SHARD, shard), 0, &[&format!("this is shard {shard}")]));
+    let outputs = ["1/2", "2/2"].map(|shard| {
+        expect(team.test(&[name]).env(SHARD, shard), 0, &[&format!("this is shard {shard}")])
+    });
     assert_eq!(outputs.iter().filter(|text| text.contains("1 passed")).count(), 1, "{outputs:?}");
     expect(team.test(&[]).env(SHARD, "99/99"), 0, &["running 0 tests"]);
 }
 
 fn an_empty_dir_fails_with_its_line() {
-    let team = Team::new(&format!("{SYSTEM}limits: {{k8s: {{require: [pod-deleted]}}}}"), &REDIS.replace(CLAIM, "emptyDir: {}"));
-    let line = format!("k8s/redis.yaml:{}:", REDIS.lines().position(|line| line.contains(CLAIM)).expect("a claim") + 1);
+    let team = Team::new(
+        &format!("{SYSTEM}limits: {{k8s: {{require: [pod-deleted]}}}}"),
+        &REDIS.replace(CLAIM, "emptyDir: {}"),
+    );
+    let line = format!(
+        "k8s/redis.yaml:{}:",
+        REDIS.lines().position(|line| line.contains(CLAIM)).expect("a claim") + 1
+    );
     for name in ["local::shop::SHOP-1", "local::k8s::pod-deleted"] {
-        expect(&mut team.test(&[name]), 101, &[&format!("{name} ... FAILED"), "data-on-temporary-volume", &line]);
+        expect(
+            &mut team.test(&[name]),
+            101,
+            &[&format!("{name} ... FAILED"), "data-on-temporary-volume", &line],
+        );
     }
 }
 
 fn a_tolerated_loss_is_named() {
     let team = Team::new(
         "uses: {redis: cache}",
-        &REDIS.replace(CLAIM, "emptyDir: {}").replace("--appendonly, \"yes\"", "--maxmemory, 9mb, --maxmemory-policy, allkeys-lru"),
+        &REDIS
+            .replace(CLAIM, "emptyDir: {}")
+            .replace("--appendonly, \"yes\"", "--maxmemory, 9mb, --maxmemory-policy, allkeys-lru"),
     );
-    expect(&mut team.test(&["local::.::pod-deleted"]), 0, &["1 passed", "local::.::pod-deleted: writes are lost"]);
+    expect(
+        &mut team.test(&["local::.::pod-deleted"]),
+        0,
+        &["1 passed", "local::.::pod-deleted: writes are lost"],
+    );
 }
 
 fn a_limit_of_the_target_is_never_a_pass() {
@@ -222,38 +278,73 @@ fn a_limit_of_the_target_is_never_a_pass() {
         "SHOP-2 ... ignored (1 of 2 scenarios not tested: 99",
         "SHOP-3 ... FAILED",
     ];
-    let text = expect(&mut Team::new(SYSTEM, REDIS).test(&["local::shop", "--include-ignored"]), 101, &parts);
+    let text = expect(
+        &mut Team::new(SYSTEM, REDIS).test(&["local::shop", "--include-ignored"]),
+        101,
+        &parts,
+    );
     assert!(!text.contains("violated"), "{text}");
-    expect(&mut Team::new(SYSTEM, REDIS).test(&["local::shop::SHOP-2"]), 0, &[parts[2], "0 passed; 0 failed; 1 ignored"]);
+    expect(
+        &mut Team::new(SYSTEM, REDIS).test(&["local::shop::SHOP-2"]),
+        0,
+        &[parts[2], "0 passed; 0 failed; 1 ignored"],
+    );
     let in_nextest = ["incomplete: 1 of 2 scenarios not tested", "Nothing was violated"];
-    expect(Team::new(SYSTEM, REDIS).test(&["--exact", "local::shop::SHOP-2"]).env("NEXTEST", "1"), 101, &in_nextest);
+    expect(
+        Team::new(SYSTEM, REDIS).test(&["--exact", "local::shop::SHOP-2"]).env("NEXTEST", "1"),
+        101,
+        &in_nextest,
+    );
 }
 
 fn a_required_event_without_a_test_fails_the_run() {
     let team = Team::new("limits: {k8s: {require: [failover]}}", REDIS);
-    expect(&mut team.test(&["local::k8s::pod-deleted"]), 101, &["The run on local FAILED", "not tested: failover"]);
+    expect(
+        &mut team.test(&["local::k8s::pod-deleted"]),
+        101,
+        &["The run on local FAILED", "not tested: failover"],
+    );
 }
 
 fn a_run_that_cannot_start_fails_every_test() {
     let team = Team::new(SYSTEM, REDIS);
     fs::write(team.0.path().join(".redis-conformance"), "").expect("written");
-    expect(&mut team.test(&["local::shop"]), 101, &["0 passed; 3 failed", "not tested", "error: ", ".redis-conformance"]);
+    expect(
+        &mut team.test(&["local::shop"]),
+        101,
+        &["0 passed; 3 failed", "not tested", "error: ", ".redis-conformance"],
+    );
 }
 
 fn a_crate_without_redis_does_not_pass() {
-    expect(&mut Team::new("", "{apiVersion: v1, kind: Namespace, metadata: {name: shop}}").test(&[]), 4, &["no Redis"]);
+    expect(
+        &mut Team::new("", "{apiVersion: v1, kind: Namespace, metadata: {name: shop}}").test(&[]),
+        4,
+        &["no Redis"],
+    );
 }
 
 #[cfg(feature = "kind")]
 fn a_feature_adds_the_tests_of_its_target() {
     let team = Team::new(SYSTEM, REDIS);
-    expect(&mut team.test(&["--list"]), 0, &["kind::shop::SHOP-2: test", "kind::k8s::node-lost: test"]);
-    assert_eq!(expect(&mut team.test(&["--list", "--ignored", "kind::"]), 0, &[]), "kind::shop::SHOP-1::variants: test");
+    expect(
+        &mut team.test(&["--list"]),
+        0,
+        &["kind::shop::SHOP-2: test", "kind::k8s::node-lost: test"],
+    );
+    assert_eq!(
+        expect(&mut team.test(&["--list", "--ignored", "kind::"]), 0, &[]),
+        "kind::shop::SHOP-1::variants: test"
+    );
 }
 
 #[cfg(feature = "kind")]
 fn a_missing_cluster_tool_is_named_before_any_test_runs() {
     let team = Team::new(SYSTEM, REDIS);
-    let text = expect(team.test(&["--skip", "docker::"]).env("PATH", team.0.path()), 3, &["kind is not installed", "--skip kind::"]);
+    let text = expect(
+        team.test(&["--skip", "docker::"]).env("PATH", team.0.path()),
+        3,
+        &["kind is not installed", "--skip kind::"],
+    );
     assert!(!text.contains("running"), "{text}");
 }

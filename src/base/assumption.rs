@@ -85,24 +85,39 @@ pub(crate) enum Topic {
 }
 
 impl Assumption {
-    pub(crate) fn new(kind: Kind, effect: Effect, subject: impl Into<String>, text: impl Into<String>) -> Self {
+    pub(crate) fn new(
+        kind: Kind,
+        effect: Effect,
+        subject: impl Into<String>,
+        text: impl Into<String>,
+    ) -> Self {
         Self { kind, subject: subject.into(), text: text.into(), effect, topic: Topic::Any }
     }
 
     /// A difference that no verdict depends on.
-    pub(crate) fn harmless(kind: Kind, subject: impl Into<String>, text: impl Into<String>) -> Self {
+    pub(crate) fn harmless(
+        kind: Kind,
+        subject: impl Into<String>,
+        text: impl Into<String>,
+    ) -> Self {
         Self::new(kind, Effect::None, subject, text)
     }
 
     /// A difference that can explain a failure.
-    pub(crate) fn hindering(kind: Kind, subject: impl Into<String>, text: impl Into<String>) -> Self {
+    pub(crate) fn hindering(
+        kind: Kind,
+        subject: impl Into<String>,
+        text: impl Into<String>,
+    ) -> Self {
         Self::new(kind, Effect::Hinders, subject, text)
     }
 
     /// The same difference in an application. It takes no verdict about Redis away, and a pass that uses applications names it.
     pub(crate) fn in_application(self) -> Self {
         match (self.effect, self.topic) {
-            (Effect::None | Effect::Hinders, _) | (_, Topic::Capacity) => Self { effect: Effect::None, ..self },
+            (Effect::None | Effect::Hinders, _) | (_, Topic::Capacity) => {
+                Self { effect: Effect::None, ..self }
+            }
             (_, Topic::Kernel) => Self { effect: Effect::Helps, ..self },
             _ => Self { effect: Effect::Helps, topic: Topic::Applications, ..self },
         }
@@ -133,13 +148,21 @@ pub(crate) enum Claim {
 }
 
 /// Gives the records that the verdict must name. The error is a record by which it is not tested.
-pub(crate) fn hold<'r>(claim: Claim, topics: &[Topic], records: &'r [Assumption]) -> Result<Vec<&'r Assumption>, &'r Assumption> {
+pub(crate) fn hold<'r>(
+    claim: Claim,
+    topics: &[Topic],
+    records: &'r [Assumption],
+) -> Result<Vec<&'r Assumption>, &'r Assumption> {
     let mut named = Vec::new();
-    for record in records.iter().filter(|record| record.topic == Topic::Any || topics.contains(&record.topic)) {
+    for record in
+        records.iter().filter(|record| record.topic == Topic::Any || topics.contains(&record.topic))
+    {
         match (claim, record.effect) {
             (_, Effect::Decides) | (Claim::Failure, Effect::Hinders) => return Err(record),
             (Claim::Pass, Effect::Helps | Effect::Narrows) => named.push(record),
-            (_, Effect::None) | (Claim::Pass, Effect::Hinders) | (Claim::Failure, Effect::Helps | Effect::Narrows) => {}
+            (_, Effect::None)
+            | (Claim::Pass, Effect::Hinders)
+            | (Claim::Failure, Effect::Helps | Effect::Narrows) => {}
         }
     }
     Ok(named)
@@ -155,10 +178,17 @@ mod tests {
     #[case(Effect::Narrows, Some(1), Some(0))]
     #[case(Effect::Hinders, Some(0), None)]
     #[case(Effect::Decides, None, None)]
-    fn a_record_affects_only_its_topic(#[case] effect: Effect, #[case] of_pass: Option<usize>, #[case] of_failure: Option<usize>) {
+    fn a_record_affects_only_its_topic(
+        #[case] effect: Effect,
+        #[case] of_pass: Option<usize>,
+        #[case] of_failure: Option<usize>,
+    ) {
         let records = [Assumption::new(Kind::Ignored, effect, "a", "b").about(Topic::Stop)];
         for (claim, expected) in [(Claim::Pass, of_pass), (Claim::Failure, of_failure)] {
-            assert_eq!(hold(claim, &[Topic::Stop], &records).ok().map(|named| named.len()), expected);
+            assert_eq!(
+                hold(claim, &[Topic::Stop], &records).ok().map(|named| named.len()),
+                expected
+            );
             assert_eq!(hold(claim, &[Topic::Start], &records), Ok(Vec::new()));
         }
     }

@@ -18,7 +18,13 @@ impl Glob {
     /// A word of `sh` without its quotes, or an `include` of Redis. `*`, `?` and `[a-z]` match within one name of the path.
     pub(crate) fn shell(pattern: &str) -> Self {
         let glob = literal_braces(&single_stars(pattern));
-        Self::build(GlobBuilder::new(&glob).literal_separator(true).backslash_escape(false).allow_unclosed_class(true), pattern)
+        Self::build(
+            GlobBuilder::new(&glob)
+                .literal_separator(true)
+                .backslash_escape(false)
+                .allow_unclosed_class(true),
+            pattern,
+        )
     }
 
     /// `include` or `exclude` of Argo CD. Wildcards also match `/`, and commas separate alternatives: `*.{yaml,yml}`.
@@ -78,7 +84,12 @@ mod tests {
     #[case::inner_list(Glob::argo, "*.{yaml,yml}", "a.yml", true)]
     #[case::needs_a_folder(Glob::argo, "**/a.yaml", "a.yaml", false)]
     #[case::invalid(Glob::argo, "[a", "[a", false)]
-    fn each_dialect_has_its_wildcards(#[case] dialect: fn(&str) -> Glob, #[case] pattern: &str, #[case] text: &str, #[case] matches: bool) {
+    fn each_dialect_has_its_wildcards(
+        #[case] dialect: fn(&str) -> Glob,
+        #[case] pattern: &str,
+        #[case] text: &str,
+        #[case] matches: bool,
+    ) {
         assert_eq!(dialect(pattern).matches(text), matches);
     }
 

@@ -3,7 +3,10 @@
 pub(crate) mod assumption;
 pub(crate) mod build;
 pub(crate) mod glob;
-#[cfg_attr(not(target_os = "linux"), allow(dead_code, reason = "only targets on Linux need all of it"))]
+#[cfg_attr(
+    not(target_os = "linux"),
+    allow(dead_code, reason = "only targets on Linux need all of it")
+)]
 pub(crate) mod host;
 pub(crate) mod open_files;
 pub(crate) mod products;

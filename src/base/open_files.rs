@@ -13,15 +13,15 @@ const OF_JOB: u64 = 48;
 /// Redis keeps so many for itself, and lowers `maxclients` to the rest.
 const OF_REDIS: u64 = 32;
 
-pub(crate) const REMEDY: &str =
-    "raise it: `nofile` in /etc/security/limits.conf, `LimitNOFILE` of a service, or `--ulimit nofile=65536` for Docker";
+pub(crate) const REMEDY: &str = "raise it: `nofile` in /etc/security/limits.conf, `LimitNOFILE` of a service, or `--ulimit nofile=65536` for Docker";
 
 /// Raises the soft limit as far as the hard one allows. Child processes inherit it.
 pub(crate) fn raise() {
     // macOS refuses more, whatever its hard limit is.
     let wanted = if cfg!(target_os = "macos") { 10_240 } else { WANTED };
-    let raised =
-        getrlimit(Resource::RLIMIT_NOFILE).and_then(|(soft, hard)| setrlimit(Resource::RLIMIT_NOFILE, wanted.clamp(soft, hard), hard));
+    let raised = getrlimit(Resource::RLIMIT_NOFILE).and_then(|(soft, hard)| {
+        setrlimit(Resource::RLIMIT_NOFILE, wanted.clamp(soft, hard), hard)
+    });
     if let Err(error) = raised {
         tracing::warn!(%error, "the limit of open files stays, so fewer scenarios run at once");
     }
@@ -43,7 +43,8 @@ pub(crate) fn as_cause(message: &str) -> Option<String> {
     // A failed `open` can surface as anything. But the table never shrinks, so none has failed while the table is below the limit.
     let may_have_run_out = table_size().is_some_and(|size| size >= limit);
     let is_suspect = may_have_run_out || has_limited_a_pod(message, limit);
-    is_suspect.then(|| format!("this machine's limit of {limit} open files may be the cause; {REMEDY}"))
+    is_suspect
+        .then(|| format!("this machine's limit of {limit} open files may be the cause; {REMEDY}"))
 }
 
 fn table_size() -> Option<u64> {
@@ -54,6 +55,7 @@ fn table_size() -> Option<u64> {
 /// Pods inherit the limit, where a cluster gives them a million.
 fn has_limited_a_pod(message: &str, limit: u64) -> bool {
     let lowered = limit.saturating_sub(OF_REDIS).to_string();
-    let has_lowered = message.contains("maxclients") && message.split(|letter: char| !letter.is_ascii_digit()).any(|word| word == lowered);
+    let has_lowered = message.contains("maxclients")
+        && message.split(|letter: char| !letter.is_ascii_digit()).any(|word| word == lowered);
     has_lowered || limit < ENOUGH && message.contains("Too many open files")
 }

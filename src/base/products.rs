@@ -39,10 +39,13 @@ pub(crate) fn mentions_any_server(text: &str) -> bool {
 fn mentions<'a>(text: &str, mut names: impl Iterator<Item = &'a &'a str>) -> bool {
     let text = text.to_ascii_lowercase();
     let is_lookalike = |name: &str, at: usize| {
-        let mut splits = LOOKALIKES.iter().filter_map(|word| word.find(name).map(|start| word.split_at(start)));
+        let mut splits =
+            LOOKALIKES.iter().filter_map(|word| word.find(name).map(|start| word.split_at(start)));
         splits.any(|(before, rest)| text[..at].ends_with(before) && text[at..].starts_with(rest))
     };
-    names.any(|name| text.contains(name) && text.match_indices(name).any(|(at, _)| !is_lookalike(name, at)))
+    names.any(|name| {
+        text.contains(name) && text.match_indices(name).any(|(at, _)| !is_lookalike(name, at))
+    })
 }
 
 /// Whether a name is that of Redis or of a fork with this suffix, as `valkey-server` is with `-server`.
@@ -69,19 +72,31 @@ mod tests {
     #[case("azureDisk: myredis", true)]
     #[case("VALKEY_URL", true)]
     #[case("predictor uses redict", true)]
-    fn a_word_that_only_contains_the_name_is_no_mention(#[case] text: &str, #[case] expected: bool) {
+    fn a_word_that_only_contains_the_name_is_no_mention(
+        #[case] text: &str,
+        #[case] expected: bool,
+    ) {
         assert_eq!(mentions_redis(text), expected);
     }
 
     #[rstest]
-    fn every_fork_has_the_programs_of_redis(#[values("redis", "valkey", "keydb", "redict")] fork: &str) {
-        assert!(is_redis_with(&format!("{fork}-server"), "-server") && !is_redis_with(&format!("{fork}-cli"), "-server"));
+    fn every_fork_has_the_programs_of_redis(
+        #[values("redis", "valkey", "keydb", "redict")] fork: &str,
+    ) {
+        assert!(
+            is_redis_with(&format!("{fork}-server"), "-server")
+                && !is_redis_with(&format!("{fork}-cli"), "-server")
+        );
         assert!(mentions_redis_with(&format!("api-cli && /bin/{fork}-cli ping"), "-cli"));
         assert!(!mentions_redis_with(&format!("api-cli {fork}"), "-cli"));
     }
 
     #[rstest]
-    fn another_server_is_no_fork(#[values("dragonfly", "garnet", "kvrocks", "pikiwidb")] name: &str) {
-        assert!(is_any_server(name) && mentions_any_server(&name.to_uppercase()) && !is_redis(name));
+    fn another_server_is_no_fork(
+        #[values("dragonfly", "garnet", "kvrocks", "pikiwidb")] name: &str,
+    ) {
+        assert!(
+            is_any_server(name) && mentions_any_server(&name.to_uppercase()) && !is_redis(name)
+        );
     }
 }

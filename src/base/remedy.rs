@@ -1,6 +1,7 @@
 //! The commands that install or start what a machine lacks, for error messages and `doctor`.
 
-pub(crate) const KUBECTL: &str = "`ci/bootstrap` in a checkout of redis-conformance, or `brew install kubectl`";
+pub(crate) const KUBECTL: &str =
+    "`ci/bootstrap` in a checkout of redis-conformance, or `brew install kubectl`";
 pub(crate) const HELM: &str = "`ci/bootstrap --all` in a checkout of redis-conformance, or `go install helm.sh/helm/v4/cmd/helm@latest`";
 pub(crate) const NEW_HELM: &str = "`go install helm.sh/helm/v4/cmd/helm@latest`";
 pub(crate) const KIND: &str = "`ci/bootstrap --all` in a checkout of redis-conformance, or `go install sigs.k8s.io/kind@latest`";
@@ -26,7 +27,9 @@ impl Os {
 
     pub(crate) const fn start_docker(self) -> &'static str {
         match self {
-            Self::Linux => "`sudo systemctl start docker`; if permission is denied, run `sudo usermod -aG docker $USER` and log in again",
+            Self::Linux => {
+                "`sudo systemctl start docker`; if permission is denied, run `sudo usermod -aG docker $USER` and log in again"
+            }
             Self::MacOs => "`open -a Docker`",
         }
     }

@@ -59,7 +59,10 @@ mod tests {
         let folder = tempfile::tempdir()?;
         fs::write(folder.path().join("a"), "")?;
         let root = Root::at(folder.path());
-        assert_eq!(["a", ".", "/", "", "Cargo.toml"].map(|path| Path::new(path).under(&root).exists()), [true, true, true, false, false]);
+        assert_eq!(
+            ["a", ".", "/", "", "Cargo.toml"].map(|path| Path::new(path).under(&root).exists()),
+            [true, true, true, false, false]
+        );
         assert_eq!(root.entries(Path::new("."))?, [Path::new("./a")]);
         assert_eq!(root.real(Path::new("")), root.folder()?);
         Ok(())

@@ -28,7 +28,8 @@ pub(crate) fn now() -> Timestamp {
 
 fn timestamp(time: SystemTime) -> Timestamp {
     let since = time.duration_since(UNIX_EPOCH).unwrap_or_default();
-    Timestamp::new(since.as_secs().cast_signed(), since.subsec_nanos().cast_signed()).unwrap_or(Timestamp::MAX)
+    Timestamp::new(since.as_secs().cast_signed(), since.subsec_nanos().cast_signed())
+        .unwrap_or(Timestamp::MAX)
 }
 
 /// The whole second that a time in RFC 3339 lies in; `None` for what is no time, and before 1970.
@@ -40,7 +41,9 @@ pub fn read(text: &str) -> Option<SystemTime> {
 
 /// Reads a length of time: `15s`, `500ms`, `1m30s`.
 pub(crate) fn duration(text: &str) -> Result<Duration, String> {
-    text.parse::<SignedDuration>().and_then(Duration::try_from).map_err(|_| "expected a time with a unit, such as 15s or 500ms".into())
+    text.parse::<SignedDuration>()
+        .and_then(Duration::try_from)
+        .map_err(|_| "expected a time with a unit, such as 15s or 500ms".into())
 }
 
 #[cfg(test)]

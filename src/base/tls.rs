@@ -20,5 +20,7 @@ fn chosen() -> CryptoProvider {
     #[cfg(all(feature = "aws-lc-rs", not(feature = "ring")))]
     return crypto::aws_lc_rs::default_provider();
     #[cfg(not(any(feature = "aws-lc-rs", feature = "ring")))]
-    compile_error!("enable a feature of redis-conformance: `aws-lc-rs` if your crate has rustls with its default provider, or else `ring`");
+    compile_error!(
+        "enable a feature of redis-conformance: `aws-lc-rs` if your crate has rustls with its default provider, or else `ring`"
+    );
 }

@@ -14,10 +14,20 @@ use std::{
 /// Passes the confinement on to a child process, as JSON.
 const VARIABLE: &str = "REDIS_CONFORMANCE_CONFINEMENT";
 /// Variables that hold no secret.
-const HARMLESS: [&str; 9] = ["PATH", "HOME", "USER", "LOGNAME", "LANG", "LC_ALL", "TZ", "TMPDIR", "TERM"];
+const HARMLESS: [&str; 9] =
+    ["PATH", "HOME", "USER", "LOGNAME", "LANG", "LC_ALL", "TZ", "TMPDIR", "TERM"];
 /// Variables by which this program and its tools reach registries, Docker and clusters.
-const OF_TOOLS: [&str; 7] = ["HTTP_PROXY", "HTTPS_PROXY", "ALL_PROXY", "NO_PROXY", "KUBECONFIG", "SSH_AUTH_SOCK", "NO_COLOR"];
-const PREFIXES_OF_TOOLS: [&str; 7] = ["REDIS_CONFORMANCE_", "XDG_", "DOCKER_", "SSL_CERT_", "HELM_", "KIND_", "TESTCONTAINERS_"];
+const OF_TOOLS: [&str; 7] = [
+    "HTTP_PROXY",
+    "HTTPS_PROXY",
+    "ALL_PROXY",
+    "NO_PROXY",
+    "KUBECONFIG",
+    "SSH_AUTH_SOCK",
+    "NO_COLOR",
+];
+const PREFIXES_OF_TOOLS: [&str; 7] =
+    ["REDIS_CONFORMANCE_", "XDG_", "DOCKER_", "SSL_CERT_", "HELM_", "KIND_", "TESTCONTAINERS_"];
 /// Ends each refusal.
 pub(crate) const REMEDY: &str = "if you trust the change, run gate with --trust-change";
 
@@ -87,7 +97,9 @@ impl Trust {
     }
 
     fn with<T>(&self, read: impl FnOnce(&mut Confinement) -> T) -> Option<T> {
-        self.confinement.as_ref().map(|confinement| read(&mut confinement.lock().unwrap_or_else(PoisonError::into_inner)))
+        self.confinement.as_ref().map(|confinement| {
+            read(&mut confinement.lock().unwrap_or_else(PoisonError::into_inner))
+        })
     }
 
     pub(crate) fn is_confined(&self) -> bool {
@@ -102,7 +114,8 @@ impl Trust {
 
     /// A copy that admits what is recorded so far, and no more.
     pub(crate) fn frozen(&self) -> Self {
-        let confinement = self.with(|own| Arc::new(Mutex::new(Confinement { is_base: false, ..own.clone() })));
+        let confinement =
+            self.with(|own| Arc::new(Mutex::new(Confinement { is_base: false, ..own.clone() })));
         Self { confinement, root: self.root.clone() }
     }
 
@@ -112,14 +125,19 @@ impl Trust {
     }
 
     pub(crate) fn is_inside(&self, path: &Path) -> bool {
-        let Some((top, copies)) = self.with(|confinement| (confinement.top.clone(), confinement.copies.clone())) else { return true };
+        let Some((top, copies)) =
+            self.with(|confinement| (confinement.top.clone(), confinement.copies.clone()))
+        else {
+            return true;
+        };
         let path = resolved(path, &self.root);
         path.starts_with(top) || copies.iter().any(|copy| path.starts_with(copy))
     }
 
     /// Whether the path is in the repository, or the base uses it too.
     pub(crate) fn admits_path(&self, path: &Path) -> bool {
-        self.is_inside(path) || self.admits_reference(&resolved(path, &self.root).display().to_string())
+        self.is_inside(path)
+            || self.admits_reference(&resolved(path, &self.root).display().to_string())
     }
 
     /// Whether the base has the same reference.
@@ -161,7 +179,9 @@ impl Trust {
 
     /// Records the paths that a command on this machine names, if it is of the base.
     pub(crate) fn record_named(&self, paths: BTreeSet<PathBuf>) {
-        self.with(|confinement| confinement.named.extend(paths.into_iter().filter(|_| confinement.is_base)));
+        self.with(|confinement| {
+            confinement.named.extend(paths.into_iter().filter(|_| confinement.is_base))
+        });
     }
 
     /// Whether such a command names this file of the repository, or a link to it.
@@ -190,15 +210,25 @@ impl Trust {
     pub(crate) fn admit_script(&self, script: &str) -> Result<(), String> {
         let refusal = self.with(|confinement| match &confinement.altered_program {
             _ if confinement.is_base => None,
-            _ if !confinement.scripts.contains(&hash(script)) => Some("adds or alters these shell commands, which would run".to_owned()),
-            file => file.as_ref().map(|file| format!("alters {}, which these shell commands could run", file.display())),
+            _ if !confinement.scripts.contains(&hash(script)) => {
+                Some("adds or alters these shell commands, which would run".to_owned())
+            }
+            file => file.as_ref().map(|file| {
+                format!("alters {}, which these shell commands could run", file.display())
+            }),
         });
-        refusal.flatten().map_or(Ok(()), |what| Err(self.refuse(&format!("the change {what} outside any pod"))))
+        refusal
+            .flatten()
+            .map_or(Ok(()), |what| Err(self.refuse(&format!("the change {what} outside any pod"))))
     }
 
     /// Records the variables that a Compose file of the base names.
     pub(crate) fn note_compose_variables(&self, text: &str) {
-        self.with(|confinement| confinement.compose_variables.extend(variables_named_in(text).filter(|_| confinement.is_base)));
+        self.with(|confinement| {
+            confinement
+                .compose_variables
+                .extend(variables_named_in(text).filter(|_| confinement.is_base))
+        });
     }
 
     /// The variables of a child process, which is then confined too; `None` if it may have all.
@@ -237,15 +267,19 @@ fn variables_named_in(text: &str) -> impl Iterator<Item = String> {
 
 impl Confinement {
     fn select(&self, is_wanted: impl Fn(&str) -> bool) -> Environment {
-        let is_passed = |name: &str| HARMLESS.contains(&name) || self.compose_variables.contains(name) || is_wanted(name);
+        let is_passed = |name: &str| {
+            HARMLESS.contains(&name) || self.compose_variables.contains(name) || is_wanted(name)
+        };
         env::vars_os().filter(|(name, _)| name.to_str().is_some_and(is_passed)).collect()
     }
 
     fn environment(&self) -> Environment {
         let is_of_a_tool = |name: &str| {
-            OF_TOOLS.contains(&name.to_uppercase().as_str()) || PREFIXES_OF_TOOLS.iter().any(|prefix| name.starts_with(prefix))
+            OF_TOOLS.contains(&name.to_uppercase().as_str())
+                || PREFIXES_OF_TOOLS.iter().any(|prefix| name.starts_with(prefix))
         };
-        let mut environment = self.select(|name| is_of_a_tool(name) || self.variables.contains(name));
+        let mut environment =
+            self.select(|name| is_of_a_tool(name) || self.variables.contains(name));
         environment.push((VARIABLE.into(), serde_json::json!(self).to_string().into()));
         environment
     }
@@ -256,19 +290,28 @@ mod tests {
     use super::*;
 
     fn of_folder(top: &Path, is_base: bool) -> Trust {
-        Trust::confined(Confinement { top: resolved(top, Root::CURRENT), is_base, ..Confinement::default() })
+        Trust::confined(Confinement {
+            top: resolved(top, Root::CURRENT),
+            is_base,
+            ..Confinement::default()
+        })
     }
 
     #[test]
     fn a_change_gets_what_its_base_used_and_passes_that_on_to_a_child() {
         let top = tempfile::tempdir().unwrap();
-        let [old, new, used, other] = ["old", "new", "used", "other"].map(|name| top.path().join(name));
+        let [old, new, used, other] =
+            ["old", "new", "used", "other"].map(|name| top.path().join(name));
         let (base, change) = (of_folder(&old, true), of_folder(&new, false));
         assert!(base.admits_path(&used) && !change.admits_path(&used));
         change.admit_as(&base);
-        let variable = change.environment().unwrap().into_iter().rfind(|(name, _)| name == VARIABLE);
+        let variable =
+            change.environment().unwrap().into_iter().rfind(|(name, _)| name == VARIABLE);
         for trust in [Trust::of_variable(variable.map(|(_, value)| value)), change] {
-            assert_eq!([&new, &used, &old, &other].map(|path| trust.admits_path(path)), [true, true, false, false]);
+            assert_eq!(
+                [&new, &used, &old, &other].map(|path| trust.admits_path(path)),
+                [true, true, false, false]
+            );
             let refusal = trust.admit_script("true").unwrap_err();
             assert!(trust.refusals().contains(&refusal));
         }

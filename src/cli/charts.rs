@@ -40,7 +40,16 @@ pub(super) struct ChartFlags {
 
 impl ChartFlags {
     pub(super) fn charts(&self) -> Charts {
-        let Self { set, chart_version, release_name, release_namespace, releases, secrets } = self.clone();
-        Charts { set, chart_version, release_name, release_namespace, releases, rendered: Vec::new(), secrets }
+        let Self { set, chart_version, release_name, release_namespace, releases, secrets } =
+            self.clone();
+        Charts {
+            set,
+            chart_version,
+            release_name,
+            release_namespace,
+            releases,
+            rendered: Vec::new(),
+            secrets,
+        }
     }
 }

@@ -87,15 +87,21 @@ impl Check {
     pub(super) fn run(&self, arguments: &Arguments) -> Result<Exit, Problem> {
         let config = Config { all_findings: self.all_findings, ..arguments.config()? };
         self.reports.iter().try_for_each(ReportFile::check)?;
-        let inventory = inventory(&self.paths, &self.values, &self.charts, &config, OnBuildError::RepairCopy)?;
-        let mut predicted = Predicted { strict: self.strict, verbose: self.verbose, ..Predicted::default() };
-        let values = self.values.iter().flat_map(|file| ["--values".to_owned(), file.display().to_string()]);
+        let inventory =
+            inventory(&self.paths, &self.values, &self.charts, &config, OnBuildError::RepairCopy)?;
+        let mut predicted =
+            Predicted { strict: self.strict, verbose: self.verbose, ..Predicted::default() };
+        let values =
+            self.values.iter().flat_map(|file| ["--values".to_owned(), file.display().to_string()]);
         let paths = self.paths.iter().map(|path| path.display().to_string());
-        let words: Vec<String> = paths.chain(values).chain(self.charts.charts().arguments(true)).collect();
-        predicted.verify = command_line(["verify"].into_iter().chain(words.iter().map(String::as_str)));
+        let words: Vec<String> =
+            paths.chain(values).chain(self.charts.charts().arguments(true)).collect();
+        predicted.verify =
+            command_line(["verify"].into_iter().chain(words.iter().map(String::as_str)));
         // The terminal only counts the hints.
         let quotes_hints = self.format != "text" || !self.reports.is_empty();
-        let predicted = Checker { config: &config, quotes_hints, predicted, readers: Vec::new() }.check_all(inventory)?;
+        let predicted = Checker { config: &config, quotes_hints, predicted, readers: Vec::new() }
+            .check_all(inventory)?;
         for format in PREDICTED_FORMATS.iter().filter(|format| format.name == self.format) {
             print(&(format.render)(&predicted, &Style::of(&io::stdout(), arguments.color)))?;
         }
@@ -106,7 +112,8 @@ impl Check {
 
 /// What `check` predicts for these deployments with its default flags.
 pub(super) fn predict(inventory: Inventory, config: &Config) -> Result<Predicted, Problem> {
-    Checker { config, quotes_hints: false, predicted: Predicted::default(), readers: Vec::new() }.check_all(inventory)
+    Checker { config, quotes_hints: false, predicted: Predicted::default(), readers: Vec::new() }
+        .check_all(inventory)
 }
 
 fn is_of_compose(set: &ManifestSet) -> bool {
@@ -126,38 +133,67 @@ impl Checker<'_> {
         self.predicted.without_redis = inventory.without_redis;
         self.predicted.remarks = inventory.remarks;
         // In a cluster, another deployment may bring the Redis.
-        let is_alone = inventory.deployments.iter().all(|deployment| deployment.candidate.kind == Kind::Compose);
+        let is_alone = inventory
+            .deployments
+            .iter()
+            .all(|deployment| deployment.candidate.kind == Kind::Compose);
         // Compose files of one folder share their project and its network.
-        let projects = inventory.deployments.iter().filter(|deployment| deployment.candidate.kind == Kind::Compose);
+        let projects = inventory
+            .deployments
+            .iter()
+            .filter(|deployment| deployment.candidate.kind == Kind::Compose);
         let folder = |file: &Path| normal(&file.with_file_name(""));
-        let folders: BTreeSet<PathBuf> = projects.map(|project| folder(project.candidate.path())).collect();
+        let folders: BTreeSet<PathBuf> =
+            projects.map(|project| folder(project.candidate.path())).collect();
         let is_apart = |set: &&ManifestSet| {
-            if is_of_compose(set) { set.objects.iter().all(|object| !folders.contains(&folder(&object.place.file))) } else { is_alone }
+            if is_of_compose(set) {
+                set.objects.iter().all(|object| !folders.contains(&folder(&object.place.file)))
+            } else {
+                is_alone
+            }
         };
         inventory.deployments.into_iter().try_for_each(|deployment| self.check(deployment))?;
-        inventory.others.iter().filter(is_apart).for_each(|set| self.check_clients(set, &inventory.paths));
+        inventory
+            .others
+            .iter()
+            .filter(is_apart)
+            .for_each(|set| self.check_clients(set, &inventory.paths));
         let Self { config, mut predicted, readers, .. } = self;
         rules::try_advice(
             &readers,
             config,
-            predicted.findings.iter_mut().map(|reported| (reported.system.as_str(), &mut reported.finding)),
+            predicted
+                .findings
+                .iter_mut()
+                .map(|reported| (reported.system.as_str(), &mut reported.finding)),
         );
         // The program is about to exit, which frees them faster.
-        readers.into_iter().for_each(|reader| std::mem::forget((reader.set, reader.roles, reader.applications)));
+        readers
+            .into_iter()
+            .for_each(|reader| std::mem::forget((reader.set, reader.roles, reader.applications)));
         predicted.findings.sort_by_key(|reported| rules::priority(&reported.finding));
-        (predicted.hints, predicted.findings) = predicted.findings.into_iter().partition(|reported| reported.finding.is_hint);
+        (predicted.hints, predicted.findings) =
+            predicted.findings.into_iter().partition(|reported| reported.finding.is_hint);
         Ok(predicted)
     }
 
     fn check(&mut self, deployment: Deployment) -> Result<(), Problem> {
-        let (config, mut listed, mut redactor) = (self.config, Listed::of(&deployment), Redactor::default());
+        let (config, mut listed, mut redactor) =
+            (self.config, Listed::of(&deployment), Redactor::default());
         let Deployment { name: system, candidate, loaded, roles, same, .. } = deployment;
         let names = loaded.as_ref().map(|(set, _)| Names::of(set)).unwrap_or_default();
         let is_overlay_for_development = candidate.kind != Kind::Compose
-            && same.iter().chain([&candidate]).map(Candidate::path).all(|path| is_for_development(path, Root::CURRENT));
+            && same
+                .iter()
+                .chain([&candidate])
+                .map(Candidate::path)
+                .all(|path| is_for_development(path, Root::CURRENT));
         let usage = |applications: &Applications, redis: &Redis| {
             let mut usage = config.usage(applications, redis);
-            if is_overlay_for_development && usage.hides_findings && Development::Overlay.outweighs(usage.is_stated(), false) {
+            if is_overlay_for_development
+                && usage.hides_findings
+                && Development::Overlay.outweighs(usage.is_stated(), false)
+            {
                 usage.development = Some(Development::Overlay);
             }
             usage
@@ -173,40 +209,76 @@ impl Checker<'_> {
                         releases.teach_secrets(&redactor);
                     });
                     let applications = Applications::of(&index, &roles);
-                    let predicted = rules::predict(&index, &roles, |redis| usage(&applications, redis));
+                    let predicted =
+                        rules::predict(&index, &roles, |redis| usage(&applications, redis));
                     (applications, predicted)
                 });
                 applications.teach_secrets(&redactor);
                 if !releases.is_empty() {
                     let runtime = runtime()?;
                     for finding in &mut findings {
-                        let Some(redis) = rules::concerned(&roles, finding).next() else { continue };
+                        let Some(redis) = rules::concerned(&roles, finding).next() else {
+                            continue;
+                        };
                         let usage = usage(&applications, redis);
                         let facts = rules::Facts::new(&index, &roles, redis, &usage);
-                        let of_values = runtime.block_on(rules::advise_values(&facts, &releases, finding, &redactor));
+                        let of_values = runtime
+                            .block_on(rules::advise_values(&facts, &releases, finding, &redactor));
                         finding.move_to(of_values);
                     }
                 }
                 findings.splice(..0, releases.repaired.iter().map(rules::repaired_build));
-                listed.outlook = outlook.into_iter().map(|one| Outlook { text: redactor.text(&one.text), ..one }).collect();
+                listed.outlook = outlook
+                    .into_iter()
+                    .map(|one| Outlook { text: redactor.text(&one.text), ..one })
+                    .collect();
                 listed.describe_applications(&index, &roles, &applications, config, &redactor);
                 let unknowable = unknowable(&index, &roles);
-                findings.extend(releases.untested.iter().chain(&unknowable).map(|Untested { subject, place, reason, .. }| {
-                    Finding::not_tested(subject.clone(), format!("It was not tested: {reason}"), Some(place.clone()))
-                }));
-                listed.unknown.splice(..0, partly_unknown(&index, &roles).iter().map(|sentence| redactor.text(sentence)));
-                self.predicted.remarks.extend(set.remarks.iter().map(|(place, words)| redactor.text(&format!("{place}: {words}"))));
-                let (set, applications, releases) = (set.into(), applications.into(), releases.into());
-                self.readers.push(rules::Reader { name: system.clone(), set, roles, applications, releases, redactor: redactor.clone() });
+                findings.extend(releases.untested.iter().chain(&unknowable).map(
+                    |Untested { subject, place, reason, .. }| {
+                        Finding::not_tested(
+                            subject.clone(),
+                            format!("It was not tested: {reason}"),
+                            Some(place.clone()),
+                        )
+                    },
+                ));
+                listed.unknown.splice(
+                    ..0,
+                    partly_unknown(&index, &roles).iter().map(|sentence| redactor.text(sentence)),
+                );
+                self.predicted.remarks.extend(
+                    set.remarks
+                        .iter()
+                        .map(|(place, words)| redactor.text(&format!("{place}: {words}"))),
+                );
+                let (set, applications, releases) =
+                    (set.into(), applications.into(), releases.into());
+                self.readers.push(rules::Reader {
+                    name: system.clone(),
+                    set,
+                    roles,
+                    applications,
+                    releases,
+                    redactor: redactor.clone(),
+                });
                 findings
             }
-            Err(error) if error.is_a_finding() || matches!(error, ManifestError::NotYaml { .. }) && !error.is_template() => {
+            Err(error)
+                if error.is_a_finding()
+                    || matches!(error, ManifestError::NotYaml { .. }) && !error.is_template() =>
+            {
                 vec![rules::failed_start(candidate.name(), error.to_string(), Some(error.place()))]
             }
             Err(error) => return Err(problem_of(error)),
         };
         self.predicted.deployments.push(listed);
-        let origin = Origin { system: &system, path: candidate.path(), of_compose: candidate.kind == Kind::Compose, names };
+        let origin = Origin {
+            system: &system,
+            path: candidate.path(),
+            of_compose: candidate.kind == Kind::Compose,
+            names,
+        };
         self.report(findings, &origin, &redactor);
         Ok(())
     }
@@ -217,38 +289,57 @@ impl Checker<'_> {
         let mut applications = Applications::without_redis(&index);
         if !is_of_compose(set) && !rules::without_redis(&index, &applications).is_empty() {
             for installer in installers::below(paths) {
-                applications
-                    .connections
-                    .retain(|connection| !installer.may_serve(connection.address.split(':').next().unwrap_or_default()));
+                applications.connections.retain(|connection| {
+                    !installer.may_serve(connection.address.split(':').next().unwrap_or_default())
+                });
                 rules::push_new(
                     &mut self.predicted.remarks,
-                    format!("{} installs a Redis that is in no file, and was not checked", installer.place),
+                    format!(
+                        "{} installs a Redis that is in no file, and was not checked",
+                        installer.place
+                    ),
                 );
             }
         }
         let mut findings = rules::without_redis(&index, &applications);
-        let Some(path) = findings.iter().find_map(|finding| finding.place.clone()).map(|place| place.file) else { return };
+        let Some(path) =
+            findings.iter().find_map(|finding| finding.place.clone()).map(|place| place.file)
+        else {
+            return;
+        };
         findings.iter_mut().for_each(|finding| finding.is_hint &= !self.config.all_findings);
         let redactor = Redactor::of(set.objects.iter().map(|object| &object.json));
         redactor.objects(&set.compose_inputs(Root::CURRENT));
         set.teach_names(&redactor);
         applications.teach_secrets(&redactor);
-        let origin = Origin { system: &path.display().to_string(), path: &path, of_compose: is_of_compose(set), names: Names::of(set) };
+        let origin = Origin {
+            system: &path.display().to_string(),
+            path: &path,
+            of_compose: is_of_compose(set),
+            names: Names::of(set),
+        };
         self.report(findings, &origin, &redactor);
     }
 
     fn report(&mut self, findings: Vec<Finding>, origin: &Origin<'_>, redactor: &Redactor) {
         let mut excerpts = Excerpts::default();
         for mut finding in findings {
-            let acceptance = finding.files(origin.path).find_map(|file| self.config.acceptance(&finding.id, file));
+            let acceptance = finding
+                .files(origin.path)
+                .find_map(|file| self.config.acceptance(&finding.id, file));
             if let Some(waiver) = acceptance {
-                (finding.severity, finding.accepted) = (Severity::Warning, Some(waiver.reason.clone()));
+                (finding.severity, finding.accepted) =
+                    (Severity::Warning, Some(waiver.reason.clone()));
             }
             (finding.text, finding.basis) = (redactor.text(&finding.text), Basis::Predicted);
             let place = finding.place.as_ref().filter(|_| self.quotes_hints || !finding.is_hint);
             let line = place.and_then(|place| excerpts.read(place, redactor));
             let reported = Reported::new(finding, origin.system, line);
-            self.predicted.findings.push(Reported { of_compose: origin.of_compose, names: origin.names.clone(), ..reported });
+            self.predicted.findings.push(Reported {
+                of_compose: origin.of_compose,
+                names: origin.names.clone(),
+                ..reported
+            });
         }
     }
 }
@@ -276,8 +367,13 @@ impl Explain {
             return print(&(rules::ids().join("\n") + "\n"));
         };
         print(&rules::explain(id).ok_or_else(|| match near(id, rules::ids()) {
-            near if near.is_empty() => Problem::usage(format!("there is no rule {id}; `redis-conformance explain` lists all")),
-            near => Problem::usage(format!("there is no rule {id}; did you mean {}?", near.join(" or "))),
+            near if near.is_empty() => Problem::usage(format!(
+                "there is no rule {id}; `redis-conformance explain` lists all"
+            )),
+            near => Problem::usage(format!(
+                "there is no rule {id}; did you mean {}?",
+                near.join(" or ")
+            )),
         })?)
     }
 }

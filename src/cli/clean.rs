@@ -9,10 +9,14 @@ pub(super) fn run() -> Result<Exit, Problem> {
     lines.extend(of_docker()?);
     let stale = node::list_stale();
     if !stale.is_empty() {
-        let removed = node::sweep_stale().map_err(|error| Problem::from(anyhow::Error::from(error)))?;
+        let removed =
+            node::sweep_stale().map_err(|error| Problem::from(anyhow::Error::from(error)))?;
         lines.extend(stale.iter().map(|path| {
             let done = removed.contains(path);
-            (format!("{} {}", if done { "removed" } else { "could not remove" }, path.display()), done)
+            (
+                format!("{} {}", if done { "removed" } else { "could not remove" }, path.display()),
+                done,
+            )
         }));
     }
     if lines.is_empty() {
@@ -36,7 +40,10 @@ fn of_docker() -> Result<Vec<(String, bool)>, Problem> {
 fn of_clusters() -> Result<Vec<(String, bool)>, Problem> {
     use crate::targets::kube::repair_all;
     use anyhow::Context as _;
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().context("the asynchronous runtime does not start")?;
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .context("the asynchronous runtime does not start")?;
     let repaired = runtime.block_on(repair_all())?;
     let line = |what: String, problem: Option<String>| match problem {
         None => (what, true),

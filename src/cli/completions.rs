@@ -23,7 +23,12 @@ pub(super) struct Completions {
 impl Completions {
     pub(super) fn run(&self) -> Result<(), Problem> {
         let mut text = Vec::new();
-        clap_complete::generate(self.shell, &mut Arguments::command(), env!("CARGO_PKG_NAME"), &mut text);
+        clap_complete::generate(
+            self.shell,
+            &mut Arguments::command(),
+            env!("CARGO_PKG_NAME"),
+            &mut text,
+        );
         print(&String::from_utf8_lossy(&text))
     }
 }
@@ -31,6 +36,8 @@ impl Completions {
 /// Prints the man page.
 pub(super) fn manual() -> Result<(), Problem> {
     let mut text = Vec::new();
-    clap_mangen::Man::new(Arguments::command()).render(&mut text).context("the man page cannot be made")?;
+    clap_mangen::Man::new(Arguments::command())
+        .render(&mut text)
+        .context("the man page cannot be made")?;
     print(&String::from_utf8_lossy(&text))
 }

@@ -10,7 +10,10 @@ use super::{
 use crate::{
     base::wait::{at_most, pause},
     config_file::Systems,
-    report::{Event, Extras, FORMATS, HTML, Narrator, Purpose, Recording, Run, Style, Tour, first_large, nearby, shell_words, show},
+    report::{
+        Event, Extras, FORMATS, HTML, Narrator, Purpose, Recording, Run, Style, Tour, first_large,
+        nearby, shell_words, show,
+    },
     scenario::{case::Case, run::Keeping, unmeasured::Asked},
     systems::BUILT_INS,
     targets::image::{WITHOUT, is_without_registries},
@@ -40,7 +43,9 @@ const READING: u16 = 5;
 
 /// What `--tour` shows: system, guarantee and title. Of each guarantee the first scenario runs, preferably one with the tag.
 fn tour() -> impl Iterator<Item = (&'static str, &'static str, &'static str)> {
-    BUILT_INS.systems().flat_map(|system| system.tour.iter().map(|(id, title)| (system.name, *id, *title)))
+    BUILT_INS
+        .systems()
+        .flat_map(|system| system.tour.iter().map(|(id, title)| (system.name, *id, *title)))
 }
 
 /// Show what is guaranteed, what is broken on purpose, and what clients see of it, for people who do not read YAML.
@@ -98,8 +103,12 @@ impl Reader {
 /// This program's name if the PATH leads to it, otherwise its path.
 fn program() -> String {
     let name = env!("CARGO_PKG_NAME");
-    let installed = env::split_paths(&env::var_os("PATH").unwrap_or_default()).find_map(|folder| folder.join(name).canonicalize().ok());
-    env::current_exe().ok().filter(|own| Some(own) != installed.as_ref()).map_or_else(|| name.to_owned(), |own| own.display().to_string())
+    let installed = env::split_paths(&env::var_os("PATH").unwrap_or_default())
+        .find_map(|folder| folder.join(name).canonicalize().ok());
+    env::current_exe()
+        .ok()
+        .filter(|own| Some(own) != installed.as_ref())
+        .map_or_else(|| name.to_owned(), |own| own.display().to_string())
 }
 
 /// An indented command, which continues after a backslash where it is too wide.
@@ -107,7 +116,9 @@ fn continued(words: &[String], width: Option<usize>) -> String {
     let mut lines: Vec<String> = Vec::new();
     for word in words {
         match lines.last_mut() {
-            Some(line) if width.is_none_or(|width| line.len() + word.len() + 3 <= width) => *line = format!("{line} {word}"),
+            Some(line) if width.is_none_or(|width| line.len() + word.len() + 3 <= width) => {
+                *line = format!("{line} {word}")
+            }
             Some(_) => lines.push(format!("    {word}")),
             None => lines.push(format!("  {word}")),
         }
@@ -127,7 +138,8 @@ impl Demo {
         self.what().selection().names(&arguments.config()?)?;
         for path in &self.record {
             let opened = File::options().create(true).append(true).open(path);
-            opened.with_context(|| format!("the recording {} cannot be written", path.display()))?;
+            opened
+                .with_context(|| format!("the recording {} cannot be written", path.display()))?;
         }
         self.reports.iter().try_for_each(ReportFile::check)
     }
@@ -147,7 +159,12 @@ impl Demo {
             on_thread(runtime, async move {
                 let mut recording = Recording::of(io::stdout(), &style);
                 if is_tour {
-                    show(events, Tour::new(style, tour().map(|(.., title)| title).collect()), &mut recording).await;
+                    show(
+                        events,
+                        Tour::new(style, tour().map(|(.., title)| title).collect()),
+                        &mut recording,
+                    )
+                    .await;
                 } else {
                     show(events, Narrator::new(style), &mut recording).await;
                 }
@@ -164,15 +181,32 @@ impl Demo {
         let mut session = Session::open(&what, &config, display, false, Keeping::default())?;
         let of_selection = session.remarks().into_iter().filter(|_| !self.tour);
         let origins = session.origins(&what);
-        let scenarios = if self.tour { Self::run_tour(&mut session)? } else { self.run_scenes(&mut session, &style) };
+        let scenarios = if self.tour {
+            Self::run_tour(&mut session)?
+        } else {
+            self.run_scenes(&mut session, &style)
+        };
         let verdict = session.verdict(scenarios);
-        let mut run = session.run(&what, arguments.config.as_deref(), session.clock.elapsed(), verdict);
-        run.unmeasured = session.wait_for(Asked::default().why_unmeasured(&session.subjects, &[], &run.verdict));
-        run.limited_by = run.verdict.guarantees().into_iter().flat_map(|guarantee| ["--guarantee".to_owned(), guarantee.id]).collect();
-        let written = self.report(&run, Extras { origins: &origins, ..Extras::default() }, session.folder());
-        let page = written.as_ref().map(|page| format!("Report to share: {}", nearby(page))).unwrap_or_default();
+        let mut run =
+            session.run(&what, arguments.config.as_deref(), session.clock.elapsed(), verdict);
+        run.unmeasured =
+            session.wait_for(Asked::default().why_unmeasured(&session.subjects, &[], &run.verdict));
+        run.limited_by = run
+            .verdict
+            .guarantees()
+            .into_iter()
+            .flat_map(|guarantee| ["--guarantee".to_owned(), guarantee.id])
+            .collect();
+        let written =
+            self.report(&run, Extras { origins: &origins, ..Extras::default() }, session.folder());
+        let page = written
+            .as_ref()
+            .map(|page| format!("Report to share: {}", nearby(page)))
+            .unwrap_or_default();
         let mut remarks = vec![format!("This was {}.", run.platform())];
-        remarks.extend(session.provider().remarks().iter().map(|remark| format!("{}.", first_large(remark))));
+        remarks.extend(
+            session.provider().remarks().iter().map(|remark| format!("{}.", first_large(remark))),
+        );
         remarks.extend(session.failed_pulls());
         remarks.extend(of_selection);
         remarks.push(format!("{}.\n{page}", first_large(&run.exit().reason)));
@@ -181,7 +215,11 @@ impl Demo {
             session.emit(Event::Remark(self.next_commands(style.width)));
         }
         session.finish();
-        let recorded = kept.recv().context("the recording is lost").map_err(Problem::from).and_then(|recording| self.keep(&recording));
+        let recorded = kept
+            .recv()
+            .context("the recording is lost")
+            .map_err(Problem::from)
+            .and_then(|recording| self.keep(&recording));
         session.close().and(written.map(drop)).and(recorded).map(|()| run.exit().exit)
     }
 
@@ -190,7 +228,10 @@ impl Demo {
         let (program, (system, id, _)) = (program(), tour().last().unwrap_or_default());
         let place = self.what.place.chosen_by();
         let command = |words: &[&str]| -> Vec<String> {
-            let words = [program.as_str()].into_iter().chain(words.iter().copied()).chain(place.iter().map(String::as_str));
+            let words = [program.as_str()]
+                .into_iter()
+                .chain(words.iter().copied())
+                .chain(place.iter().map(String::as_str));
             words.map(|word| shell_words(iter::once(word))).collect()
         };
         let verify = command(&["verify", "."]);
@@ -200,16 +241,21 @@ impl Demo {
             demo.insert(0, format!("{WITHOUT}=1"));
         }
         let [verify, demo] = [verify, demo].map(|words| continued(&words, width));
-        format!("Test your own manifests, in the root of their repository:\n{verify}\nWatch the failover step by step:\n{demo}")
+        format!(
+            "Test your own manifests, in the root of their repository:\n{verify}\nWatch the failover step by step:\n{demo}"
+        )
     }
 
     fn run_tour(session: &mut Session) -> Result<Vec<ScenarioResult>, Problem> {
         let mut cases = Vec::new();
         for (system, id, _) in tour() {
             let of_guarantee = Case::of(&session.subjects.all, 1, |guarantee, _| guarantee == id);
-            let Some(case) = of_guarantee.into_iter().min_by_key(|case| !case.is_tagged(TAG)) else {
+            let Some(case) = of_guarantee.into_iter().min_by_key(|case| !case.is_tagged(TAG))
+            else {
                 session.finish();
-                return Err(Problem::usage(format!("--tour needs {id}, which features/{system} lacks; restore it")));
+                return Err(Problem::usage(format!(
+                    "--tour needs {id}, which features/{system} lacks; restore it"
+                )));
             };
             cases.push(case);
         }
@@ -222,7 +268,8 @@ impl Demo {
         let scenes = self.scenes(session);
         let mut scenarios = Vec::new();
         let terminal = io::stdin().is_terminal();
-        let time = Duration::from_secs(self.pause.unwrap_or(if style.live { READING } else { 0 }).into());
+        let time =
+            Duration::from_secs(self.pause.unwrap_or(if style.live { READING } else { 0 }).into());
         let keys = terminal.then(|| BufReader::new(tokio::io::stdin()).lines());
         let mut reader = Reader { time, keys };
         for (number, case) in scenes.iter().enumerate() {
@@ -243,17 +290,22 @@ impl Demo {
 
     /// What is shown, in the order of the documents.
     fn scenes(&self, session: &Session) -> Vec<Case> {
-        let cases = Case::of(&session.subjects.all, 1, |guarantee, _| self.what.selection().takes(guarantee));
+        let cases = Case::of(&session.subjects.all, 1, |guarantee, _| {
+            self.what.selection().takes(guarantee)
+        });
         let cases = session.wait_for(Case::known_to_compose(cases));
-        let (chosen, others): (Vec<Case>, Vec<Case>) = cases.into_iter().partition(|case| case.is_tagged(TAG));
+        let (chosen, others): (Vec<Case>, Vec<Case>) =
+            cases.into_iter().partition(|case| case.is_tagged(TAG));
         if !chosen.is_empty() {
             return session.wait_for(Case::for_each_redis(chosen));
         }
         let mut scenes: Vec<Case> = Vec::new();
-        let breaks = |case: &Case| case.scenario.steps.iter().any(|step| step.keyword.trim() == "When");
+        let breaks =
+            |case: &Case| case.scenario.steps.iter().any(|step| step.keyword.trim() == "When");
         let (with_faults, quiet): (Vec<Case>, Vec<Case>) = others.into_iter().partition(breaks);
         for case in if with_faults.is_empty() { quiet } else { with_faults } {
-            if scenes.len() < SCENES && scenes.iter().all(|scene| scene.guarantee != case.guarantee) {
+            if scenes.len() < SCENES && scenes.iter().all(|scene| scene.guarantee != case.guarantee)
+            {
                 scenes.push(case);
             }
         }
@@ -263,10 +315,9 @@ impl Demo {
     /// Writes the page to hand over, and what else was asked for.
     fn report(&self, run: &Run, extras: Extras<'_>, folder: &Path) -> Result<PathBuf, Problem> {
         let page = ReportFile::of(&HTML, folder.join("report.html"));
-        self.reports
-            .iter()
-            .chain([&page])
-            .try_for_each(|report| report.write_text(&report.format.render_with(run, extras, &Style::PLAIN)))?;
+        self.reports.iter().chain([&page]).try_for_each(|report| {
+            report.write_text(&report.format.render_with(run, extras, &Style::PLAIN))
+        })?;
         Ok(page.path)
     }
 
@@ -274,7 +325,8 @@ impl Demo {
         for path in &self.record {
             let is_picture = path.extension().is_some_and(|extension| extension == "svg");
             let text = if is_picture { recording.picture() } else { recording.moments() };
-            fs::write(path, text).with_context(|| format!("the recording {} cannot be written", path.display()))?;
+            fs::write(path, text)
+                .with_context(|| format!("the recording {} cannot be written", path.display()))?;
         }
         Ok(())
     }

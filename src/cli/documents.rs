@@ -26,23 +26,37 @@ pub(super) type Documents = BTreeMap<String, Vec<Markdown>>;
 impl DocumentFlags {
     /// Reads the documents of the systems among `names`. The flag replaces those of the config file.
     pub(super) fn read(&self, config: &Config, names: &[String]) -> Result<Documents, Problem> {
-        let is_system = |name: &String| config.systems.own.contains_key(name) || config.built_ins.find(name).is_some();
+        let is_system = |name: &String| {
+            config.systems.own.contains_key(name) || config.built_ins.find(name).is_some()
+        };
         let mut files = config.systems.documents.clone();
         if let Some(name) = files.keys().find(|name| !is_system(name)) {
-            return Err(Problem::usage(format!("systems.{name} in the config file is not built in; add `features` and `manifests`")));
+            return Err(Problem::usage(format!(
+                "systems.{name} in the config file is not built in; add `features` and `manifests`"
+            )));
         }
         if !self.files.is_empty() {
             let [name] = names.iter().filter(|name| is_system(name)).collect::<Vec<_>>()[..] else {
-                return Err(Problem::usage("--document needs exactly one system: `verify SYSTEM --document FILE`"));
+                return Err(Problem::usage(
+                    "--document needs exactly one system: `verify SYSTEM --document FILE`",
+                ));
             };
             files.insert(name.clone(), self.files.clone());
         }
         let read = |(name, paths): (String, Vec<PathBuf>)| {
-            let paths: BTreeSet<PathBuf> = paths.iter().map(|path| path.strip_prefix(".").unwrap_or(path).to_owned()).collect();
-            let documents: anyhow::Result<_> = paths.iter().map(|path| Markdown::read(path)).collect();
+            let paths: BTreeSet<PathBuf> = paths
+                .iter()
+                .map(|path| path.strip_prefix(".").unwrap_or(path).to_owned())
+                .collect();
+            let documents: anyhow::Result<_> =
+                paths.iter().map(|path| Markdown::read(path)).collect();
             Ok((name, documents.map_err(|error| Problem::usage(format!("{error:#}")))?))
         };
-        files.into_iter().filter(|(name, paths)| names.contains(name) && !paths.is_empty()).map(read).collect()
+        files
+            .into_iter()
+            .filter(|(name, paths)| names.contains(name) && !paths.is_empty())
+            .map(read)
+            .collect()
     }
 
     /// The arguments that name them again.
@@ -53,13 +67,20 @@ impl DocumentFlags {
 
 pub(super) fn coverage(session: &Session, mut documents: Documents) -> Vec<Coverage> {
     let systems = session.subjects.all.iter().map(|subject| &subject.system);
-    systems.filter_map(|system| Some(Coverage::of(system, documents.remove(&system.name)?))).collect()
+    systems
+        .filter_map(|system| Some(Coverage::of(system, documents.remove(&system.name)?)))
+        .collect()
 }
 
 /// Removes the secrets that the run has met: a document may quote a password of the manifests.
 pub(super) fn redact(session: &Session, coverage: &mut [Coverage]) {
     for document in coverage.iter_mut().flat_map(|coverage| &mut coverage.documents) {
-        let of_sections = document.sections.iter_mut().flat_map(|section| [&mut section.heading, &mut section.body]);
-        of_sections.chain([&mut document.preamble]).for_each(|text| *text = session.redactor().source(text));
+        let of_sections = document
+            .sections
+            .iter_mut()
+            .flat_map(|section| [&mut section.heading, &mut section.body]);
+        of_sections
+            .chain([&mut document.preamble])
+            .for_each(|text| *text = session.redactor().source(text));
     }
 }

@@ -4,7 +4,9 @@ use crate::{scenario::selection::Choice, verdicts::survival::Event};
 use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 
 fn names() -> impl Iterator<Item = PossibleValue> {
-    Event::ALL.iter().map(|event| PossibleValue::new(event.name()).aliases(event.alias()).help(event.meaning()))
+    Event::ALL
+        .iter()
+        .map(|event| PossibleValue::new(event.name()).aliases(event.alias()).help(event.meaning()))
 }
 
 /// Takes the name of an event.
@@ -13,13 +15,17 @@ pub(super) fn event() -> impl TypedValueParser<Value = Event> {
 }
 
 fn names_and_groups() -> impl Iterator<Item = PossibleValue> {
-    let groups = [("default", "The events that run without --event."), ("all", "Every event that can happen to this Redis.")];
+    let groups = [
+        ("default", "The events that run without --event."),
+        ("all", "Every event that can happen to this Redis."),
+    ];
     names().chain(groups.map(|(name, help)| PossibleValue::new(name).help(help)))
 }
 
 /// The text of `--event` in `verify --help`. The list that clap makes would also fill five lines of `-h`.
 pub(super) fn long_help() -> String {
-    let mut lines = vec![String::from("Try only this event on the Redis of a path. Can be repeated.\n")];
+    let mut lines =
+        vec![String::from("Try only this event on the Redis of a path. Can be repeated.\n")];
     for value in names_and_groups() {
         lines.extend(value.get_help().map(|meaning| format!("- {}: {meaning}", value.get_name())));
     }

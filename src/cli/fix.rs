@@ -57,8 +57,10 @@ pub(super) struct Fix {
 
 impl Fix {
     pub(super) fn run(&self, arguments: &Arguments) -> Result<Exit, Problem> {
-        let runtime =
-            tokio::runtime::Builder::new_multi_thread().enable_all().build().context("the asynchronous runtime does not start")?;
+        let runtime = tokio::runtime::Builder::new_multi_thread()
+            .enable_all()
+            .build()
+            .context("the asynchronous runtime does not start")?;
         let (events, _nobody) = tokio::sync::mpsc::unbounded_channel();
         let cancel = cancelled_by_signals(&runtime, &events)?;
         let request = Request {

@@ -89,10 +89,16 @@ impl Gate {
         // Only the rendered charts show which values of `--set` are secrets.
         compared.command = self.command(arguments);
         // An error gets its reports too, or an older green comment would stay.
-        compared.changes.error = done.as_ref().err().map(|problem| Ending { exit: problem.exit, reason: format!("{:#}", problem.error) });
+        compared.changes.error = done
+            .as_ref()
+            .err()
+            .map(|problem| Ending { exit: problem.exit, reason: format!("{:#}", problem.error) });
         let is_interrupted = done.as_ref().is_err_and(|problem| problem.exit == Exit::Interrupted);
         let has_results = done.is_ok() || is_interrupted || compared.changes.has_regression();
-        if let Some(format) = CHANGE_FORMATS.iter().find(|format| format.name == self.format && (has_results || format.name != "text")) {
+        if let Some(format) = CHANGE_FORMATS
+            .iter()
+            .find(|format| format.name == self.format && (has_results || format.name != "text"))
+        {
             print(&(format.render)(&compared, &Style::of(&io::stdout(), arguments.color)))?;
         }
         if has_results && let Some(whole) = WholeReport::of_gate(&compared) {
@@ -102,8 +108,16 @@ impl Gate {
         written.fold(done, Result::and).map(|()| compared.changes.exit(self.strict).exit)
     }
 
-    fn compare(&self, arguments: &Arguments, here: &Path, compared: &mut Compared) -> Result<(), Problem> {
-        let runtime = Builder::new_multi_thread().enable_all().build().context("the asynchronous runtime does not start")?;
+    fn compare(
+        &self,
+        arguments: &Arguments,
+        here: &Path,
+        compared: &mut Compared,
+    ) -> Result<(), Problem> {
+        let runtime = Builder::new_multi_thread()
+            .enable_all()
+            .build()
+            .context("the asynchronous runtime does not start")?;
         let (events, _nobody) = unbounded_channel();
         let cancel = cancelled_by_signals(&runtime, &events)?;
         let request = Request {
@@ -135,10 +149,21 @@ impl Gate {
         let events: Vec<String> = self.events.iter().map(ToString::to_string).collect();
         let events = events.iter().flat_map(|event| ["--event", event]);
         let variables = self.variables.iter().flat_map(|name| ["--env", name]);
-        let flags =
-            [("--strict", self.strict), ("--staged", self.staged), ("--fail-fast", self.fail_fast), ("--trust-change", self.trust_change)];
+        let flags = [
+            ("--strict", self.strict),
+            ("--staged", self.staged),
+            ("--fail-fast", self.fail_fast),
+            ("--trust-change", self.trust_change),
+        ];
         let flags = flags.into_iter().filter_map(|(flag, is_set)| is_set.then_some(flag));
         let rest = options.iter().chain(what.names_given()).map(String::as_str);
-        command_line(["gate", "--base", &self.base].into_iter().chain(events).chain(variables).chain(flags).chain(rest))
+        command_line(
+            ["gate", "--base", &self.base]
+                .into_iter()
+                .chain(events)
+                .chain(variables)
+                .chain(flags)
+                .chain(rest),
+        )
     }
 }

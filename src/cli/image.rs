@@ -39,12 +39,16 @@ impl Image {
     /// Writes the archive, and says how it is loaded.
     pub(super) fn run(&self, arguments: &Arguments) -> Result<Exit, Problem> {
         let programs = Programs::new(BUILT_INS, &arguments.config()?.images);
-        let image = programs
-            .image(&self.reference)
-            .map_err(|unsupported| Problem { exit: Exit::Undecided, error: anyhow::Error::from(unsupported) })?;
-        let archived = archive::write(&image, &self.reference, self.tools.as_deref(), &self.output).map_err(anyhow::Error::from)?;
-        let with = image.fixture.map(|fixture| format!(", with fixture {fixture}")).unwrap_or_default();
-        let (name, file, megabytes) = (&archived.name, self.output.display(), archived.length.div_ceil(1_000_000));
+        let image = programs.image(&self.reference).map_err(|unsupported| Problem {
+            exit: Exit::Undecided,
+            error: anyhow::Error::from(unsupported),
+        })?;
+        let archived = archive::write(&image, &self.reference, self.tools.as_deref(), &self.output)
+            .map_err(anyhow::Error::from)?;
+        let with =
+            image.fixture.map(|fixture| format!(", with fixture {fixture}")).unwrap_or_default();
+        let (name, file, megabytes) =
+            (&archived.name, self.output.display(), archived.length.div_ceil(1_000_000));
         print(&format!(
             "{name}{with}: {file}, {megabytes} MB\n\
              load it: docker load --input {file} · kind load image-archive {file} · k3d image import {file}\n"

@@ -97,22 +97,40 @@ impl Images {
 }
 
 fn store() -> Result<Store, Problem> {
-    Ok(cache().and_then(|folder| Store::open(&folder)).context("the folder for images cannot be used")?)
+    Ok(cache()
+        .and_then(|folder| Store::open(&folder))
+        .context("the folder for images cannot be used")?)
 }
 
 /// Shows what is in the cache.
 pub(super) fn list(arguments: &Arguments) -> Result<Exit, Problem> {
     let limit = arguments.config()?.registries.cache_limit;
     let cached = store()?.list().context("the folder for images cannot be read")?;
-    let row = |name: &str, digest: &str, size: &str, used: &str, width: usize| format!("{name:width$}  {digest:12}  {size:>8}  {used}\n");
+    let row = |name: &str, digest: &str, size: &str, used: &str, width: usize| {
+        format!("{name:width$}  {digest:12}  {size:>8}  {used}\n")
+    };
     let width = cached.iter().map(|image| image.reference.len()).max().unwrap_or(0);
-    let mut text = if cached.is_empty() { String::new() } else { row("IMAGE", "DIGEST", "SIZE", "LAST USED (UTC)", width) };
+    let mut text = if cached.is_empty() {
+        String::new()
+    } else {
+        row("IMAGE", "DIGEST", "SIZE", "LAST USED (UTC)", width)
+    };
     for image in &cached {
         let digest: String = image.digest.trim_start_matches("sha256:").chars().take(12).collect();
-        text.push_str(&row(&image.reference, &digest, &size(image.bytes).to_string(), &written(image.used, "%Y-%m-%d %H:%M"), width));
+        text.push_str(&row(
+            &image.reference,
+            &digest,
+            &size(image.bytes).to_string(),
+            &written(image.used, "%Y-%m-%d %H:%M"),
+            width,
+        ));
     }
     let (folder, limit) = (cache().context("there is no folder for images")?, size(limit.as_u64()));
-    text.push_str(&format!("{} in {}, which keeps at most {limit}\n", plural(cached.len()), folder.display()));
+    text.push_str(&format!(
+        "{} in {}, which keeps at most {limit}\n",
+        plural(cached.len()),
+        folder.display()
+    ));
     print(&text)?;
     Ok(Exit::Conformant)
 }
@@ -123,9 +141,14 @@ fn plural(images: usize) -> String {
 
 fn pull(names: &[String], arguments: &Arguments) -> Result<Exit, Problem> {
     if is_without_registries() {
-        return Err(Problem::usage("REDIS_CONFORMANCE_WITHOUT_REGISTRY is set, so no image may be pulled"));
+        return Err(Problem::usage(
+            "REDIS_CONFORMANCE_WITHOUT_REGISTRY is set, so no image may be pulled",
+        ));
     }
-    let runtime = Builder::new_multi_thread().enable_all().build().context("the asynchronous runtime does not start")?;
+    let runtime = Builder::new_multi_thread()
+        .enable_all()
+        .build()
+        .context("the asynchronous runtime does not start")?;
     let (events, receiver) = unbounded_channel();
     let config = arguments.config()?;
     let programs = with_registries(&config, events.clone())?;
@@ -142,7 +165,9 @@ fn pull(names: &[String], arguments: &Arguments) -> Result<Exit, Problem> {
     let mut missing: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for (image, came) in pulled? {
         match came {
-            None => print(&format!("{image} is not pulled: a program of this machine runs in its place\n"))?,
+            None => print(&format!(
+                "{image} is not pulled: a program of this machine runs in its place\n"
+            ))?,
             Some(Ok(origin)) => print(&format!("{origin}\n"))?,
             Some(Err(reason)) => missing.entry(reason).or_default().push(image),
         }
@@ -172,8 +197,13 @@ async fn images(name: &str, config: &Config) -> Result<Vec<String>, Problem> {
     let path = Path::new(name);
     let is_system = config.systems.own.contains_key(name) || config.built_ins.find(name).is_some();
     if !is_system && !path.exists() {
-        let is_path = name.starts_with(['.', '/']) || path.extension().is_some_and(|extension| extension == "yaml" || extension == "yml");
-        return if is_path { Err(Problem::usage(format!("{name} does not exist"))) } else { Ok(vec![name.to_owned()]) };
+        let is_path = name.starts_with(['.', '/'])
+            || path.extension().is_some_and(|extension| extension == "yaml" || extension == "yml");
+        return if is_path {
+            Err(Problem::usage(format!("{name} does not exist")))
+        } else {
+            Ok(vec![name.to_owned()])
+        };
     }
 
     let needed = Selection::of_name(name, Trust::inherited()).images(config).await?;
@@ -189,7 +219,9 @@ fn load(archive: &Path) -> Result<Exit, Problem> {
     let loaded = if archive == Path::new("-") {
         store.load(io::stdin().lock())
     } else {
-        store.load(File::open(archive).with_context(|| format!("{} cannot be read", archive.display()))?)
+        store.load(
+            File::open(archive).with_context(|| format!("{} cannot be read", archive.display()))?,
+        )
     };
     print(&format!("{}\n", loaded.map_err(anyhow::Error::from)?.join("\n")))?;
     Ok(Exit::Conformant)
@@ -201,10 +233,14 @@ fn remove(images: &[String], all: bool) -> Result<Exit, Problem> {
     let unusable = "the folder for images cannot be changed";
     let (mut lines, mut done) = (Vec::new(), true);
     if all {
-        lines.extend(store.shrink(0).context(unusable)?.into_iter().map(|image| format!("removed {image}")));
+        lines.extend(
+            store.shrink(0).context(unusable)?.into_iter().map(|image| format!("removed {image}")),
+        );
         let left = store.list().context(unusable)?;
         done = left.is_empty();
-        lines.extend(left.iter().map(|image| format!("{} stays: a run uses images now", image.reference)));
+        lines.extend(
+            left.iter().map(|image| format!("{} stays: a run uses images now", image.reference)),
+        );
         if lines.is_empty() {
             lines.push("there are no images".to_owned());
         }
@@ -214,7 +250,9 @@ fn remove(images: &[String], all: bool) -> Result<Exit, Problem> {
         done &= removal == Removal::Removed;
         lines.push(match removal {
             Removal::Removed => format!("removed {image}"),
-            Removal::Absent => format!("{image} is not in the cache; `redis-conformance images ls` shows what is"),
+            Removal::Absent => {
+                format!("{image} is not in the cache; `redis-conformance images ls` shows what is")
+            }
             Removal::InUse | Removal::Busy => format!("{image} stays: a run uses images now"),
         });
     }

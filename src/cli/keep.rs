@@ -23,15 +23,21 @@ pub(super) fn hold(session: &Session, style: &Style) {
     }
     let nothing = kept.is_empty();
     let (scenarios, fronts) = session.wait_for(stays(&mut kept, &session.options));
-    let staying =
-        Staying { scenarios, let_go, most: MOST, process: node::started_by_user().or_else(|| i32::try_from(std::process::id()).ok()) };
+    let staying = Staying {
+        scenarios,
+        let_go,
+        most: MOST,
+        process: node::started_by_user().or_else(|| i32::try_from(std::process::id()).ok()),
+    };
     print_error(staying_text(&staying, style).trim_end());
     if nothing {
         return;
     }
     #[cfg(feature = "docker")]
     if let Some(container) = crate::targets::docker::container() {
-        print_error(&format!("run these commands in the container: docker exec -it {container} bash"));
+        print_error(&format!(
+            "run these commands in the container: docker exec -it {container} bash"
+        ));
     }
     session.wait_for(session.cancel.cancelled());
     drop(fronts);
@@ -45,15 +51,23 @@ async fn stays(kept: &mut [Kept], options: &LoadOptions) -> (Vec<Stay>, Vec<Fron
     for kept in kept {
         let mut ways = Vec::new();
         if let Some((target, redis)) = kept.look().await {
-            match Front::open_with(Arc::clone(&target), &env::temp_dir(), "kept", options.clone()).await {
+            match Front::open_with(Arc::clone(&target), &env::temp_dir(), "kept", options.clone())
+                .await
+            {
                 Ok(front) => {
                     ways.extend(by_kubectl(&front.kubectl(), redis.as_ref()));
                     fronts.push(front);
                 }
-                Err(error) => ways.push(Way { shows: "kubectl", command: Err(format!("{:#}", anyhow::Error::from(error))) }),
+                Err(error) => ways.push(Way {
+                    shows: "kubectl",
+                    command: Err(format!("{:#}", anyhow::Error::from(error))),
+                }),
             }
             if let Some(redis) = &redis {
-                let command = target.shell(redis).await.map_err(|error| format!("{:#}", anyhow::Error::from(error)));
+                let command = target
+                    .shell(redis)
+                    .await
+                    .map_err(|error| format!("{:#}", anyhow::Error::from(error)));
                 ways.push(Way { shows: "a shell there, as root", command });
             }
         }
@@ -67,9 +81,15 @@ fn by_kubectl(kubectl: &Path, redis: Option<&ContainerRef>) -> Vec<Way> {
     let way = |shows, words: String| Way { shows, command: Ok(format!("{kubectl} {words}")) };
     let mut ways = vec![way("all pods", "get pods -A".into())];
     if let Some(ContainerRef { namespace, pod, container }) = redis {
-        ways.push(way("the Redis pod and its events", format!("describe pod {pod} -n {namespace}")));
+        ways.push(way(
+            "the Redis pod and its events",
+            format!("describe pod {pod} -n {namespace}"),
+        ));
         ways.push(way("its log", format!("logs {pod} -c {container} -n {namespace}")));
-        ways.push(way("what Redis answers", format!("exec {pod} -c {container} -n {namespace} -- redis-cli INFO")));
+        ways.push(way(
+            "what Redis answers",
+            format!("exec {pod} -c {container} -n {namespace} -- redis-cli INFO"),
+        ));
     }
     ways
 }
@@ -77,11 +97,17 @@ fn by_kubectl(kubectl: &Path, redis: Option<&ContainerRef>) -> Vec<Way> {
 /// As a shell takes it for one word.
 fn quoted(path: &str) -> String {
     let plain = |letter: char| letter.is_ascii_alphanumeric() || "/._-+:@".contains(letter);
-    if path.chars().all(plain) { path.to_owned() } else { format!("'{}'", path.replace('\'', "'\\''")) }
+    if path.chars().all(plain) {
+        path.to_owned()
+    } else {
+        format!("'{}'", path.replace('\'', "'\\''"))
+    }
 }
 
 async fn down(kept: Vec<Kept>) {
-    for failure in join_all(kept.into_iter().map(Kept::down)).await.into_iter().filter_map(Result::err) {
+    for failure in
+        join_all(kept.into_iter().map(Kept::down)).await.into_iter().filter_map(Result::err)
+    {
         // The kernel takes what is left, at the end of the node.
         print_error(&format!("a kept scenario could not be removed: {failure}"));
     }
@@ -93,12 +119,22 @@ mod tests {
 
     #[test]
     fn command_lines_can_be_pasted_whatever_the_path() {
-        let redis = ContainerRef { namespace: "mcp".into(), pod: "redis-0".into(), container: "redis".into() };
+        let redis = ContainerRef {
+            namespace: "mcp".into(),
+            pod: "redis-0".into(),
+            container: "redis".into(),
+        };
         let ways = by_kubectl(Path::new("/tmp/a dir/it's/kubectl"), Some(&redis));
         let lines: Vec<String> = ways.into_iter().filter_map(|way| way.command.ok()).collect();
         assert_eq!(lines[0], r"'/tmp/a dir/it'\''s/kubectl' get pods -A");
-        assert_eq!(lines[3], r"'/tmp/a dir/it'\''s/kubectl' exec redis-0 -c redis -n mcp -- redis-cli INFO");
-        assert_eq!(quoted("/var/tmp/redis-conformance-0/run-1-2"), "/var/tmp/redis-conformance-0/run-1-2");
+        assert_eq!(
+            lines[3],
+            r"'/tmp/a dir/it'\''s/kubectl' exec redis-0 -c redis -n mcp -- redis-cli INFO"
+        );
+        assert_eq!(
+            quoted("/var/tmp/redis-conformance-0/run-1-2"),
+            "/var/tmp/redis-conformance-0/run-1-2"
+        );
     }
 
     #[test]

@@ -45,9 +45,19 @@ pub(super) struct List {
 
 impl List {
     pub(super) fn run(&self, arguments: &Arguments) -> Result<Exit, Problem> {
-        let inventory = inventory(&self.paths, &self.values, &self.charts, &arguments.config()?, OnBuildError::Stop)?;
-        let values = self.values.iter().flat_map(|file| ["--values".to_owned(), file.display().to_string()]);
-        let listing = Listing::of(&inventory, &values.chain(self.charts.charts().arguments(true)).collect::<Vec<_>>());
+        let inventory = inventory(
+            &self.paths,
+            &self.values,
+            &self.charts,
+            &arguments.config()?,
+            OnBuildError::Stop,
+        )?;
+        let values =
+            self.values.iter().flat_map(|file| ["--values".to_owned(), file.display().to_string()]);
+        let listing = Listing::of(
+            &inventory,
+            &values.chain(self.charts.charts().arguments(true)).collect::<Vec<_>>(),
+        );
         for format in LIST_FORMATS.iter().filter(|format| format.name == self.format) {
             print(&(format.render)(&listing, &Style::of(&io::stdout(), arguments.color)))?;
         }
@@ -62,11 +72,18 @@ pub(super) fn inventory(
     config: &Config,
     on_error: OnBuildError,
 ) -> Result<Inventory, Problem> {
-    let options = LoadOptions::new(charts.charts().options(values, &[], config), Trust::inherited());
-    let paths: Vec<PathBuf> = paths.iter().map(|path| if path.as_os_str() == "-" { STANDARD_INPUT.into() } else { path.clone() }).collect();
+    let options =
+        LoadOptions::new(charts.charts().options(values, &[], config), Trust::inherited());
+    let paths: Vec<PathBuf> = paths
+        .iter()
+        .map(|path| if path.as_os_str() == "-" { STANDARD_INPUT.into() } else { path.clone() })
+        .collect();
     runtime()?.block_on(Box::pin(Inventory::load(&paths, on_error, &options))).map_err(problem_of)
 }
 
 pub(super) fn runtime() -> anyhow::Result<tokio::runtime::Runtime> {
-    tokio::runtime::Builder::new_current_thread().enable_all().build().context("the asynchronous runtime does not start")
+    tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .context("the asynchronous runtime does not start")
 }

@@ -73,7 +73,14 @@ struct Arguments {
     command: Command,
 
     /// Use colour: auto, always or never. Auto obeys NO_COLOR.
-    #[arg(long, global = true, value_enum, value_name = "WHEN", default_value_t, hide_possible_values = true)]
+    #[arg(
+        long,
+        global = true,
+        value_enum,
+        value_name = "WHEN",
+        default_value_t,
+        hide_possible_values = true
+    )]
     #[arg(help_heading = headings::GLOBAL)]
     color: ColorWhen,
 
@@ -101,7 +108,9 @@ enum Command {
     Image(image::Image),
     Images(images::Images),
     /// Clean up after a killed run and restart stopped nodes.
-    #[command(after_help = "Other runs clean up after themselves. Exits with 3 if something could not be cleaned up.")]
+    #[command(
+        after_help = "Other runs clean up after themselves. Exits with 3 if something could not be cleaned up."
+    )]
     Clean,
     Completions(completions::Completions),
     /// Print the man page.
@@ -120,14 +129,19 @@ pub fn main() -> ExitCode {
     }
     logging();
     open_files::raise();
-    panics::caught(|| parse(env::args_os()).map_or_else(ExitCode::from, |arguments| arguments.outside())).unwrap_or(Exit::Bug.into())
+    panics::caught(|| {
+        parse(env::args_os()).map_or_else(ExitCode::from, |arguments| arguments.outside())
+    })
+    .unwrap_or(Exit::Bug.into())
 }
 
 /// What the node does: the same command once more, now for real.
 fn within(arguments: Vec<OsString>) -> ExitCode {
     logging();
-    let run =
-        || parse(iter::once(OsString::from("redis-conformance")).chain(arguments)).map_or_else(|exit| exit, |arguments| arguments.within());
+    let run = || {
+        parse(iter::once(OsString::from("redis-conformance")).chain(arguments))
+            .map_or_else(|exit| exit, |arguments| arguments.within())
+    };
     panics::caught(run).unwrap_or(Exit::Bug).into()
 }
 
@@ -160,7 +174,9 @@ impl Arguments {
         let done = match &self.command {
             Command::Verify(verify) if verify.dry_run => verify.dry_run(self).map(Into::into),
             Command::Verify(verify) => verify.check(self).and_then(|what| self.run(&what)),
-            Command::Mutate(mutate) => mutate.check(self).and_then(|()| self.run(&mutate.what.or_everything(&self.config()?))),
+            Command::Mutate(mutate) => mutate
+                .check(self)
+                .and_then(|()| self.run(&mutate.what.or_everything(&self.config()?))),
             Command::Demo(demo) => demo.check(self).and_then(|()| self.run(&demo.what())),
             Command::Gate(gate) => gate.run(self).map(Into::into),
             Command::Fix(fix) => fix.run(self).map(Into::into),
@@ -169,13 +185,17 @@ impl Arguments {
             Command::Init(init) => init.run(self).map(Into::into),
             Command::Explain(explain) => explain.run().map(|()| Exit::Conformant.into()),
             Command::Image(image) => image.run(self).map(Into::into),
-            Command::Images(images::Images { action: images::Action::Ls }) => images::list(self).map(Into::into),
+            Command::Images(images::Images { action: images::Action::Ls }) => {
+                images::list(self).map(Into::into)
+            }
             Command::Images(_) => self.config().and_then(|_| enter()),
             Command::Steps(steps) => steps.run(self, &style).map(|()| Exit::Conformant.into()),
             Command::Schema(schema) => schema.run().map(|()| Exit::Conformant.into()),
             Command::Doctor => doctor::run(self, &style).map(Into::into),
             Command::Clean => clean::run().map(Into::into),
-            Command::Completions(completions) => completions.run().map(|()| Exit::Conformant.into()),
+            Command::Completions(completions) => {
+                completions.run().map(|()| Exit::Conformant.into())
+            }
             Command::Man => completions::manual().map(|()| Exit::Conformant.into()),
         };
         match done {
@@ -221,8 +241,8 @@ impl Arguments {
     }
 
     fn config(&self) -> Result<Config, Problem> {
-        let mut config =
-            Config::find(self.config.as_deref(), Root::CURRENT).map_err(|error| Problem { exit: Exit::Usage, error: error.into() })?;
+        let mut config = Config::find(self.config.as_deref(), Root::CURRENT)
+            .map_err(|error| Problem { exit: Exit::Usage, error: error.into() })?;
         if let Command::Verify(verify) = &self.command {
             verify.replace_features(&mut config);
         }
@@ -252,13 +272,22 @@ fn describe(problem: &Problem) -> Exit {
 
 /// Debug output of our own, for our own bugs: `REDIS_CONFORMANCE_LOG=debug`.
 fn logging() {
-    let Some(levels) = env::var("REDIS_CONFORMANCE_LOG").ok().filter(|levels| !levels.is_empty()) else { return };
+    let Some(levels) = env::var("REDIS_CONFORMANCE_LOG").ok().filter(|levels| !levels.is_empty())
+    else {
+        return;
+    };
     let Ok(filter) = levels.parse::<Targets>() else {
-        return print_error("REDIS_CONFORMANCE_LOG is ignored: expected levels such as `debug` or `warn,redis_conformance=debug`");
+        return print_error(
+            "REDIS_CONFORMANCE_LOG is ignored: expected levels such as `debug` or `warn,redis_conformance=debug`",
+        );
     };
     // The finest output of this library has whole messages, with the passwords of tenants.
-    let has_messages = filter_fn(|metadata| *metadata.level() == Level::TRACE && metadata.target().starts_with("rmcp"));
-    let output = tracing_subscriber::fmt::layer().with_writer(io::stderr).with_filter(filter.and(has_messages.not()));
+    let has_messages = filter_fn(|metadata| {
+        *metadata.level() == Level::TRACE && metadata.target().starts_with("rmcp")
+    });
+    let output = tracing_subscriber::fmt::layer()
+        .with_writer(io::stderr)
+        .with_filter(filter.and(has_messages.not()));
     if tracing_subscriber::registry().with(output).try_init().is_err() {
         print_error("REDIS_CONFORMANCE_LOG is ignored: logging is set up already");
     }

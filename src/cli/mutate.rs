@@ -83,29 +83,56 @@ impl Mutate {
         let config = arguments.config()?;
         let selection = self.what(&config).selection();
         selection.check_applications()?;
-        let (own, others): (Vec<_>, Vec<_>) = selection.names(&config)?.into_iter().partition(|name| config.systems.own.contains_key(name));
+        let (own, others): (Vec<_>, Vec<_>) = selection
+            .names(&config)?
+            .into_iter()
+            .partition(|name| config.systems.own.contains_key(name));
         if !own.is_empty() && !others.is_empty() && !selection.names_given().is_empty() {
-            return Err(Problem::usage(format!("{} is your own system and {} is not; mutate them in separate runs", own[0], others[0])));
+            return Err(Problem::usage(format!(
+                "{} is your own system and {} is not; mutate them in separate runs",
+                own[0], others[0]
+            )));
         }
-        let (specific, general) = (BUILT_INS.mutants().map(|mutant| mutant.name), MISTAKES.iter().map(|mistake| mistake.mutant.name));
+        let (specific, general) = (
+            BUILT_INS.mutants().map(|mutant| mutant.name),
+            MISTAKES.iter().map(|mistake| mistake.mutant.name),
+        );
         let specific: Vec<&str> = specific.collect();
         let mut known: Vec<&str> = general.clone().filter(|_| !own.is_empty()).collect();
         known.extend(specific.iter().filter(|_| !others.is_empty()));
-        known.extend(self.mutants.iter().map(String::as_str).filter(|name| !own.is_empty() && Targeted::may_be_called(name)));
-        let is_unknown = |wanted: &&String| !known.contains(&wanted.as_str()) && !specific.contains(&wanted.as_str());
+        known.extend(
+            self.mutants
+                .iter()
+                .map(String::as_str)
+                .filter(|name| !own.is_empty() && Targeted::may_be_called(name)),
+        );
+        let is_unknown = |wanted: &&String| {
+            !known.contains(&wanted.as_str()) && !specific.contains(&wanted.as_str())
+        };
         let Some(wanted) = self.mutants.iter().find(is_unknown) else { return Ok(()) };
         if general.clone().any(|name| name == wanted) {
-            return Err(Problem::usage(format!("{wanted} is a mistake for a system of the config file; name one: mutate SYSTEM")));
+            return Err(Problem::usage(format!(
+                "{wanted} is a mistake for a system of the config file; name one: mutate SYSTEM"
+            )));
         }
         let near = near(wanted, known.iter().copied());
-        let hint = if near.is_empty() { known.join(", ") } else { format!("did you mean {}?", near.join(" or ")) };
+        let hint = if near.is_empty() {
+            known.join(", ")
+        } else {
+            format!("did you mean {}?", near.join(" or "))
+        };
         Err(Problem::usage(format!("there is no mutant {wanted}; {hint}")))
     }
 
     /// What is tested. A team's systems run the applications of the config file, as in `verify`.
     fn what(&self, config: &Config) -> What {
         let mut what = self.what.or_everything(config);
-        what.applications = if what.selection().names_given().iter().all(|name| config.systems.own.contains_key(name)) {
+        what.applications = if what
+            .selection()
+            .names_given()
+            .iter()
+            .all(|name| config.systems.own.contains_key(name))
+        {
             config.run_applications.clone()
         } else {
             Some(BUILT_INS.systems().filter_map(BuiltIn::worker).map(str::to_owned).collect())
@@ -121,8 +148,13 @@ impl Mutate {
     pub(super) fn run(&self, arguments: &Arguments) -> Result<Exit, Problem> {
         let config = arguments.config()?;
         let what = self.what(&config);
-        let mut session =
-            Session::open(&what, &config, |runtime, events| shown(runtime, events, arguments.color), false, Keeping::default())?;
+        let mut session = Session::open(
+            &what,
+            &config,
+            |runtime, events| shown(runtime, events, arguments.color),
+            false,
+            Keeping::default(),
+        )?;
         let notes = session.remarks();
         let evidence = nearby(session.folder());
 
@@ -134,7 +166,8 @@ impl Mutate {
             return Err(problem);
         }
         let mut run = self.run_experiments(&session, &trials, &challenges);
-        run.mutation.baseline.exemptions = self.what.selection().exemptions(&session.subjects, &config);
+        run.mutation.baseline.exemptions =
+            self.what.selection().exemptions(&session.subjects, &config);
 
         let took = session.finish();
         notes.iter().for_each(|note| print_error(&format!("note: {note}")));
@@ -148,34 +181,56 @@ impl Mutate {
     /// The mutants of the built-in systems and of the generic features.
     fn select_mutants(&self, session: &Session, config: &Config) -> Vec<Trial> {
         let selection = self.what.selection();
-        let mut trials = Trial::among(BUILT_INS, &session.subjects.all, |mutant| selection.takes(mutant.guarantee) && self.takes(mutant));
+        let mut trials = Trial::among(BUILT_INS, &session.subjects.all, |mutant| {
+            selection.takes(mutant.guarantee) && self.takes(mutant)
+        });
         trials.retain(|trial| !is_exempt(config, &trial.system, trial.mutant.guarantee));
         // A team's id may equal that of a built-in guarantee.
-        trials.retain(|trial| !config.systems.own.contains_key(&trial.system) || !self.mutants.is_empty());
-        trials.retain(|trial| fits_its_manifests(trial, session, !selection.names_given().is_empty()));
+        trials.retain(|trial| {
+            !config.systems.own.contains_key(&trial.system) || !self.mutants.is_empty()
+        });
+        trials.retain(|trial| {
+            fits_its_manifests(trial, session, !selection.names_given().is_empty())
+        });
         trials
     }
 
     /// The general mistakes and the targeted ones, for each system of the config file.
     fn select_mistakes(&self, session: &Session, config: &Config) -> Vec<Challenge> {
         let selection = self.what.selection();
-        let mistakes: Vec<&Mistake> = MISTAKES.iter().filter(|mistake| self.takes(&mistake.mutant)).collect();
+        let mistakes: Vec<&Mistake> =
+            MISTAKES.iter().filter(|mistake| self.takes(&mistake.mutant)).collect();
         let is_target_in_use = self.what.place.target == "cluster";
         let mut challenges = Vec::new();
-        for subject in session.subjects.all.iter().filter(|subject| config.systems.own.contains_key(&subject.system.name)) {
-            let mut cases = Case::of(std::slice::from_ref(subject), 1, |guarantee, _| selection.takes(guarantee));
+        for subject in session
+            .subjects
+            .all
+            .iter()
+            .filter(|subject| config.systems.own.contains_key(&subject.system.name))
+        {
+            let mut cases = Case::of(std::slice::from_ref(subject), 1, |guarantee, _| {
+                selection.takes(guarantee)
+            });
             cases.retain(|case| !is_exempt(config, &subject.system.name, &case.guarantee));
-            if cases.is_empty() || mistakes.is_empty() && !self.mutants.iter().any(|name| Targeted::may_be_called(name)) {
+            if cases.is_empty()
+                || mistakes.is_empty()
+                    && !self.mutants.iter().any(|name| Targeted::may_be_called(name))
+            {
                 continue;
             }
             let cases = session.wait_for(Case::for_each_redis(cases));
             challenges.push(match session.wait_for(subject.manifests()) {
                 Ok(set) => {
                     // They are numbered among all cases, so that a selection changes no name.
-                    let all = session.wait_for(Case::for_each_redis(Case::of(std::slice::from_ref(subject), 1, |_, _| true)));
+                    let all = session.wait_for(Case::for_each_redis(Case::of(
+                        std::slice::from_ref(subject),
+                        1,
+                        |_, _| true,
+                    )));
                     let mut targeted = Targeted::of(&all, &set);
                     targeted.retain(|targeted| {
-                        cases.iter().any(|case| case.guarantee == targeted.original.guarantee) && self.takes(targeted.mutant)
+                        cases.iter().any(|case| case.guarantee == targeted.original.guarantee)
+                            && self.takes(targeted.mutant)
                     });
                     Challenge::new(set, cases, &mistakes, targeted, is_target_in_use)
                 }
@@ -188,17 +243,29 @@ impl Mutate {
 
     /// The names of targeted mutants are known only once the manifests are read.
     fn check_targeted_names(&self, challenges: &[Challenge]) -> Result<(), Problem> {
-        let known: Vec<&str> =
-            challenges.iter().flat_map(Challenge::mutant_names).chain(BUILT_INS.mutants().map(|mutant| mutant.name)).collect();
-        match self.mutants.iter().find(|name| Targeted::may_be_called(name) && !known.contains(&name.as_str())) {
-            Some(name) => {
-                Err(Problem::usage(format!("the selected guarantees have no mutant {name}; a run without --mutant lists theirs")))
-            }
+        let known: Vec<&str> = challenges
+            .iter()
+            .flat_map(Challenge::mutant_names)
+            .chain(BUILT_INS.mutants().map(|mutant| mutant.name))
+            .collect();
+        match self
+            .mutants
+            .iter()
+            .find(|name| Targeted::may_be_called(name) && !known.contains(&name.as_str()))
+        {
+            Some(name) => Err(Problem::usage(format!(
+                "the selected guarantees have no mutant {name}; a run without --mutant lists theirs"
+            ))),
             None => Ok(()),
         }
     }
 
-    fn run_experiments(&self, session: &Session, trials: &[Trial], challenges: &[Challenge]) -> MutationRun {
+    fn run_experiments(
+        &self,
+        session: &Session,
+        trials: &[Trial],
+        challenges: &[Challenge],
+    ) -> MutationRun {
         let of_mutants = trials.iter().map(|trial| trial as &dyn Experiment);
         let of_mistakes = challenges.iter().map(|challenge| challenge as &dyn Experiment);
         let mut experiments = Experiments::new(of_mutants.chain(of_mistakes), session);
@@ -207,7 +274,12 @@ impl Mutate {
         run.mutation.baseline.scenarios = experiments.run_baseline(self.baseline == Baseline::Skip);
         let is_whole = self.what.selection().guarantees.is_empty();
         for challenge in challenges {
-            session.wait_for(add_other_findings(&mut run.mutation.baseline, challenge.subject(), session.redactor(), is_whole));
+            session.wait_for(add_other_findings(
+                &mut run.mutation.baseline,
+                challenge.subject(),
+                session.redactor(),
+                is_whole,
+            ));
         }
         experiments.run_changes(&mut run);
         run.mutation.baseline.remarks = session.provider().remarks();
@@ -225,8 +297,12 @@ impl Mutate {
 
     fn report(&self, run: &MutationRun, took: Duration, arguments: &Arguments) -> String {
         match self.format {
-            TableFormat::Text => mutation_run_text(run, took, &Style::of(&io::stdout(), arguments.color)),
-            TableFormat::Json => mutation_run_json(run, &self.what.place.target, took, crate::base::build::VERSION),
+            TableFormat::Text => {
+                mutation_run_text(run, took, &Style::of(&io::stdout(), arguments.color))
+            }
+            TableFormat::Json => {
+                mutation_run_json(run, &self.what.place.target, took, crate::base::build::VERSION)
+            }
         }
     }
 }
@@ -247,17 +323,21 @@ fn fits_its_manifests(trial: &Trial, session: &Session, is_named: bool) -> bool 
     }
     match (case.tagged_event().map(|event| event.spec().needs), &trial.mutant.change) {
         (Some(Needs::Any | Needs::OldManifests | Needs::Request | Needs::Restore), _) => {
-            let mut limited = BUILT_INS.systems().filter(|system| system.generic_mutants == GenericMutants::OfFailoverAndUses);
+            let mut limited = BUILT_INS
+                .systems()
+                .filter(|system| system.generic_mutants == GenericMutants::OfFailoverAndUses);
             is_named || limited.all(|system| system.manifests() != trial.system)
         }
         // The mutants of failover and of uses fit only some manifests.
-        (_, mutants::Change::Objects(change)) if case.is_generic() => {
-            session.wait_for(case.subject.manifests()).is_ok_and(|set| change(&mut set.as_ref().clone()))
-        }
+        (_, mutants::Change::Objects(change)) if case.is_generic() => session
+            .wait_for(case.subject.manifests())
+            .is_ok_and(|set| change(&mut set.as_ref().clone())),
         _ => true,
     }
 }
 
 fn has_example_worker(manifests: &str) -> bool {
-    BUILT_INS.systems().any(|system| system.worker().is_some() && system.generic_manifests() == manifests)
+    BUILT_INS
+        .systems()
+        .any(|system| system.worker().is_some() && system.generic_manifests() == manifests)
 }

@@ -72,19 +72,26 @@ fn report(panic: &PanicHookInfo<'_>) {
     }
     ANY.store(true, Ordering::Relaxed);
     let words = panic.payload_as_str().unwrap_or("a panic without words");
-    let arguments = without_values(env::args_os().map(|argument| argument.to_string_lossy().into_owned()));
+    let arguments =
+        without_values(env::args_os().map(|argument| argument.to_string_lossy().into_owned()));
     let text = format!(
         "redis-conformance {}\nat {at}\n{words}\narguments: {arguments:?}\n\n{}\n",
         crate::base::build::VERSION,
         Backtrace::force_capture()
     );
-    let folder = FOLDER.lock().unwrap_or_else(PoisonError::into_inner).clone().unwrap_or_else(env::temp_dir);
+    let folder =
+        FOLDER.lock().unwrap_or_else(PoisonError::into_inner).clone().unwrap_or_else(env::temp_dir);
     let path = folder.join(format!("redis-conformance-panic-{}.txt", process::id()));
     print_error(&format!("bug: {words} (at {at})"));
     match fs::write(&path, &text) {
-        Ok(()) => print_error(&format!("this is a bug in redis-conformance; please report it and attach {}", path.display())),
+        Ok(()) => print_error(&format!(
+            "this is a bug in redis-conformance; please report it and attach {}",
+            path.display()
+        )),
         Err(error) => {
-            print_error(&format!("this is a bug in redis-conformance; please report it with the following text ({error}):\n{text}"));
+            print_error(&format!(
+                "this is a bug in redis-conformance; please report it with the following text ({error}):\n{text}"
+            ));
         }
     }
 }
@@ -93,7 +100,8 @@ fn report(panic: &PanicHookInfo<'_>) {
 fn without_values(arguments: impl Iterator<Item = String>) -> Vec<String> {
     let mut follows_flag = false;
     let shown = |argument: String| {
-        let is_value = std::mem::replace(&mut follows_flag, argument == "--set") || argument.starts_with("--set=");
+        let is_value = std::mem::replace(&mut follows_flag, argument == "--set")
+            || argument.starts_with("--set=");
         if is_value { REDACTED.to_owned() } else { argument }
     };
     arguments.map(shown).collect()
@@ -106,7 +114,10 @@ mod tests {
     #[test]
     fn the_values_of_charts_are_left_out() {
         let arguments = ["verify", "--set", "login=a", "--set=login=b", "chart"].map(String::from);
-        assert_eq!(without_values(arguments.into_iter()), ["verify", "--set", REDACTED, REDACTED, "chart"]);
+        assert_eq!(
+            without_values(arguments.into_iter()),
+            ["verify", "--set", REDACTED, REDACTED, "chart"]
+        );
     }
 
     #[test]

@@ -22,14 +22,26 @@ use tokio_util::sync::CancellationToken;
 static INTERRUPT: LazyLock<CancellationToken> = LazyLock::new(CancellationToken::new);
 
 /// Shows events until the last one, on a thread of its own: a terminal that blocks must not stop the run.
-pub(super) fn shown(runtime: &Runtime, events: UnboundedReceiver<Event>, color: ColorWhen) -> anyhow::Result<JoinHandle<()>> {
+pub(super) fn shown(
+    runtime: &Runtime,
+    events: UnboundedReceiver<Event>,
+    color: ColorWhen,
+) -> anyhow::Result<JoinHandle<()>> {
     let style = Style::of(&io::stderr(), color);
-    on_thread(runtime, async move { show(events, Progress::new(style, Instant::now()), io::stderr()).await })
+    on_thread(runtime, async move {
+        show(events, Progress::new(style, Instant::now()), io::stderr()).await
+    })
 }
 
 /// Shows nothing, and tells the caller what a long run waits for.
-pub(super) fn waits_sent(runtime: &Runtime, events: UnboundedReceiver<Event>) -> anyhow::Result<JoinHandle<()>> {
-    on_thread(runtime, show(events, Waits(Progress::new(Style::PLAIN, Instant::now())), io::stdout()))
+pub(super) fn waits_sent(
+    runtime: &Runtime,
+    events: UnboundedReceiver<Event>,
+) -> anyhow::Result<JoinHandle<()>> {
+    on_thread(
+        runtime,
+        show(events, Waits(Progress::new(Style::PLAIN, Instant::now())), io::stdout()),
+    )
 }
 
 struct Waits(Progress);
@@ -54,10 +66,15 @@ impl Screen for Waits {
 }
 
 /// Does the work on a thread of its own.
-pub(super) fn on_thread(runtime: &Runtime, work: impl Future<Output = ()> + Send + 'static) -> anyhow::Result<JoinHandle<()>> {
+pub(super) fn on_thread(
+    runtime: &Runtime,
+    work: impl Future<Output = ()> + Send + 'static,
+) -> anyhow::Result<JoinHandle<()>> {
     let handle = runtime.handle().clone();
     let thread = thread::Builder::new().name("progress".into());
-    thread.spawn(move || handle.block_on(work)).context("the thread that shows progress does not start")
+    thread
+        .spawn(move || handle.block_on(work))
+        .context("the thread that shows progress does not start")
 }
 
 /// Ends the run as Ctrl-C does, also one that is still being prepared.
@@ -71,7 +88,10 @@ pub(super) fn interruption() -> CancellationToken {
 }
 
 /// Cancelled by the first signal that asks for the end, such as that of Ctrl-C.
-pub(super) fn cancelled_by_signals(runtime: &Runtime, events: &UnboundedSender<Event>) -> anyhow::Result<CancellationToken> {
+pub(super) fn cancelled_by_signals(
+    runtime: &Runtime,
+    events: &UnboundedSender<Event>,
+) -> anyhow::Result<CancellationToken> {
     let cancel = interruption();
     let _entered = runtime.enter();
     for kind in [SignalKind::interrupt(), SignalKind::terminate(), SignalKind::hangup()] {

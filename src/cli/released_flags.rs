@@ -34,8 +34,15 @@ pub(super) struct ReleasedFlags {
 
 impl ReleasedFlags {
     pub(super) fn comparison(&self) -> Comparison {
-        let (uses, unchanged, releases) = (self.uses.clone(), self.unchanged.clone(), self.render.clone());
-        Comparison { uses, unchanged, releases, is_old_supplied: self.from_supplied, ..Comparison::default() }
+        let (uses, unchanged, releases) =
+            (self.uses.clone(), self.unchanged.clone(), self.render.clone());
+        Comparison {
+            uses,
+            unchanged,
+            releases,
+            is_old_supplied: self.from_supplied,
+            ..Comparison::default()
+        }
     }
 
     pub(super) fn tests(&self) -> Option<TestFilter> {

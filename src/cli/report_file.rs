@@ -46,15 +46,21 @@ impl<T> ReportFile<T> {
     }
 
     pub(super) fn write_text(&self, text: &str) -> Result<(), Problem> {
-        Ok(fs::write(&self.path, text).with_context(|| format!("the report {} cannot be written", self.path.display()))?)
+        Ok(fs::write(&self.path, text)
+            .with_context(|| format!("the report {} cannot be written", self.path.display()))?)
     }
 }
 
 /// Reads the value of `--report`, which names one of these formats, such as the example.
-pub(super) fn among<T>(formats: &'static [Format<T>], example: &'static str) -> impl Fn(&str) -> Result<ReportFile<T>, String> + Clone {
+pub(super) fn among<T>(
+    formats: &'static [Format<T>],
+    example: &'static str,
+) -> impl Fn(&str) -> Result<ReportFile<T>, String> + Clone {
     move |text| {
         let known = || formats.iter().map(|format| format.name).collect::<Vec<_>>().join(", ");
-        let (name, path) = text.split_once('=').ok_or_else(|| format!("write FORMAT=FILE, such as {example}; formats are {}", known()))?;
+        let (name, path) = text.split_once('=').ok_or_else(|| {
+            format!("write FORMAT=FILE, such as {example}; formats are {}", known())
+        })?;
         let format = formats
             .iter()
             .find(|format| format.name == name)

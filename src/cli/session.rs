@@ -18,7 +18,9 @@ use crate::{
     scenario::{
         case::{Case, Demand, Provider, Rendered, operators},
         protocol::{Remark, RemarkKind, Results},
-        run::{Executor, Keeping, Kept, LimitsOf, OnResult, Runner, hiding_definitions, mark_untried},
+        run::{
+            Executor, Keeping, Kept, LimitsOf, OnResult, Runner, hiding_definitions, mark_untried,
+        },
         selection::Subjects,
         steps::own::rust_steps,
     },
@@ -89,11 +91,20 @@ impl Session {
         let clock = Clock::start();
         let (id, store) = what.open_evidence(Contents::Scenarios, clock)?;
         panics::keep_in(store.folder().to_path_buf());
-        let runtime = Builder::new_multi_thread().enable_all().on_thread_start(panics::claim_thread).build();
+        let runtime =
+            Builder::new_multi_thread().enable_all().on_thread_start(panics::claim_thread).build();
         let runtime = runtime.context("the asynchronous runtime does not start")?;
         let progress = show(&runtime, receiver)?;
         let cancel = cancelled_by_signals(&runtime, &events)?;
-        let runner = Runner { provider, jobs: what.jobs(), store, keeping, events, cancel: cancel.clone(), calm: Duration::ZERO };
+        let runner = Runner {
+            provider,
+            jobs: what.jobs(),
+            store,
+            keeping,
+            events,
+            cancel: cancel.clone(),
+            calm: Duration::ZERO,
+        };
         let options = what.selection().load_options(config);
         options.charts.teach_secrets(runner.store.redactor(), Root::CURRENT);
         let mut session = Self {
@@ -118,18 +129,27 @@ impl Session {
             session.finish();
             return Err(problem);
         }
-        session.manifests = session.subjects.all.iter().map(|subject| session.wait_for(subject.manifests())).collect();
+        session.manifests = session
+            .subjects
+            .all
+            .iter()
+            .map(|subject| session.wait_for(subject.manifests()))
+            .collect();
         Ok(session)
     }
 
     /// Ends the run before anything starts if manifests cannot be read: no guarantee can then be tested.
     fn read_manifests(&mut self, what: &What, config: &Config) -> Result<(), Problem> {
         let (selection, spare) = (what.selection(), self.folder().join("sources"));
-        let subjects = self.wait_for(self.cancel.run_until_cancelled(Box::pin(selection.subjects(config, &spare))));
+        let subjects = self.wait_for(
+            self.cancel.run_until_cancelled(Box::pin(selection.subjects(config, &spare))),
+        );
         self.subjects = subjects.ok_or_else(Problem::interrupted)??;
         for subject in &self.subjects.all {
-            if let Some(error) =
-                hiding_definitions(&subject.system, subject.options.root()).map_err(anyhow::Error::from)?.into_iter().next()
+            if let Some(error) = hiding_definitions(&subject.system, subject.options.root())
+                .map_err(anyhow::Error::from)?
+                .into_iter()
+                .next()
             {
                 return Err(anyhow::Error::from(error).into());
             }
@@ -140,7 +160,9 @@ impl Session {
             }
             subject.teach_secrets(self.runner.store.redactor());
             if let Some(Err(error)) = self.wait_for(subject.old()) {
-                return Err(anyhow::Error::new(error).context("the manifests of --from cannot be read").into());
+                return Err(anyhow::Error::new(error)
+                    .context("the manifests of --from cannot be read")
+                    .into());
             }
         }
         Ok(())
@@ -152,15 +174,20 @@ impl Session {
             return Ok(());
         }
         let provider = &self.runner.provider;
-        let (store, trees) = (&self.runner.store, Vec::from_iter(what.selection().with.into_iter().chain(what.selection().manifests())));
+        let (store, trees) = (
+            &self.runner.store,
+            Vec::from_iter(what.selection().with.into_iter().chain(what.selection().manifests())),
+        );
         let prepare = Box::pin(async {
             provider.prepare(&self.id, store.folder()).await?;
             for subject in self.subjects.all.iter_mut().filter(|_| !what.place.is_local()) {
-                *subject = operators::resolve(subject, provider.as_ref(), &trees, store.redactor()).await?;
+                *subject = operators::resolve(subject, provider.as_ref(), &trees, store.redactor())
+                    .await?;
             }
             anyhow::Ok(())
         });
-        let prepared = self.runtime.block_on(self.cancel.run_until_cancelled(prepare)).unwrap_or(Ok(()));
+        let prepared =
+            self.runtime.block_on(self.cancel.run_until_cancelled(prepare)).unwrap_or(Ok(()));
         prepared.map_err(|error| match self.runtime.block_on(provider.finish()) {
             Ok(()) => error.into(),
             Err(left) => error.context(format!("{left:#}")).into(),
@@ -174,7 +201,10 @@ impl Session {
 
     /// Tells the provider if a few nodes are enough from here on. The files do not show what an operator or a step in Rust needs.
     pub(super) fn announce(&self, demand: &Demand) {
-        if demand.fits_few_nodes() && rust_steps().is_empty() && !self.subjects.all.iter().any(|subject| subject.needs_operator()) {
+        if demand.fits_few_nodes()
+            && rust_steps().is_empty()
+            && !self.subjects.all.iter().any(|subject| subject.needs_operator())
+        {
             self.provider().needs_few_nodes();
         }
     }
@@ -196,13 +226,23 @@ impl Session {
             return Vec::new();
         }
         let name = |case: &Case| match case.tagged_event() {
-            Some(event) => event.alias().filter(|_| self.wait_for(case.subject.is_of_compose())).unwrap_or(event.name()).to_owned(),
+            Some(event) => event
+                .alias()
+                .filter(|_| self.wait_for(case.subject.is_of_compose()))
+                .unwrap_or(event.name())
+                .to_owned(),
             None => case.guarantee.clone(),
         };
         let selected = cases.iter().map(name).collect();
-        let started = Event::RunStarted { run_id: self.id.clone(), purpose, selected, jobs: self.runner.jobs };
+        let started = Event::RunStarted {
+            run_id: self.id.clone(),
+            purpose,
+            selected,
+            jobs: self.runner.jobs,
+        };
         send(&self.runner.events, started);
-        let mut results = LocalSet::new().block_on(&self.runtime, self.runner.run_reporting(cases, limits, finished));
+        let mut results = LocalSet::new()
+            .block_on(&self.runtime, self.runner.run_reporting(cases, limits, finished));
         // A side check can kill a mutant.
         if purpose == Purpose::Verify {
             mark_untried(cases, &mut results);
@@ -222,32 +262,64 @@ impl Session {
 
     /// What the scenarios came to, with what the reader must know of the run as a whole.
     pub(super) fn verdict(&self, scenarios: Vec<ScenarioResult>) -> Verdict {
-        let remarks =
-            self.provider().remarks().iter().map(|remark| self.runner.store.redactor().text(remark)).chain(self.remarks()).collect();
+        let remarks = self
+            .provider()
+            .remarks()
+            .iter()
+            .map(|remark| self.runner.store.redactor().text(remark))
+            .chain(self.remarks())
+            .collect();
         Verdict { scenarios, remarks, interrupted: self.interrupted(), ..Verdict::default() }
     }
 
     /// The verdict for a caller that compares it: the scenarios by guarantee, and each remark with its kind.
     pub(super) fn results(&self, verdict: &Verdict) -> Results {
-        let scenarios = verdict.guarantees().into_iter().flat_map(|guarantee| guarantee.scenarios).cloned().collect();
-        let remarks = verdict.remarks.iter().map(|text| Remark { text: text.clone(), kind: self.kind_of(text) }).collect();
+        let scenarios = verdict
+            .guarantees()
+            .into_iter()
+            .flat_map(|guarantee| guarantee.scenarios)
+            .cloned()
+            .collect();
+        let remarks = verdict
+            .remarks
+            .iter()
+            .map(|text| Remark { text: text.clone(), kind: self.kind_of(text) })
+            .collect();
         Results { scenarios, remarks, interrupted: verdict.interrupted }
     }
 
     /// Released types carry remarks as text, so each source keeps those that it gave.
     fn kind_of(&self, remark: &str) -> RemarkKind {
         let shown = |text: &str| self.redactor().text(text);
-        if self.options.trust.refusals().iter().any(|refusal| remark.contains(refusal) || remark.contains(&shown(refusal))) {
+        if self
+            .options
+            .trust
+            .refusals()
+            .iter()
+            .any(|refusal| remark.contains(refusal) || remark.contains(&shown(refusal)))
+        {
             return RemarkKind::Refusal;
         }
-        if let Some(replacement) = self.provider().replacements().into_iter().find(|one| shown(&one.remark) == remark) {
-            return if replacement.pull_failed { RemarkKind::FailedPull { image: replacement.image } } else { RemarkKind::StandIn };
+        if let Some(replacement) =
+            self.provider().replacements().into_iter().find(|one| shown(&one.remark) == remark)
+        {
+            return if replacement.pull_failed {
+                RemarkKind::FailedPull { image: replacement.image }
+            } else {
+                RemarkKind::StandIn
+            };
         }
         if remark == POLLED_LIMITS { RemarkKind::StandIn } else { RemarkKind::Note }
     }
 
     /// The run with all that a report says of it.
-    pub(super) fn run(&self, what: &What, config: Option<&Path>, took: Duration, verdict: Verdict) -> Run {
+    pub(super) fn run(
+        &self,
+        what: &What,
+        config: Option<&Path>,
+        took: Duration,
+        verdict: Verdict,
+    ) -> Run {
         Run {
             id: self.id.clone(),
             target: what.place.target.clone(),
@@ -269,7 +341,11 @@ impl Session {
         let selection = what.selection();
         let origins = self.subjects.all.iter().map(|subject| {
             let own = selection.of_system(&subject.system.name, &subject.config);
-            Origin::of(&subject.system, &subject.options, own.manifests.iter().chain(own.shared_files()))
+            Origin::of(
+                &subject.system,
+                &subject.options,
+                own.manifests.iter().chain(own.shared_files()),
+            )
         });
         origins.collect()
     }
@@ -295,7 +371,11 @@ impl Session {
     /// A remark for each stand-in that ran because a pull failed, also if a step started it beside the manifests.
     pub(super) fn failed_pulls(&self) -> Vec<String> {
         let replacements = self.provider().replacements();
-        replacements.iter().filter(|one| one.pull_failed).map(|one| self.redactor().text(&one.remark)).collect()
+        replacements
+            .iter()
+            .filter(|one| one.pull_failed)
+            .map(|one| self.redactor().text(&one.remark))
+            .collect()
     }
 
     /// Gives the remarks of the run so far, on any thread.
@@ -303,7 +383,8 @@ impl Session {
         let (provider, subjects) = (Arc::clone(&self.runner.provider), self.subjects.all.clone());
         let (first, redactor) = (self.remarks(), self.redactor().clone());
         move || {
-            let later = subjects.iter().flat_map(|subject| subject.remarks()).chain(provider.remarks());
+            let later =
+                subjects.iter().flat_map(|subject| subject.remarks()).chain(provider.remarks());
             later.map(|remark| redactor.text(&remark)).chain(first.iter().cloned()).collect()
         }
     }

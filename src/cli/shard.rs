@@ -30,9 +30,12 @@ impl FromStr for Shard {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let shard =
-            text.split_once('/').and_then(|(number, count)| Some(Self { number: number.parse().ok()?, count: count.parse().ok()? }));
-        shard.filter(|shard| (1..=shard.count).contains(&shard.number)).ok_or("expected K/N with K from 1 to N, such as 2/3")
+        let shard = text.split_once('/').and_then(|(number, count)| {
+            Some(Self { number: number.parse().ok()?, count: count.parse().ok()? })
+        });
+        shard
+            .filter(|shard| (1..=shard.count).contains(&shard.number))
+            .ok_or("expected K/N with K from 1 to N, such as 2/3")
     }
 }
 
@@ -44,8 +47,13 @@ impl fmt::Display for Shard {
 
 /// The flag that the variable of a test program stands for. An empty variable counts as unset.
 pub(super) fn flag_of_variable() -> Result<Option<String>, Problem> {
-    let Some(value) = env::var_os(VARIABLE).filter(|value| !value.is_empty()) else { return Ok(None) };
-    let shard = value.to_string_lossy().parse::<Shard>().map_err(|error| Problem::usage(format!("{VARIABLE} is {value:?}: {error}")))?;
+    let Some(value) = env::var_os(VARIABLE).filter(|value| !value.is_empty()) else {
+        return Ok(None);
+    };
+    let shard = value
+        .to_string_lossy()
+        .parse::<Shard>()
+        .map_err(|error| Problem::usage(format!("{VARIABLE} is {value:?}: {error}")))?;
     Ok(Some(format!("--shard={shard}")))
 }
 
@@ -73,11 +81,22 @@ impl Split {
     pub(super) async fn of(shard: Shard, cases: &[Case]) -> Option<Self> {
         let (mut loads, mut unread) = (BTreeMap::<Unit, Load>::new(), None);
         for case in cases {
-            loads.entry(unit(case)).or_default()[usize::from(case.is_tagged(VARIANT))] += load_of(case).await;
+            loads.entry(unit(case)).or_default()[usize::from(case.is_tagged(VARIANT))] +=
+                load_of(case).await;
             let error = case.subject.manifests().await.err().filter(|error| !error.is_a_finding());
-            let untested = case.subject.untested().iter().find(|untested| case.is_generic() && !untested.needs_operator);
-            let name = untested.map(|untested| &untested.subject).or(error.map(|_| &case.subject.system.name));
-            unread = unread.or_else(|| name.map(|name| format!("{name} cannot be tested, so other shards may split differently")));
+            let untested = case
+                .subject
+                .untested()
+                .iter()
+                .find(|untested| case.is_generic() && !untested.needs_operator);
+            let name = untested
+                .map(|untested| &untested.subject)
+                .or(error.map(|_| &case.subject.system.name));
+            unread = unread.or_else(|| {
+                name.map(|name| {
+                    format!("{name} cannot be tested, so other shards may split differently")
+                })
+            });
         }
         (!loads.is_empty()).then(|| Self { shard, numbers: assign(loads, shard.count), unread })
     }
@@ -89,7 +108,11 @@ impl Split {
 
     /// Removes the cases of the other shards, and returns them. The first shard gets the events that only an operator's objects allow.
     pub(super) fn take_others(&self, cases: &mut Vec<Case>) -> Vec<Case> {
-        cases.extract_if(.., |case| self.numbers.get(&unit(case)).copied().unwrap_or(1) != self.shard.number).collect()
+        cases
+            .extract_if(.., |case| {
+                self.numbers.get(&unit(case)).copied().unwrap_or(1) != self.shard.number
+            })
+            .collect()
     }
 
     /// What the verdict must know of the cases of the `others`.
@@ -98,10 +121,13 @@ impl Split {
         for case in others {
             let Some(event) = case.tagged_event() else { continue };
             let roles = case.subject.needed().await.ok().map(|(set, _)| Roles::of(&set));
-            let redis = roles.and_then(|roles| Some(roles.redis.get(case.redis.unwrap_or(0))?.server.id.workload.to_string()));
+            let redis = roles.and_then(|roles| {
+                Some(roles.redis.get(case.redis.unwrap_or(0))?.server.id.workload.to_string())
+            });
             elsewhere.insert((case.subject.system.name.clone(), redis.unwrap_or_default(), event));
         }
-        let is_empty = self.shard.number != 1 && !self.numbers.values().any(|number| *number == self.shard.number);
+        let is_empty = self.shard.number != 1
+            && !self.numbers.values().any(|number| *number == self.shard.number);
         ShardScope { name: self.shard.to_string(), is_empty, elsewhere }
     }
 }
@@ -123,7 +149,10 @@ fn assign<U: Ord>(loads: BTreeMap<U, Load>, count: usize) -> BTreeMap<U, usize> 
     units.sort_by_key(|(_, [ordinary, variants])| Reverse(ordinary + variants));
     let mut numbers = BTreeMap::new();
     for (unit, [ordinary, variants]) in units {
-        let least = shards.iter_mut().zip(1..).min_by_key(|(sum, _)| (sum[0] * ordinary + sum[1] * variants, sum[0] + sum[1]));
+        let least = shards
+            .iter_mut()
+            .zip(1..)
+            .min_by_key(|(sum, _)| (sum[0] * ordinary + sum[1] * variants, sum[0] + sum[1]));
         if let Some((sum, number)) = least {
             *sum = [sum[0] + ordinary, sum[1] + variants];
             numbers.insert(unit, number);
@@ -140,10 +169,14 @@ mod tests {
 
     /// The names of the scenarios of each shard.
     fn shards(planned: &[Case], found: &[Case], count: usize) -> Vec<Vec<String>> {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
+        let runtime =
+            tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
         let of_shard = |number| {
             let mut cases = found.to_vec();
-            runtime.block_on(Split::of(Shard { number, count }, planned)).expect("cases").take_others(&mut cases);
+            runtime
+                .block_on(Split::of(Shard { number, count }, planned))
+                .expect("cases")
+                .take_others(&mut cases);
             cases.iter().map(|case| case.scenario.name.clone()).collect()
         };
         (1..=count).map(of_shard).collect()
@@ -151,7 +184,10 @@ mod tests {
 
     fn case(guarantee: usize, number: usize, tag: &str) -> Case {
         let case = Case::sample(&format!("{guarantee}.{number}"), &[tag]);
-        let subject = Subject::new(System { manifests: "nothing-to-render.yaml".into(), ..case.subject.system.clone() });
+        let subject = Subject::new(System {
+            manifests: "nothing-to-render.yaml".into(),
+            ..case.subject.system.clone()
+        });
         Case { guarantee: format!("A-{guarantee}"), subject, ..case }
     }
 

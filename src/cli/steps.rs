@@ -81,9 +81,17 @@ pub(super) fn built_in() -> Vec<Listed> {
             known.keywords.push(phrase.keyword);
             continue;
         }
-        let (is_general, Phrase { keyword, expression, explanation, topic, place }) = (phrase.is_general(), phrase);
+        let (is_general, Phrase { keyword, expression, explanation, topic, place }) =
+            (phrase.is_general(), phrase);
         let place = format!("{}:{}", place.file.display(), place.line);
-        all.push(Listed { keywords: vec![keyword], expression, explanation: explanation.into(), topic, is_general, place });
+        all.push(Listed {
+            keywords: vec![keyword],
+            expression,
+            explanation: explanation.into(),
+            topic,
+            is_general,
+            place,
+        });
     }
     all
 }
@@ -91,12 +99,16 @@ pub(super) fn built_in() -> Vec<Listed> {
 /// The definitions of the systems in the config file. Someone who looks a step up may have a feature that is not finished.
 fn own(arguments: &Arguments) -> Vec<Listed> {
     let Ok(config) = arguments.config() else {
-        eprintln!("warning: your own steps are not listed, because the config file has an error; `verify --dry-run` shows it");
+        eprintln!(
+            "warning: your own steps are not listed, because the config file has an error; `verify --dry-run` shows it"
+        );
         return Vec::new();
     };
     let mut all = Vec::new();
     for (name, system) in &config.systems.own {
-        match Document::read_all(&system.features).and_then(|documents| definitions::of(&documents, Root::CURRENT)) {
+        match Document::read_all(&system.features)
+            .and_then(|documents| definitions::of(&documents, Root::CURRENT))
+        {
             Ok(found) => all.extend(found.into_iter().map(|definition| Listed {
                 place: format!("{}:{}", definition.place.file.display(), definition.place.line),
                 keywords: vec!["Given", "When", "Then"],
@@ -125,7 +137,8 @@ fn in_rust() -> impl Iterator<Item = Listed> {
 
 /// The types of parameters with forms that these steps use, also within other parameters.
 pub(super) fn parameters(steps: &[Listed]) -> Vec<&'static Type> {
-    let (mut texts, mut names): (Vec<&str>, _) = (steps.iter().map(|step| step.expression.as_str()).collect(), BTreeSet::new());
+    let (mut texts, mut names): (Vec<&str>, _) =
+        (steps.iter().map(|step| step.expression.as_str()).collect(), BTreeSet::new());
     while let Some(text) = texts.pop() {
         let used = GRAMMAR.0.iter().filter(|kind| text.contains(&format!("{{{}}}", kind.name)));
         texts.extend(used.filter(|kind| names.insert(kind.name)).flat_map(|kind| kind.forms));
@@ -135,15 +148,25 @@ pub(super) fn parameters(steps: &[Listed]) -> Vec<&'static Type> {
 
 /// The forms of a parameter for people.
 pub(super) fn forms(kind: &Type, quoted: impl Fn(&str) -> String) -> Vec<String> {
-    kind.forms.iter().map(|form| if form.is_empty() { "nothing".into() } else { quoted(form.trim()) }).collect()
+    kind.forms
+        .iter()
+        .map(|form| if form.is_empty() { "nothing".into() } else { quoted(form.trim()) })
+        .collect()
 }
 
 impl Steps {
     pub(super) fn run(&self, arguments: &Arguments, style: &Style) -> Result<(), Problem> {
-        let found: Vec<Listed> = built_in().into_iter().chain(own(arguments)).chain(in_rust()).filter(|step| self.takes(step)).collect();
+        let found: Vec<Listed> = built_in()
+            .into_iter()
+            .chain(own(arguments))
+            .chain(in_rust())
+            .filter(|step| self.takes(step))
+            .collect();
         if found.is_empty() {
             let words = self.words.join(" ");
-            return Err(Problem::usage(format!("no step contains {words:?}; `redis-conformance steps --all` lists all steps")));
+            return Err(Problem::usage(format!(
+                "no step contains {words:?}; `redis-conformance steps --all` lists all steps"
+            )));
         }
         print(&match self.format {
             Format::Text => self.render(&found, style),
@@ -157,18 +180,34 @@ impl Steps {
             return self.all || step.is_general;
         }
         let forms = GRAMMAR.choices(&step.expression).concat().join(" ");
-        let text = format!("{} {} {} {} {forms}", step.keywords.join(" "), step.expression, step.explanation, step.topic).to_lowercase();
+        let text = format!(
+            "{} {} {} {} {forms}",
+            step.keywords.join(" "),
+            step.expression,
+            step.explanation,
+            step.topic
+        )
+        .to_lowercase();
         self.words.iter().all(|word| text.contains(&word.to_lowercase()))
     }
 
     fn render(&self, steps: &[Listed], style: &Style) -> String {
-        let (mut text, quiet) = (String::new(), |text: &str| style.paint(Paint::Quiet, below(text, style.width)));
+        let (mut text, quiet) =
+            (String::new(), |text: &str| style.paint(Paint::Quiet, below(text, style.width)));
         for of_topic in steps.chunk_by(|one, other| one.topic == other.topic) {
             let gap = if text.is_empty() { "" } else { "\n" };
             let _ = writeln!(text, "{gap}{}", of_topic[0].topic);
             for Listed { keywords, expression, explanation, place, .. } in of_topic {
-                let explanation = if explanation.is_empty() { String::new() } else { quiet(explanation).to_string() };
-                let _ = writeln!(text, "  {} {expression}{explanation}", style.paint(Paint::Good, keywords.join("/")));
+                let explanation = if explanation.is_empty() {
+                    String::new()
+                } else {
+                    quiet(explanation).to_string()
+                };
+                let _ = writeln!(
+                    text,
+                    "  {} {expression}{explanation}",
+                    style.paint(Paint::Good, keywords.join("/"))
+                );
                 if self.places {
                     let _ = writeln!(text, "{INDENT}{}", style.paint(Paint::Quiet, place));
                 }
@@ -176,7 +215,12 @@ impl Steps {
         }
         for (number, kind) in parameters(steps).into_iter().enumerate() {
             let title = if number == 0 { "\nParameters\n" } else { "" };
-            let _ = writeln!(text, "{title}  {{{}}}{}", kind.name, quiet(&forms(kind, str::to_owned).join(" | ")));
+            let _ = writeln!(
+                text,
+                "{title}  {{{}}}{}",
+                kind.name,
+                quiet(&forms(kind, str::to_owned).join(" | "))
+            );
         }
         if !self.all && self.words.is_empty() {
             text.push_str("\n`redis-conformance steps --all` also lists the special steps.\n");
@@ -191,14 +235,17 @@ fn as_json(steps: &[Listed]) -> Value {
         json!({ "keywords": keywords, "expression": expression, "explanation": explanation, "topic": topic, "general": is_general })
     };
     let own_types = GRAMMAR.0.iter().filter(|kind| !OF_CUCUMBER.contains(&kind.name));
-    let parameters = own_types.map(|kind| json!({ "name": kind.name, "regexp": GRAMMAR.pattern(kind), "forms": kind.forms }));
+    let parameters = own_types.map(
+        |kind| json!({ "name": kind.name, "regexp": GRAMMAR.pattern(kind), "forms": kind.forms }),
+    );
     json!({ "schema": 1, "steps": Value::from_iter(steps.iter().map(step)), "parameters": Value::from_iter(parameters) })
 }
 
 /// Step definitions without code, from which the language server learns the steps.
 fn as_typescript(steps: &[Listed]) -> String {
-    let mut text =
-        String::from("// Made by `redis-conformance steps --format cucumber`, for editors. Nothing runs it.\n// @ts-nocheck\n\n");
+    let mut text = String::from(
+        "// Made by `redis-conformance steps --format cucumber`, for editors. Nothing runs it.\n// @ts-nocheck\n\n",
+    );
     for (name, pattern) in PATTERNS.iter() {
         let _ = writeln!(text, "defineParameterType({{ name: '{name}', regexp: /{pattern}/ }});");
     }
@@ -206,9 +253,19 @@ fn as_typescript(steps: &[Listed]) -> String {
         let _ = writeln!(text, "\n// {}", step.explanation);
         // Each form appears once, so that it is offered. The expression itself matches all combinations.
         let choices = GRAMMAR.choices(&step.expression);
-        let variations = choices.iter().enumerate().flat_map(|(number, forms)| forms.iter().map(move |form| (number, *form)));
-        let spelled = |(number, form)| GRAMMAR.spelled(&step.expression, |other, forms| if other == number { form } else { forms[0] });
-        for expression in variations.map(spelled).chain([step.expression.clone()]).collect::<BTreeSet<_>>() {
+        let variations = choices
+            .iter()
+            .enumerate()
+            .flat_map(|(number, forms)| forms.iter().map(move |form| (number, *form)));
+        let spelled = |(number, form)| {
+            GRAMMAR.spelled(
+                &step.expression,
+                |other, forms| if other == number { form } else { forms[0] },
+            )
+        };
+        for expression in
+            variations.map(spelled).chain([step.expression.clone()]).collect::<BTreeSet<_>>()
+        {
             let _ = writeln!(text, "{}({}, () => {{}});", step.keywords[0], json!(expression));
         }
     }

@@ -16,7 +16,9 @@ use crate::{
     targets::image::cache,
 };
 use clap::Args;
-use std::{collections::BTreeMap, convert::Infallible, path::PathBuf, thread::available_parallelism};
+use std::{
+    collections::BTreeMap, convert::Infallible, path::PathBuf, thread::available_parallelism,
+};
 
 /// The default of `--evidence`.
 pub(super) const EVIDENCE: &str = ".redis-conformance/evidence";
@@ -99,7 +101,8 @@ fn given<T: for<'a> From<&'a str>>(text: &str) -> Result<T, Infallible> {
 }
 
 pub(super) fn jobs(place: &Place) -> u16 {
-    let cores = available_parallelism().map_or(1, |cores| u16::try_from(cores.get()).unwrap_or(u16::MAX));
+    let cores =
+        available_parallelism().map_or(1, |cores| u16::try_from(cores.get()).unwrap_or(u16::MAX));
     match place.target.as_str() {
         // They wait more than they work, and share one disk: the more there are, the likelier a Sentinel waits two seconds for it, and then
         // takes part in no failover for thirty. With 16 for each core that happened now and then.
@@ -124,7 +127,9 @@ impl What {
         }
 
         let systems = BUILT_INS.names().map(ToOwned::to_owned);
-        let generic = BUILT_INS.systems().filter(|system| system.generic_mutants != GenericMutants::None && is_checkout(Root::CURRENT));
+        let generic = BUILT_INS.systems().filter(|system| {
+            system.generic_mutants != GenericMutants::None && is_checkout(Root::CURRENT)
+        });
         let generic = generic.map(BuiltIn::generic_manifests);
         Self { names: systems.chain(generic).collect(), ..self.clone() }
     }
@@ -136,13 +141,23 @@ impl What {
     /// The folder of `--evidence`, or another one with a warning if it holds evidence of another user and cannot be written.
     pub(super) fn evidence_root(&self) -> anyhow::Result<PathBuf> {
         let spare = cache().ok().map(|images| images.with_file_name("evidence"));
-        let Some(root) = replacement_for(&self.evidence, spare)? else { return Ok(self.evidence.clone()) };
-        print_error(&format!("warning: {} belongs to another user; evidence goes to {}", self.evidence.display(), root.display()));
+        let Some(root) = replacement_for(&self.evidence, spare)? else {
+            return Ok(self.evidence.clone());
+        };
+        print_error(&format!(
+            "warning: {} belongs to another user; evidence goes to {}",
+            self.evidence.display(),
+            root.display()
+        ));
         Ok(root)
     }
 
     /// Makes the evidence folder of a new run, and returns it with the id of the run.
-    pub(super) fn open_evidence(&self, contents: Contents, clock: Clock) -> anyhow::Result<(String, Store)> {
+    pub(super) fn open_evidence(
+        &self,
+        contents: Contents,
+        clock: Clock,
+    ) -> anyhow::Result<(String, Store)> {
         let root = self.evidence_root()?;
         let id = reserve_run(&root, clock)?;
         let store = Store::open_for(contents, &root, &id, clock)?;
@@ -156,7 +171,8 @@ impl What {
 
     /// The same for the current folder, if it names nothing and the config file has no system.
     pub(super) fn or_here(&self, config: &Config) -> Self {
-        let is_open = self.names.is_empty() && self.manifests.is_empty() && config.systems.sources.is_empty();
+        let is_open =
+            self.names.is_empty() && self.manifests.is_empty() && config.systems.sources.is_empty();
         Self { names: if is_open { vec![".".into()] } else { self.names.clone() }, ..self.clone() }
     }
 
@@ -165,14 +181,25 @@ impl What {
         if !self.names.is_empty() || !self.manifests.is_empty() {
             return self.clone();
         }
-        let of_systems = config.systems.sources.values().filter_map(|source| source.manifests.last());
+        let of_systems =
+            config.systems.sources.values().filter_map(|source| source.manifests.last());
         let paths = config.limits.keys().chain(of_systems).filter(|path| path.exists());
-        let paths: BTreeMap<PathBuf, &PathBuf> = paths.map(|path| (path.canonicalize().unwrap_or_else(|_| path.clone()), path)).collect();
-        let outermost = paths.iter().filter(|(real, _)| !real.ancestors().skip(1).any(|parent| paths.contains_key(parent)));
-        let is_system = |name: &str| config.systems.own.contains_key(name) || BUILT_INS.find(name).is_some();
-        let paths =
-            outermost.map(|(_, path)| path.display().to_string()).map(|path| if is_system(&path) { format!("./{path}") } else { path });
-        Self { is_configured: true, ..self.with_names(config.systems.sources.keys().cloned().chain(paths).collect()) }.or_here(config)
+        let paths: BTreeMap<PathBuf, &PathBuf> = paths
+            .map(|path| (path.canonicalize().unwrap_or_else(|_| path.clone()), path))
+            .collect();
+        let outermost = paths
+            .iter()
+            .filter(|(real, _)| !real.ancestors().skip(1).any(|parent| paths.contains_key(parent)));
+        let is_system =
+            |name: &str| config.systems.own.contains_key(name) || BUILT_INS.find(name).is_some();
+        let paths = outermost
+            .map(|(_, path)| path.display().to_string())
+            .map(|path| if is_system(&path) { format!("./{path}") } else { path });
+        Self {
+            is_configured: true,
+            ..self.with_names(config.systems.sources.keys().cloned().chain(paths).collect())
+        }
+        .or_here(config)
     }
 
     pub(super) fn selection(&self) -> Selection {

@@ -11,7 +11,9 @@ use std::path::Path;
 /// Saves it in the evidence folder of its run.
 pub(super) fn save(report: &WholeReport, folder: &Path) {
     match report.save(folder) {
-        Ok(paths) => paths.iter().for_each(|path| print_error(&format!("report: {}", nearby(path)))),
+        Ok(paths) => {
+            paths.iter().for_each(|path| print_error(&format!("report: {}", nearby(path))))
+        }
         Err(error) => warn(&anyhow::Error::from(error)),
     }
 }

@@ -1,6 +1,9 @@
 //! What a command still tells the user on a machine that cannot run pods: the predictions of `check`.
 
-use super::{Arguments, Command, Problem, check::predict, list::runtime, output::print_error, target, what::What};
+use super::{
+    Arguments, Command, Problem, check::predict, list::runtime, output::print_error, target,
+    what::What,
+};
 use crate::{
     config_file::Config,
     manifest::inventory::{Inventory, OnBuildError},
@@ -22,7 +25,9 @@ pub(super) fn explain(arguments: &Arguments) {
     if what.place.target != "local" || target::check(&what.place).is_ok() {
         return;
     }
-    print_error("\nNothing was tested. `redis-conformance check` needs no pods: it predicts problems from the files.");
+    print_error(
+        "\nNothing was tested. `redis-conformance check` needs no pods: it predicts problems from the files.",
+    );
     if may_read && let Err(problem) = print_predictions(arguments, &what) {
         print_error(&problem.describe());
     }
@@ -31,9 +36,11 @@ pub(super) fn explain(arguments: &Arguments) {
 fn print_predictions(arguments: &Arguments, what: &What) -> Result<(), Problem> {
     let config = arguments.config()?;
     let all = Selection { old: None, ..what.or_here(&config).selection() };
-    let (systems, others): (Vec<_>, Vec<_>) = all.names(&config)?.into_iter().partition(|name| config.systems.sources.contains_key(name));
+    let (systems, others): (Vec<_>, Vec<_>) =
+        all.names(&config)?.into_iter().partition(|name| config.systems.sources.contains_key(name));
     let without_names = Selection { names: Vec::new(), ..all.clone() };
-    let mut selections: Vec<_> = systems.iter().map(|name| without_names.of_system(name, &config)).collect();
+    let mut selections: Vec<_> =
+        systems.iter().map(|name| without_names.of_system(name, &config)).collect();
     if !others.is_empty() {
         selections.push(Selection { names: others, ..all });
     }
@@ -43,7 +50,9 @@ fn print_predictions(arguments: &Arguments, what: &What) -> Result<(), Problem> 
             continue;
         }
         let options = selection.load_options(&config);
-        let inventory = runtime()?.block_on(Box::pin(Inventory::load(&paths, OnBuildError::RepairCopy, &options))).map_err(problem_of)?;
+        let inventory = runtime()?
+            .block_on(Box::pin(Inventory::load(&paths, OnBuildError::RepairCopy, &options)))
+            .map_err(problem_of)?;
         let mut predicted = predict(inventory, &config)?;
         predicted.verbose = matches!(&arguments.command, Command::Verify(verify) if verify.verbose);
         print_error(predictions(&predicted, &Style::PLAIN).trim_end());

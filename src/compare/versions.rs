@@ -65,13 +65,22 @@ impl Repository {
             return Err(VersionError::NoRepository(words(&output)));
         }
         let mut lines = output.stdout.split(|byte| *byte == b'\n').map(path);
-        Ok(Self { top: lines.next().unwrap_or_default(), below: lines.next().unwrap_or_default(), is_submodule: false })
+        Ok(Self {
+            top: lines.next().unwrap_or_default(),
+            below: lines.next().unwrap_or_default(),
+            is_submodule: false,
+        })
     }
 
     fn git(&self, arguments: &[&str]) -> Command {
         let mut command = Command::new("git");
         // Names as they are, and no question that nobody answers.
-        command.arg("-C").arg(&self.top).args(["-c", "core.quotePath=false"]).args(arguments).env("GIT_TERMINAL_PROMPT", "0");
+        command
+            .arg("-C")
+            .arg(&self.top)
+            .args(["-c", "core.quotePath=false"])
+            .args(arguments)
+            .env("GIT_TERMINAL_PROMPT", "0");
         if self.is_submodule {
             for name in ["GIT_DIR", "GIT_WORK_TREE", INDEX] {
                 command.env_remove(name);
@@ -89,14 +98,23 @@ impl Repository {
     /// # Errors
     /// There is none here.
     pub fn commit(&self, name: &str) -> Result<String, VersionError> {
-        let found = self.answer(&["rev-parse", "--verify", "--quiet", "--end-of-options", &format!("{name}^{{commit}}")]);
+        let found = self.answer(&[
+            "rev-parse",
+            "--verify",
+            "--quiet",
+            "--end-of-options",
+            &format!("{name}^{{commit}}"),
+        ]);
         found.map(|id| text(&id)).map_err(|_| VersionError::Unknown(name.to_owned()))
     }
 
     /// Where two commits part; `None` where that is unknown, as in a shallow clone.
     #[must_use]
     pub fn fork(&self, one: &str, other: &str) -> Option<String> {
-        self.answer(&["merge-base", one, other]).ok().map(|id| text(&id)).filter(|id| !id.is_empty())
+        self.answer(&["merge-base", one, other])
+            .ok()
+            .map(|id| text(&id))
+            .filter(|id| !id.is_empty())
     }
 
     /// What `git commit` would commit.
@@ -120,12 +138,16 @@ impl Repository {
     /// # Errors
     /// Git does not say.
     pub fn changed(&self, from: &str, to: &str) -> Result<Vec<PathBuf>, VersionError> {
-        Ok(names(&self.answer(&["diff", "--name-only", "--no-renames", "-z", from, to])?).map(path).collect())
+        Ok(names(&self.answer(&["diff", "--name-only", "--no-renames", "-z", from, to])?)
+            .map(path)
+            .collect())
     }
 
     /// The files of this name that git knows, in any folder.
     pub(crate) fn files_named(&self, name: &str) -> Result<Vec<PathBuf>, VersionError> {
-        Ok(names(&self.answer(&["ls-files", "-z", "--", &format!(":(glob)**/{name}")])?).map(path).collect())
+        Ok(names(&self.answer(&["ls-files", "-z", "--", &format!(":(glob)**/{name}")])?)
+            .map(path)
+            .collect())
     }
 
     /// Whether nothing was ever committed.
@@ -153,20 +175,33 @@ impl Repository {
         done(self.git(&["read-tree", "--end-of-options", version]).env(INDEX, &index))?;
         let mut prefix = folder.as_os_str().to_owned();
         prefix.push("/");
-        done(self.git(&["checkout-index", "--all", "--force"]).arg("--prefix").arg(&prefix).env(INDEX, &index))?;
+        done(
+            self.git(&["checkout-index", "--all", "--force"])
+                .arg("--prefix")
+                .arg(&prefix)
+                .env(INDEX, &index),
+        )?;
         let mut left_out = Vec::new();
         for entry in names(&done(self.git(&["ls-files", "--stage", "-z"]).env(INDEX, &index))?) {
             // `MODE ID STAGE<tab>PATH`
             let mut parts = entry.splitn(2, |byte| *byte == b'\t');
-            let (about, name) = (text(parts.next().unwrap_or_default()), path(parts.next().unwrap_or_default()));
+            let (about, name) =
+                (text(parts.next().unwrap_or_default()), path(parts.next().unwrap_or_default()));
             let there = folder.join(&name);
             match about.split_once(' ') {
                 Some((SUBMODULE, rest)) => {
                     let id = rest.split(' ').next().unwrap_or_default();
-                    let module = Self { top: self.top.join(&name), below: PathBuf::new(), is_submodule: true };
+                    let module = Self {
+                        top: self.top.join(&name),
+                        below: PathBuf::new(),
+                        is_submodule: true,
+                    };
                     if module.top.join(".git").exists() && module.commit(id).is_ok() {
                         let inner = module.write(id, &there)?;
-                        left_out.extend(inner.into_iter().map(|left_out| LeftOut { path: name.join(&left_out.path), ..left_out }));
+                        left_out.extend(inner.into_iter().map(|left_out| LeftOut {
+                            path: name.join(&left_out.path),
+                            ..left_out
+                        }));
                     } else {
                         left_out
                             .push(LeftOut { path: name, why: "is a submodule that is not here: get it by `git submodule update --init`" });
@@ -175,7 +210,10 @@ impl Repository {
                 // The files of this machine are no part of the version.
                 Some((LINK, _)) if leads_out(&there, folder)? => {
                     fs::remove_file(&there)?;
-                    left_out.push(LeftOut { path: name, why: "is a link that leads out of the repository, and was not followed" });
+                    left_out.push(LeftOut {
+                        path: name,
+                        why: "is a link that leads out of the repository, and was not followed",
+                    });
                 }
                 _ => {}
             }

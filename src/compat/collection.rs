@@ -57,7 +57,8 @@ impl cucumber::World for World {
 
 fn call_or_panic(world: &mut World, Context { step, .. }: Context) -> LocalBoxFuture<'_, ()> {
     Box::pin(async move {
-        let bound = BoundStep::of(&step).ok().flatten().expect("the collection has found one function");
+        let bound =
+            BoundStep::of(&step).ok().flatten().expect("the collection has found one function");
         if let Err(failure) = bound.call(world).await {
             let text = failure.to_string();
             // Outside `within_scenario`, the caller wants only the text.

@@ -32,9 +32,35 @@ type Engine = crate::config_file::Config;
 
 impl From<Engine> for Config {
     fn from(config: Engine) -> Self {
-        let Engine { accept, clients, data_budget, data_size, images, mcp, registries, limits, uses, all_findings, real_time, .. } = config;
+        let Engine {
+            accept,
+            clients,
+            data_budget,
+            data_size,
+            images,
+            mcp,
+            registries,
+            limits,
+            uses,
+            all_findings,
+            real_time,
+            ..
+        } = config;
         let systems = config.systems.own;
-        Self { accept, clients, data_budget, data_size, images, mcp, registries, systems, limits, uses, all_findings, real_time }
+        Self {
+            accept,
+            clients,
+            data_budget,
+            data_size,
+            images,
+            mcp,
+            registries,
+            systems,
+            limits,
+            uses,
+            all_findings,
+            real_time,
+        }
     }
 }
 

@@ -19,7 +19,11 @@ use std::path::PathBuf;
 impl Runner {
     /// Runs all cases, and gives their results in the order of the cases. It must be polled on one thread.
     pub async fn run(&self, cases: &[Case]) -> Vec<ScenarioResult> {
-        self.run_reporting(cases, &|_, _| Limits::default(), &mut |_, _| {}).await.into_iter().map(Into::into).collect()
+        self.run_reporting(cases, &|_, _| Limits::default(), &mut |_, _| {})
+            .await
+            .into_iter()
+            .map(Into::into)
+            .collect()
     }
 }
 
@@ -27,7 +31,8 @@ impl Trial {
     /// What became of the mutant, given the results of its baseline and of itself.
     #[must_use]
     pub fn result(&self, baseline: &[ScenarioResult], mutated: &[ScenarioResult]) -> MutantResult {
-        let [baseline, mutated] = [baseline, mutated].map(|results| results.iter().map(ScenarioResult::engine).collect::<Vec<_>>());
+        let [baseline, mutated] = [baseline, mutated]
+            .map(|results| results.iter().map(ScenarioResult::engine).collect::<Vec<_>>());
         self.judge(&baseline, &mutated)
     }
 }

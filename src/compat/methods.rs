@@ -17,7 +17,11 @@ impl ImageRef {
         let tag = self.tag.as_deref()?;
         let numbers = tag.strip_prefix('v').unwrap_or(tag).split(['-', '_', '+']).next()?;
         let mut parts = numbers.split('.').map(str::parse::<u32>);
-        Some(Version { major: parts.next()?.ok()?, minor: parts.next().transpose().ok()?, patch: parts.next().and_then(Result::ok) })
+        Some(Version {
+            major: parts.next()?.ok()?,
+            minor: parts.next().transpose().ok()?,
+            patch: parts.next().and_then(Result::ok),
+        })
     }
 }
 

@@ -18,7 +18,8 @@ pub(crate) struct Exemption {
 
 impl Exemption {
     pub(super) fn new(system: &str, guarantee: String, reason: &Spanned<Option<String>>) -> Self {
-        let words: Vec<&str> = reason.value.iter().flat_map(|text| text.split_whitespace()).collect();
+        let words: Vec<&str> =
+            reason.value.iter().flat_map(|text| text.split_whitespace()).collect();
         let place = Place { line: reason.referenced.line(), ..Place::default() };
         Self { system: system.to_owned(), guarantee, reason: words.join(" "), place }
     }
@@ -31,7 +32,10 @@ impl Exemption {
     pub(super) fn resolve(&mut self, file: &Path) -> Result<(), ConfigError> {
         self.place.file = file.to_owned().into();
         if self.reason.is_empty() {
-            let problem = format!("the exemption has no reason; write `{}: why it does not apply`", self.guarantee);
+            let problem = format!(
+                "the exemption has no reason; write `{}: why it does not apply`",
+                self.guarantee
+            );
             return Err(ConfigError::Invalid { place: self.place.to_string(), problem });
         }
         Ok(())

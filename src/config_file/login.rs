@@ -28,16 +28,30 @@ pub struct ClientConfig {
 
 impl ClientConfig {
     /// Checks the entry and resolves its paths against the folder of the config file.
-    pub(super) fn resolve(&mut self, folder: &Path, file: &Path, root: &Root) -> Result<(), ConfigError> {
-        let invalid = |problem: &str| Err(ConfigError::Invalid { place: file.display().to_string(), problem: problem.into() });
+    pub(super) fn resolve(
+        &mut self,
+        folder: &Path,
+        file: &Path,
+        root: &Root,
+    ) -> Result<(), ConfigError> {
+        let invalid = |problem: &str| {
+            Err(ConfigError::Invalid { place: file.display().to_string(), problem: problem.into() })
+        };
         if self.password_env.is_some() && self.password_file.is_some() {
-            return invalid("an entry of `clients` takes `password-env` or `password-file`, not both");
+            return invalid(
+                "an entry of `clients` takes `password-env` or `password-file`, not both",
+            );
         }
         if self.cert_file.is_some() != self.key_file.is_some() {
             return invalid("an entry of `clients` needs `cert-file` and `key-file` together");
         }
         let Self { password_file, ca_file, cert_file, key_file, .. } = self;
-        for (key, path) in [("password-file", password_file), ("ca-file", ca_file), ("cert-file", cert_file), ("key-file", key_file)] {
+        for (key, path) in [
+            ("password-file", password_file),
+            ("ca-file", ca_file),
+            ("cert-file", cert_file),
+            ("key-file", key_file),
+        ] {
             if let Some(path) = path {
                 *path = existing(folder, path, file, format!("clients.{key}"), root)?;
             }
@@ -59,7 +73,9 @@ impl ClientConfig {
 /// `wanted` is `NAME`, `KIND/NAME` or `NAMESPACE/NAME`.
 pub(super) fn names_workload(wanted: &str, kind: &str, namespace: &str, name: &str) -> bool {
     match wanted.split_once('/') {
-        Some((scope, wanted)) => wanted == name && (scope == namespace || scope.eq_ignore_ascii_case(kind)),
+        Some((scope, wanted)) => {
+            wanted == name && (scope == namespace || scope.eq_ignore_ascii_case(kind))
+        }
         None => wanted == name,
     }
 }
@@ -74,7 +90,9 @@ mod tests {
     #[case("ca-file: a", "clients.ca-file names")]
     #[case("password: s3cret", "password-env")]
     fn a_wrong_entry_is_explained(#[case] entry: &str, #[case] words: &str) {
-        let file = tempfile::tempdir().map(|folder| (folder.path().join("c.yaml"), folder)).expect("a folder");
+        let file = tempfile::tempdir()
+            .map(|folder| (folder.path().join("c.yaml"), folder))
+            .expect("a folder");
         std::fs::write(&file.0, format!("clients: [{{{entry}}}]")).expect("written");
         let error = Config::read(&file.0).expect_err("invalid").to_string();
         assert!(error.contains(words) && !error.contains("s3cret"), "{error}");

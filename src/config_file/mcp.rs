@@ -6,7 +6,8 @@ use serde_json::{Map, Value};
 use std::collections::BTreeMap;
 
 /// The names that may stand in braces in arguments and variables.
-pub const PLACEHOLDERS: [&str; 10] = ["tenant", "TENANT", "host", "port", "endpoint", "url", "database", "user", "password", "text"];
+pub const PLACEHOLDERS: [&str; 10] =
+    ["tenant", "TENANT", "host", "port", "endpoint", "url", "database", "user", "password", "text"];
 
 /// A server that the documents name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize, JsonSchema)]
@@ -62,13 +63,20 @@ pub struct ToolConfig {
 fn templates<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Map<String, Value>, D::Error> {
     let templates = Map::deserialize(deserializer)?;
     let text = Value::Object(templates.clone()).to_string();
-    if let Some(name) = PLACEHOLDERS.iter().find(|name| text.contains(&format!(":{{\"{name}\":null}}"))) {
+    if let Some(name) =
+        PLACEHOLDERS.iter().find(|name| text.contains(&format!(":{{\"{name}\":null}}")))
+    {
         return Err(D::Error::custom(format!("the placeholder needs quotes: \"{{{name}}}\"")));
     }
-    let is_word = |name: &&str| !name.is_empty() && name.chars().all(|letter| letter.is_ascii_alphabetic() || letter == '_');
+    let is_word = |name: &&str| {
+        !name.is_empty() && name.chars().all(|letter| letter.is_ascii_alphabetic() || letter == '_')
+    };
     let mut used = text.split('{').filter_map(|rest| Some(rest.split_once('}')?.0)).filter(is_word);
     match used.find(|name| !PLACEHOLDERS.contains(name)) {
-        Some(name) => Err(D::Error::custom(format!("unknown placeholder {{{name}}}, expected one of {}", PLACEHOLDERS.join(", ")))),
+        Some(name) => Err(D::Error::custom(format!(
+            "unknown placeholder {{{name}}}, expected one of {}",
+            PLACEHOLDERS.join(", ")
+        ))),
         None => Ok(templates),
     }
 }

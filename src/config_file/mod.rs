@@ -110,7 +110,9 @@ pub struct Acceptance {
 }
 
 /// The key may have only comments below it.
-fn uses<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<BTreeMap<String, Use>, D::Error> {
+fn uses<'de, D: serde::Deserializer<'de>>(
+    deserializer: D,
+) -> Result<BTreeMap<String, Use>, D::Error> {
     Option::deserialize(deserializer).map(Option::unwrap_or_default)
 }
 
@@ -121,7 +123,9 @@ enum Workloads {
     Named(Vec<String>),
 }
 
-fn workloads<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<Option<Vec<String>>, D::Error> {
+fn workloads<'de, D: serde::Deserializer<'de>>(
+    deserializer: D,
+) -> Result<Option<Vec<String>>, D::Error> {
     Ok(match Workloads::deserialize(deserializer)? {
         Workloads::All(is_on) => is_on.then(Vec::new),
         Workloads::Named(names) => Some(names).filter(|names| !names.is_empty()),
@@ -129,7 +133,8 @@ fn workloads<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<Option
 }
 
 fn reason<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<String, D::Error> {
-    let reason = Option::<String>::deserialize(deserializer)?.filter(|reason| !reason.trim().is_empty());
+    let reason =
+        Option::<String>::deserialize(deserializer)?.filter(|reason| !reason.trim().is_empty());
     reason.ok_or_else(|| serde::de::Error::custom("`reason` is empty"))
 }
 
@@ -153,8 +158,12 @@ pub struct PathLimits {
     pub(crate) operator_failover: Option<Duration>,
 }
 
-fn duration<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<Option<Duration>, D::Error> {
-    crate::base::time::duration(&String::deserialize(deserializer)?).map(Some).map_err(serde::de::Error::custom)
+fn duration<'de, D: serde::Deserializer<'de>>(
+    deserializer: D,
+) -> Result<Option<Duration>, D::Error> {
+    crate::base::time::duration(&String::deserialize(deserializer)?)
+        .map(Some)
+        .map_err(serde::de::Error::custom)
 }
 
 /// How registries are reached, and how much is kept of what they send.
@@ -174,7 +183,12 @@ pub struct RegistryConfig {
 
 impl Default for RegistryConfig {
     fn default() -> Self {
-        Self { offline: false, mirrors: BTreeMap::new(), authorities: Vec::new(), cache_limit: ByteSize::gb(10) }
+        Self {
+            offline: false,
+            mirrors: BTreeMap::new(),
+            authorities: Vec::new(),
+            cache_limit: ByteSize::gb(10),
+        }
     }
 }
 
@@ -258,8 +272,12 @@ impl Config {
 
     /// The entry of `accept` for this rule in this file.
     pub(crate) fn acceptance(&self, id: &str, file: &Path) -> Option<&Acceptance> {
-        let is_below = |path: &PathBuf| crate::manifest::normal(file).starts_with(crate::manifest::normal(path));
-        self.accept.iter().find(|entry| entry.finding == id && entry.path.as_ref().is_none_or(is_below))
+        let is_below = |path: &PathBuf| {
+            crate::manifest::normal(file).starts_with(crate::manifest::normal(path))
+        };
+        self.accept
+            .iter()
+            .find(|entry| entry.finding == id && entry.path.as_ref().is_none_or(is_below))
     }
 
     /// What the applications do with a Redis.
@@ -269,7 +287,11 @@ impl Config {
 
     /// The value of the longest key of `uses` that names a workload.
     pub(crate) fn stated_use(&self, key: &ObjectKey) -> Option<Use> {
-        self.uses.iter().filter(|(name, _)| names_redis(name, key)).max_by_key(|(name, _)| name.len()).map(|(_, kind)| *kind)
+        self.uses
+            .iter()
+            .filter(|(name, _)| names_redis(name, key))
+            .max_by_key(|(name, _)| name.len())
+            .map(|(_, kind)| *kind)
     }
 
     /// Changes `uses` so that it gives a workload this use.
@@ -283,8 +305,12 @@ impl Config {
     /// The shortest `operator-failover` of the entries at or above one of these paths.
     pub(crate) fn operator_failover(&self, paths: &[&Path]) -> Option<Duration> {
         let is_below = |path: &Path, top: &Path| matches!((path.under(&self.root_of_paths).canonicalize(), top.under(&self.root_of_paths).canonicalize()), (Ok(path), Ok(top)) if path.starts_with(&top));
-        let timeouts = self.limits.iter().filter_map(|(top, limits)| Some((top, limits.operator_failover?)));
-        timeouts.filter(|(top, _)| paths.iter().any(|path| is_below(path, top))).map(|(_, timeout)| timeout).min()
+        let timeouts =
+            self.limits.iter().filter_map(|(top, limits)| Some((top, limits.operator_failover?)));
+        timeouts
+            .filter(|(top, _)| paths.iter().any(|path| is_below(path, top)))
+            .map(|(_, timeout)| timeout)
+            .min()
     }
 
     /// The top of the Git repository that the file is in, or else its folder, as an absolute path.
@@ -299,9 +325,16 @@ impl Config {
     }
 
     /// The same before a feature is written, which the file may name already.
-    pub(crate) fn find_before(named: Option<&Path>, feature: Option<&Path>, root: &Root) -> Result<Self, ConfigError> {
+    pub(crate) fn find_before(
+        named: Option<&Path>,
+        feature: Option<&Path>,
+        root: &Root,
+    ) -> Result<Self, ConfigError> {
         let path = named.or_else(|| Some(Path::new(FILE)).filter(|path| path.under(root).exists()));
-        path.map_or_else(|| Ok(Self { root_of_paths: root.clone(), ..Self::default() }), |path| Self::read_before(path, feature, root))
+        path.map_or_else(
+            || Ok(Self { root_of_paths: root.clone(), ..Self::default() }),
+            |path| Self::read_before(path, feature, root),
+        )
     }
 
     /// Reads a file; its paths are relative to it.
@@ -324,10 +357,16 @@ impl Config {
         for authority in &mut config.registries.authorities {
             *authority = existing(folder, authority, path, "registries.authorities".into(), root)?;
         }
-        config.registries.registries().check().map_err(|cause| ConfigError::Registries { file: path.to_path_buf(), cause })?;
+        config
+            .registries
+            .registries()
+            .check()
+            .map_err(|cause| ConfigError::Registries { file: path.to_path_buf(), cause })?;
         config.systems.resolve(folder, path, feature, root)?;
         for (manifests, limits) in std::mem::take(&mut config.limits) {
-            config.limits.insert(existing(folder, &manifests, path, "limits".into(), root)?, limits);
+            config
+                .limits
+                .insert(existing(folder, &manifests, path, "limits".into(), root)?, limits);
         }
         Ok(Self { folder: folder.to_owned(), root_of_paths: root.clone(), ..config })
     }
@@ -344,13 +383,16 @@ fn text_of(path: &Path, root: &Root) -> Result<String, ConfigError> {
     let unreadable = |cause| ConfigError::Unreadable { path: path.to_path_buf(), cause };
     let length = fs::metadata(path.under(root)).map_err(unreadable)?.len();
     if length > MOST {
-        return Err(unreadable(io::Error::other(format!("it has {length} bytes; at most {MOST} are read"))));
+        return Err(unreadable(io::Error::other(format!(
+            "it has {length} bytes; at most {MOST} are read"
+        ))));
     }
     fs::read_to_string(path.under(root)).map_err(unreadable)
 }
 
 fn parse(text: &str, path: &Path) -> Result<Config, ConfigError> {
-    let only_comments = text.lines().all(|line| line.trim().is_empty() || line.trim_start().starts_with('#'));
+    let only_comments =
+        text.lines().all(|line| line.trim().is_empty() || line.trim_start().starts_with('#'));
     if only_comments {
         return Ok(Config::default());
     }
@@ -370,9 +412,19 @@ fn parse(text: &str, path: &Path) -> Result<Config, ConfigError> {
     })
 }
 
-fn existing(folder: &Path, path: &Path, file: &Path, key: String, root: &Root) -> Result<PathBuf, ConfigError> {
+fn existing(
+    folder: &Path,
+    path: &Path,
+    file: &Path,
+    key: String,
+    root: &Root,
+) -> Result<PathBuf, ConfigError> {
     let path = folder.join(path);
-    if path.under(root).exists() { Ok(path) } else { Err(ConfigError::Missing { file: file.to_path_buf(), key, path }) }
+    if path.under(root).exists() {
+        Ok(path)
+    } else {
+        Err(ConfigError::Missing { file: file.to_path_buf(), key, path })
+    }
 }
 
 #[cfg(test)]
@@ -400,20 +452,41 @@ mod tests {
     #[case("false", None)]
     #[case::an_empty_list_allows_nothing("[]", None)]
     fn the_applications_are_all_some_or_none(#[case] value: &str, #[case] expected: Option<&str>) {
-        let config = parse(&format!("run-applications: {value}\n"), Path::new("c.yaml")).expect("valid");
+        let config =
+            parse(&format!("run-applications: {value}\n"), Path::new("c.yaml")).expect("valid");
         assert_eq!(config.run_applications.map(|names| names.join(" ")).as_deref(), expected);
     }
 
     #[rstest]
     #[case::unknown_key("image:\n  a: b\n", "c.yaml:1:1", "image")]
-    #[case::unknown_key_below("systems:\n  shop:\n    features: f\n    manifest: k\n", "c.yaml:4:5", "manifest")]
+    #[case::unknown_key_below(
+        "systems:\n  shop:\n    features: f\n    manifest: k\n",
+        "c.yaml:4:5",
+        "manifest"
+    )]
     #[case::missing_key("systems:\n  shop:\n    features: f\n", "c.yaml:", "manifests")]
-    #[case::unknown_key_of_a_variant("systems:\n  shop:\n    variants:\n      a: {features: f}\n", "c.yaml:4:", "features")]
+    #[case::unknown_key_of_a_variant(
+        "systems:\n  shop:\n    variants:\n      a: {features: f}\n",
+        "c.yaml:4:",
+        "features"
+    )]
     #[case::a_map_of_values("systems:\n  shop:\n    set: {a: b}\n", "c.yaml:3:", "[KEY=VALUE]")]
-    #[case::values_without_manifests("systems:\n  mcp: {documents: [a.md], values: a.yaml}\n", "c.yaml:", "features")]
+    #[case::values_without_manifests(
+        "systems:\n  mcp: {documents: [a.md], values: a.yaml}\n",
+        "c.yaml:",
+        "features"
+    )]
     #[case::unknown_server("mcp:\n  postgress: {}\n", "c.yaml:2:", "pdf-generator")]
-    #[case::unknown_placeholder("mcp:\n  minio:\n    environment:\n      A: '{hots}'\n", "c.yaml:", "unknown placeholder {hots}")]
-    #[case::unquoted_placeholder("mcp:\n  minio:\n    environment:\n      A: {host}\n", "c.yaml:", "needs quotes")]
+    #[case::unknown_placeholder(
+        "mcp:\n  minio:\n    environment:\n      A: '{hots}'\n",
+        "c.yaml:",
+        "unknown placeholder {hots}"
+    )]
+    #[case::unquoted_placeholder(
+        "mcp:\n  minio:\n    environment:\n      A: {host}\n",
+        "c.yaml:",
+        "needs quotes"
+    )]
     #[case::no_time("limits:\n  k8s:\n    max-outage: soon\n", "c.yaml", "such as 15s")]
     #[case::null_reason("accept:\n- finding: a\n  reason:\n", "c.yaml", "`reason` is empty")]
     #[case::null_text("accept:\n- finding:\n  reason: a\n", "c.yaml", "a value is missing")]
@@ -423,7 +496,11 @@ mod tests {
     #[case::no_map("- a\n", "c.yaml:1:", "")]
     #[case::no_yaml("images: [\n", "c.yaml:", "")]
     #[case::same_key_twice("images: {}\nimages: {}\n", "c.yaml:2:1", "images")]
-    fn what_is_wrong_is_named_with_its_line(#[case] text: &str, #[case] place: &str, #[case] word: &str) {
+    fn what_is_wrong_is_named_with_its_line(
+        #[case] text: &str,
+        #[case] place: &str,
+        #[case] word: &str,
+    ) {
         let error = parse(text, Path::new("c.yaml")).map(drop).expect_err("invalid").to_string();
         assert!(error.starts_with(place), "{error}");
         assert!(error.contains(word), "{error}");
@@ -432,8 +509,11 @@ mod tests {
 
     #[test]
     fn the_failover_time_of_an_operator_applies_below_its_path() {
-        let config: Config = parse("limits: {fixtures/operator: {operator-failover: 150s}}", Path::new("c.yaml")).expect("valid");
-        let timeouts = ["./fixtures/operator", "fixtures"].map(|path| config.operator_failover(&[Path::new(path)]));
+        let config: Config =
+            parse("limits: {fixtures/operator: {operator-failover: 150s}}", Path::new("c.yaml"))
+                .expect("valid");
+        let timeouts = ["./fixtures/operator", "fixtures"]
+            .map(|path| config.operator_failover(&[Path::new(path)]));
         assert_eq!(timeouts, [Some(Duration::from_secs(150)), None]);
     }
 
@@ -448,6 +528,9 @@ mod tests {
         let path = folder.path().join(FILE);
         fs::write(&path, "images:\n  a: ./nothing\n").expect("written");
         let error = Config::read(&path).expect_err("missing").to_string();
-        assert!(error.contains("images.a") && error.contains("nothing, which does not exist"), "{error}");
+        assert!(
+            error.contains("images.a") && error.contains("nothing, which does not exist"),
+            "{error}"
+        );
     }
 }

@@ -1,7 +1,9 @@
 //! The JSON Schema of the config file. It is made from the types that read the file, and their comments are its descriptions.
 
 use super::Config;
-use schemars::{Schema, SchemaGenerator, generate::SchemaSettings, json_schema, transform::RecursiveTransform};
+use schemars::{
+    Schema, SchemaGenerator, generate::SchemaSettings, json_schema, transform::RecursiveTransform,
+};
 use serde_json::json;
 
 /// In draft 7, which most editors know.
@@ -15,7 +17,10 @@ fn for_yaml(schema: &mut Schema) {
     schema.remove("default");
     let needs_keys = schema.get("required").or(schema.get("anyOf")).is_some();
     // A key with only comments below it is an empty map or list.
-    if let Some(kind) = schema.get_mut("type").filter(|kind| (**kind == "object" || **kind == "array") && !needs_keys) {
+    if let Some(kind) = schema
+        .get_mut("type")
+        .filter(|kind| (**kind == "object" || **kind == "array") && !needs_keys)
+    {
         *kind = json!([kind.clone(), "null"]);
     }
 }

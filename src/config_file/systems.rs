@@ -48,7 +48,10 @@ pub(crate) struct Source {
 }
 
 #[derive(Deserialize, JsonSchema)]
-#[serde(untagged, expecting = "expected a text or a list, such as `values: [a.yaml, b.yaml]` or `set: [KEY=VALUE]`")]
+#[serde(
+    untagged,
+    expecting = "expected a text or a list, such as `values: [a.yaml, b.yaml]` or `set: [KEY=VALUE]`"
+)]
 #[schemars(inline)]
 enum Texts {
     One(String),
@@ -69,7 +72,9 @@ fn items_or<T: Clone + From<String>>(key: Option<&Texts>, others: &[T]) -> Vec<T
 }
 
 /// A list whose items are all commented out is empty, and not left out.
-fn empty_if_null<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Vec<String>>, D::Error> {
+fn empty_if_null<'de, D: Deserializer<'de>>(
+    deserializer: D,
+) -> Result<Option<Vec<String>>, D::Error> {
     Ok(Some(items_or(Option::<Texts>::deserialize(deserializer)?.as_ref(), &[])))
 }
 
@@ -146,19 +151,30 @@ with_source! {
 impl<'de> Deserialize<'de> for Systems {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let mut systems = Self::default();
-        for (name, Spanned { value: entry, referenced, .. }) in BTreeMap::<String, Spanned<Entry>>::deserialize(deserializer)? {
+        for (name, Spanned { value: entry, referenced, .. }) in
+            BTreeMap::<String, Spanned<Entry>>::deserialize(deserializer)?
+        {
             let source = entry.source(&Source::default());
-            let variants: BTreeMap<_, _> = entry.variants.iter().map(|(name, variant)| (name.clone(), variant.source(&source))).collect();
+            let variants: BTreeMap<_, _> = entry
+                .variants
+                .iter()
+                .map(|(name, variant)| (name.clone(), variant.source(&source)))
+                .collect();
             let documents: Vec<PathBuf> = items_or(entry.documents.as_ref(), &[]);
-            let has_no_own_keys = source == Source::default() && variants.is_empty() && entry.start.is_none();
+            let has_no_own_keys =
+                source == Source::default() && variants.is_empty() && entry.start.is_none();
             match (entry.features, source.manifests.last().cloned()) {
                 (Some(features), Some(manifests)) => {
                     systems.own.insert(name.clone(), SystemPaths { features, manifests });
                 }
                 (None, Some(_)) => {
-                    systems.built_in.insert(name.clone(), Place { line: referenced.line(), ..Place::default() });
+                    systems.built_in.insert(
+                        name.clone(),
+                        Place { line: referenced.line(), ..Place::default() },
+                    );
                 }
-                (None, None) if (!documents.is_empty() || entry.exempt.is_some()) && has_no_own_keys => {}
+                (None, None)
+                    if (!documents.is_empty() || entry.exempt.is_some()) && has_no_own_keys => {}
                 (_, None) => return Err(D::Error::missing_field("manifests")),
             }
 
@@ -167,7 +183,13 @@ impl<'de> Deserialize<'de> for Systems {
                 systems.variants.insert(name.clone(), variants);
                 systems.start.extend(entry.start.map(|start| (name.clone(), start)));
             }
-            systems.exemptions.extend(entry.exempt.into_iter().flatten().map(|(id, reason)| Exemption::new(&name, id, &reason)));
+            systems.exemptions.extend(
+                entry
+                    .exempt
+                    .into_iter()
+                    .flatten()
+                    .map(|(id, reason)| Exemption::new(&name, id, &reason)),
+            );
             systems.documents.insert(name, documents);
         }
         Ok(systems)
@@ -187,9 +209,15 @@ impl JsonSchema for Systems {
 impl Systems {
     /// Refuses a system that has no features and is not built in.
     pub(super) fn check_built_in(&self, built_ins: BuiltIns) -> Result<(), ConfigError> {
-        let Some((name, place)) = self.built_in.iter().find(|(name, _)| built_ins.find(name).is_none()) else { return Ok(()) };
+        let Some((name, place)) =
+            self.built_in.iter().find(|(name, _)| built_ins.find(name).is_none())
+        else {
+            return Ok(());
+        };
         let known = Vec::from_iter(built_ins.names()).join(", ");
-        let problem = format!("missing field `features` in systems.{name}; only the built-in systems ({known}) need none");
+        let problem = format!(
+            "missing field `features` in systems.{name}; only the built-in systems ({known}) need none"
+        );
         Err(ConfigError::Invalid { place: place.to_string(), problem })
     }
 
@@ -199,22 +227,43 @@ impl Systems {
     }
 
     pub(crate) fn exemption(&self, system: &str, guarantee: &str) -> Option<&Exemption> {
-        self.exemptions.iter().find(|exemption| exemption.system == system && exemption.guarantee == guarantee)
+        self.exemptions
+            .iter()
+            .find(|exemption| exemption.system == system && exemption.guarantee == guarantee)
     }
 
     /// The paths that the entry of a system names for its scenarios.
     pub(crate) fn files(&self, name: &str) -> Vec<&PathBuf> {
-        let sources = self.sources.get(name).into_iter().chain(self.variants.get(name).into_iter().flat_map(BTreeMap::values));
-        let paths = sources.flat_map(|source| source.manifests.iter().chain(&source.with).chain(&source.values));
+        let sources = self
+            .sources
+            .get(name)
+            .into_iter()
+            .chain(self.variants.get(name).into_iter().flat_map(BTreeMap::values));
+        let paths = sources
+            .flat_map(|source| source.manifests.iter().chain(&source.with).chain(&source.values));
         self.own.get(name).map(|system| &system.features).into_iter().chain(paths).collect()
     }
 
     /// Checks the entries and resolves their paths against the folder of the config file. The `unwritten` feature need not exist.
-    pub(super) fn resolve(&mut self, folder: &Path, file: &Path, unwritten: Option<&Path>, root: &Root) -> Result<(), ConfigError> {
+    pub(super) fn resolve(
+        &mut self,
+        folder: &Path,
+        file: &Path,
+        unwritten: Option<&Path>,
+        root: &Root,
+    ) -> Result<(), ConfigError> {
         for (name, paths) in &mut self.own {
-            paths.features = match unwritten.filter(|feature| normal(&folder.join(&paths.features)) == normal(feature)) {
+            paths.features = match unwritten
+                .filter(|feature| normal(&folder.join(&paths.features)) == normal(feature))
+            {
                 Some(feature) => feature.to_owned(),
-                None => existing(folder, &paths.features, file, format!("systems.{name}.features"), root)?,
+                None => existing(
+                    folder,
+                    &paths.features,
+                    file,
+                    format!("systems.{name}.features"),
+                    root,
+                )?,
             };
         }
         for place in self.built_in.values_mut() {
@@ -228,7 +277,12 @@ impl Systems {
                 paths.manifests = source.manifests.last().cloned().unwrap_or_default();
             }
             for (variant, source) in variants {
-                source.resolve(folder, file, &format!("systems.{name}.variants.{variant}"), root)?;
+                source.resolve(
+                    folder,
+                    file,
+                    &format!("systems.{name}.variants.{variant}"),
+                    root,
+                )?;
             }
         }
         for document in self.documents.values_mut().flatten() {
@@ -241,25 +295,45 @@ impl Systems {
 impl Source {
     /// Whether its path alone gives the same objects.
     pub(crate) fn is_one_path(&self) -> bool {
-        *self == Self { manifests: self.manifests.iter().take(1).cloned().collect(), ..Self::default() }
+        *self
+            == Self {
+                manifests: self.manifests.iter().take(1).cloned().collect(),
+                ..Self::default()
+            }
     }
 
-    fn resolve(&mut self, folder: &Path, file: &Path, key: &str, root: &Root) -> Result<(), ConfigError> {
+    fn resolve(
+        &mut self,
+        folder: &Path,
+        file: &Path,
+        key: &str,
+        root: &Root,
+    ) -> Result<(), ConfigError> {
         let has_version = self.version.is_some();
-        let is_remote =
-            |path: &Path| !folder.join(path).under(root).exists() && is_chart_reference(&path.to_string_lossy(), has_version, root);
-        for (name, paths) in [("manifests", &mut self.manifests), ("with", &mut self.with), ("values", &mut self.values)] {
+        let is_remote = |path: &Path| {
+            !folder.join(path).under(root).exists()
+                && is_chart_reference(&path.to_string_lossy(), has_version, root)
+        };
+        for (name, paths) in [
+            ("manifests", &mut self.manifests),
+            ("with", &mut self.with),
+            ("values", &mut self.values),
+        ] {
             for path in paths.iter_mut().filter(|path| name != "manifests" || !is_remote(path)) {
                 *path = existing(folder, path, file, format!("{key}.{name}"), root)?;
             }
         }
-        let wrong = |problem: String| Err(ConfigError::Invalid { place: file.display().to_string(), problem });
+        let wrong = |problem: String| {
+            Err(ConfigError::Invalid { place: file.display().to_string(), problem })
+        };
         if let Some(problem) = not_one_project(&self.manifests, "`with`", root) {
             return wrong(format!("{key}.manifests: {problem}"));
         }
         // The entry is not quoted: it may be a password.
         match self.set.iter().position(|set| !set.contains('=')) {
-            Some(index) => wrong(format!("entry {} of {key}.set has no `=`; write KEY=VALUE", index + 1)),
+            Some(index) => {
+                wrong(format!("entry {} of {key}.set has no `=`; write KEY=VALUE", index + 1))
+            }
             None => Ok(()),
         }
     }
@@ -273,7 +347,10 @@ pub(crate) fn not_one_project(paths: &[PathBuf], with: &str, root: &Root) -> Opt
     } else {
         ("plain manifests", paths.iter().find(|path| plain_files(path, root).is_none())?)
     };
-    Some(format!("this list can only have {kind}, and {} is none; name one path, and the others under {with}", other.display()))
+    Some(format!(
+        "this list can only have {kind}, and {} is none; name one path, and the others under {with}",
+        other.display()
+    ))
 }
 
 /// The message for a step or a command that needs a workload which may not start.

@@ -16,7 +16,9 @@ pub(crate) use object::{
     encoding::decode,
     expand::expand_within,
     fact::Source,
-    files::{is_kustomization_file, is_manifest_name, kustomization_in, normal, on_all_cores, relative},
+    files::{
+        is_kustomization_file, is_manifest_name, kustomization_in, normal, on_all_cores, relative,
+    },
     git::Revision,
     guard,
     image::Family,
@@ -31,8 +33,8 @@ pub(crate) use redis::{
     operator,
     relevant::left_alone,
     stand_in::{
-        certificates::TlsFile, configuration::take_known_values, makers::Maker, provisioners::gives_disks, references::Reference,
-        values::words,
+        certificates::TlsFile, configuration::take_known_values, makers::Maker,
+        provisioners::gives_disks, references::Reference, values::words,
     },
     tags::Readable,
     untested::{Untested, partly_unknown, unknowable},
@@ -44,8 +46,8 @@ pub(crate) use render::{
     options::LoadOptions,
     plan::plain_files,
     release::{
-        Change, ChartOptions, GivenSecrets, InForce, Listed, Owned, Owner, Proven, Releases, Removal, SECOND_DOCUMENT, Searches,
-        is_chart_reference, is_policy,
+        Change, ChartOptions, GivenSecrets, InForce, Listed, Owned, Owner, Proven, Releases,
+        Removal, SECOND_DOCUMENT, Searches, is_chart_reference, is_policy,
     },
     sources::sources,
 };
@@ -59,15 +61,20 @@ use std::{
 };
 #[doc(hidden)]
 pub use {
-    self::inventory::Found, self::inventory::find, object::expand::expand, object::files::standard_input, object::image::ImageRef,
-    object::image::Version, object::objects::is_built_in, object::quantity::Quantity, object::refusal::Refusal,
-    object::workload::Container, object::workload::Workload, object::yaml::embedded, redis::difference::Difference,
-    redis::relevant::Relevant, redis::roles::Roles, redis::stand_in::Completed, redis::stand_in::DISK, redis::stand_in::LOCAL_PATH,
-    redis::stand_in::Surroundings, redis::stand_in::complete, render::kustomization::home, render::kustomize::kubectl,
-    render::kustomize::renderer, render::options::take_values,
+    self::inventory::Found, self::inventory::find, object::expand::expand,
+    object::files::standard_input, object::image::ImageRef, object::image::Version,
+    object::objects::is_built_in, object::quantity::Quantity, object::refusal::Refusal,
+    object::workload::Container, object::workload::Workload, object::yaml::embedded,
+    redis::difference::Difference, redis::relevant::Relevant, redis::roles::Roles,
+    redis::stand_in::Completed, redis::stand_in::DISK, redis::stand_in::LOCAL_PATH,
+    redis::stand_in::Surroundings, redis::stand_in::complete, render::kustomization::home,
+    render::kustomize::kubectl, render::kustomize::renderer, render::options::take_values,
 };
 #[doc(hidden)]
-pub use {object::json, object::kinds, object::pointer, object::quantity, object::schema, object::selector, redis::roles};
+pub use {
+    object::json, object::kinds, object::pointer, object::quantity, object::schema,
+    object::selector, redis::roles,
+};
 
 /// The path by which a set is read from standard input.
 #[doc(hidden)]

@@ -19,31 +19,51 @@ fn beside_redis(object: &str) -> ManifestSet {
 }
 
 fn pod(container: &str) -> String {
-    format!("{{apiVersion: v1, kind: Pod, metadata: {{name: a}}, spec: {{containers: [{{name: a, {container}}}]}}}}")
+    format!(
+        "{{apiVersion: v1, kind: Pod, metadata: {{name: a}}, spec: {{containers: [{{name: a, {container}}}]}}}}"
+    )
 }
 
 #[rstest]
-fn each_fork_is_known_by_its_programs_and_images(#[values("redis", "valkey", "keydb", "redict")] fork: &str) {
+fn each_fork_is_known_by_its_programs_and_images(
+    #[values("redis", "valkey", "keydb", "redict")] fork: &str,
+) {
     let roles = |container: String| Roles::of(&beside_redis(&pod(&container)));
     assert_eq!(roles(format!("image: a, command: [{fork}-sentinel, /a.conf]")).sentinels.len(), 1);
     assert_eq!(roles(format!("image: example/{fork}-sentinel")).sentinels.len(), 1);
     assert_eq!(roles(format!("image: example/{fork}-exporter")).exporters.len(), 1);
-    assert_eq!(roles(format!("image: example/shop-{fork}, ports: [{{containerPort: 6379}}]")).redis.len(), 2);
-    assert!(is_about_redis(Path::new("a.yaml"), &format!("apiVersion: v1\nkind: Pod\ncommand: [{fork}-server")));
+    assert_eq!(
+        roles(format!("image: example/shop-{fork}, ports: [{{containerPort: 6379}}]")).redis.len(),
+        2
+    );
+    assert!(is_about_redis(
+        Path::new("a.yaml"),
+        &format!("apiVersion: v1\nkind: Pod\ncommand: [{fork}-server")
+    ));
 
-    let pod = format!("{{containers: [{{name: a, image: example/{fork}-tools, command: [join]}}]}}");
-    let set = beside_redis(&format!("{{apiVersion: batch/v1, kind: Job, metadata: {{name: a}}, spec: {{template: {{spec: {pod}}}}}}}"));
+    let pod =
+        format!("{{containers: [{{name: a, image: example/{fork}-tools, command: [join]}}]}}");
+    let set = beside_redis(&format!(
+        "{{apiVersion: batch/v1, kind: Job, metadata: {{name: a}}, spec: {{template: {{spec: {pod}}}}}}}"
+    ));
     assert_eq!(set.relevant(&Roles::of(&set)).set.of_kind("Job").count(), 1);
 }
 
 #[rstest]
-fn each_server_is_known_in_files_operators_and_variables(#[values("valkey", "redict", "dragonfly", "garnet", "kvrocks")] name: &str) {
+fn each_server_is_known_in_files_operators_and_variables(
+    #[values("valkey", "redict", "dragonfly", "garnet", "kvrocks")] name: &str,
+) {
     assert!(hints_at_redis(&format!("image: {name}")));
 
-    let set = beside_redis(&format!("{{apiVersion: {name}.example.org/v1, kind: Cluster, metadata: {{name: a}}}}"));
+    let set = beside_redis(&format!(
+        "{{apiVersion: {name}.example.org/v1, kind: Cluster, metadata: {{name: a}}}}"
+    ));
     assert_eq!(set.objects.iter().filter(|object| is_of_an_operator(object)).count(), 1);
 
-    let set = beside_redis(&pod(&format!("image: a, env: [{{name: {}_HOST, value: dbb}}]", name.to_uppercase())));
+    let set = beside_redis(&pod(&format!(
+        "image: a, env: [{{name: {}_HOST, value: dbb}}]",
+        name.to_uppercase()
+    )));
     let usage = Applications::of_set(&set).usage(&Roles::of(&set).redis[0], None, false);
     assert_eq!(usage.connections.len(), 1);
 }

@@ -93,7 +93,11 @@ impl BuiltIn {
 
     /// The manifests that generic mutants change.
     pub(crate) fn generic_manifests(&self) -> String {
-        if self.worker().is_some() { format!("{}/{}", self.manifests(), self.entry) } else { self.manifests() }
+        if self.worker().is_some() {
+            format!("{}/{}", self.manifests(), self.entry)
+        } else {
+            self.manifests()
+        }
     }
 
     pub(crate) fn worker(&self) -> Option<&'static str> {
@@ -159,7 +163,10 @@ mod tests {
     #[test]
     fn names_of_mutants_are_unique() {
         let mut seen = BTreeSet::new();
-        for mutant in BUILT_INS.mutants().chain(crate::plan::mutants::mistakes::MISTAKES.iter().map(|mistake| &mistake.mutant)) {
+        for mutant in BUILT_INS
+            .mutants()
+            .chain(crate::plan::mutants::mistakes::MISTAKES.iter().map(|mistake| &mistake.mutant))
+        {
             assert!(seen.insert(mutant.name), "{} is used twice", mutant.name);
         }
     }

@@ -29,18 +29,24 @@ impl ExampleServer {
     /// Its arguments, if it stands in for this repository.
     pub(crate) fn arguments_for(&self, repository: &str) -> Option<Vec<String>> {
         match self.repository.split_once('*') {
-            Some((prefix, suffix)) => Some(vec![repository.strip_prefix(prefix)?.strip_suffix(suffix)?.to_owned()]),
+            Some((prefix, suffix)) => {
+                Some(vec![repository.strip_prefix(prefix)?.strip_suffix(suffix)?.to_owned()])
+            }
             None => (self.repository == repository).then(Vec::new),
         }
     }
 }
 
 /// Plays the server that the program was started as, if it was started as one.
-pub(crate) fn played(mut servers: impl Iterator<Item = &'static ExampleServer>) -> Option<ExitCode> {
+pub(crate) fn played(
+    mut servers: impl Iterator<Item = &'static ExampleServer>,
+) -> Option<ExitCode> {
     let called = env::args_os().next()?;
     let name = Path::new(&called).file_name()?.to_str()?;
     let server = servers.find(|server| server.program == name)?;
-    let ended = play((server.serve)(env::args_os().skip(1).map(|argument| argument.to_string_lossy().into_owned()).collect()));
+    let ended = play((server.serve)(
+        env::args_os().skip(1).map(|argument| argument.to_string_lossy().into_owned()).collect(),
+    ));
     Some(ended.map_or_else(
         |error| {
             eprintln!("{name}: {}", causes(&error));
@@ -64,7 +70,9 @@ fn play(server: impl Future<Output = anyhow::Result<()>>) -> anyhow::Result<()> 
 
 /// Answers at a port of every address.
 pub(crate) async fn answer(port: u16, routes: axum::Router) -> anyhow::Result<()> {
-    let listener = TcpListener::bind((Ipv4Addr::UNSPECIFIED, port)).await.with_context(|| format!("cannot listen on port {port}"))?;
+    let listener = TcpListener::bind((Ipv4Addr::UNSPECIFIED, port))
+        .await
+        .with_context(|| format!("cannot listen on port {port}"))?;
     axum::serve(listener, routes).await.context("the server ended")
 }
 
@@ -95,6 +103,9 @@ mod tests {
     #[test]
     fn a_timeout_is_named_once() {
         let error = redis::RedisError::from(io::Error::from(io::ErrorKind::TimedOut));
-        assert_eq!(causes(&anyhow::Error::from(error).context("adding a job")), "adding a job: timed out");
+        assert_eq!(
+            causes(&anyhow::Error::from(error).context("adding a job")),
+            "adding a job: timed out"
+        );
     }
 }

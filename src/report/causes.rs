@@ -4,7 +4,9 @@ use super::{
     mark::Mark,
     style::{Paint, harmless},
 };
-use crate::verdicts::{Cause, Guarantee, Outcome, ScenarioResult, Standing, Verdict, id_order, sorted_ids};
+use crate::verdicts::{
+    Cause, Guarantee, Outcome, ScenarioResult, Standing, Verdict, id_order, sorted_ids,
+};
 pub(super) use crate::verdicts::{Key, step_and_message, without_names};
 
 /// Most ids that stand for a cause.
@@ -28,9 +30,14 @@ pub(super) fn in_order(verdict: &Verdict) -> Vec<Guarantee<'_>> {
     let mut guarantees = verdict.guarantees();
     let systems: Vec<&str> = guarantees.iter().map(|guarantee| guarantee.system).collect();
     guarantees.sort_by_cached_key(|guarantee| id_order(&guarantee.id));
-    let features: Vec<(&str, &str)> = guarantees.iter().map(|guarantee| (guarantee.system, guarantee.feature)).collect();
-    guarantees.sort_by_cached_key(|guarantee| features.iter().position(|feature| *feature == (guarantee.system, guarantee.feature)));
-    guarantees.sort_by_cached_key(|guarantee| systems.iter().position(|system| *system == guarantee.system));
+    let features: Vec<(&str, &str)> =
+        guarantees.iter().map(|guarantee| (guarantee.system, guarantee.feature)).collect();
+    guarantees.sort_by_cached_key(|guarantee| {
+        features.iter().position(|feature| *feature == (guarantee.system, guarantee.feature))
+    });
+    guarantees.sort_by_cached_key(|guarantee| {
+        systems.iter().position(|system| *system == guarantee.system)
+    });
     guarantees
 }
 
@@ -38,9 +45,12 @@ pub(super) fn in_order(verdict: &Verdict) -> Vec<Guarantee<'_>> {
 pub(super) fn reasons<'g, 'v>(guarantees: &'g [Guarantee<'v>]) -> Vec<Reason<'g, 'v>> {
     let mut reasons: Vec<Reason<'g, 'v>> = Vec::new();
     for guarantee in guarantees {
-        for &scenario in guarantee.scenarios.iter().filter(|scenario| scenario.outcome != Outcome::Passed) {
+        for &scenario in
+            guarantee.scenarios.iter().filter(|scenario| scenario.outcome != Outcome::Passed)
+        {
             match reasons.iter_mut().find(|reason| reason.is_of(scenario)) {
-                Some(known) if std::ptr::eq(known.guarantees[known.guarantees.len() - 1], guarantee) => {}
+                Some(known)
+                    if std::ptr::eq(known.guarantees[known.guarantees.len() - 1], guarantee) => {}
                 Some(known) => known.guarantees.push(guarantee),
                 None => reasons.push(Reason {
                     standing: scenario.outcome.standing(),
@@ -68,22 +78,33 @@ impl Reason<'_, '_> {
 
     fn separate_blocked(&mut self) {
         let first = self.scenario;
-        let violates = |scenario: &&ScenarioResult| !scenario.is_blocked() && scenario.ends_like(first);
+        let violates =
+            |scenario: &&ScenarioResult| !scenario.is_blocked() && scenario.ends_like(first);
         let violated: Vec<_>;
-        (violated, self.blocked) = self.guarantees.iter().partition(|guarantee| guarantee.scenarios.iter().any(violates));
-        if let Some(scenario) = violated.iter().flat_map(|guarantee| guarantee.scenarios.iter().copied()).find(violates) {
+        (violated, self.blocked) =
+            self.guarantees.iter().partition(|guarantee| guarantee.scenarios.iter().any(violates));
+        if let Some(scenario) =
+            violated.iter().flat_map(|guarantee| guarantee.scenarios.iter().copied()).find(violates)
+        {
             (self.guarantees, self.scenario) = (violated, scenario);
         }
     }
 
     /// The cause with the guarantees that it violates, if any: `HA-2: Sentinel does not start`.
     pub(super) fn headline(&self) -> String {
-        if self.scenario.is_blocked() { self.text() } else { format!("{}: {}", self.ids(), self.text()) }
+        if self.scenario.is_blocked() {
+            self.text()
+        } else {
+            format!("{}: {}", self.ids(), self.text())
+        }
     }
 
     /// The first line and the others, if a scenario was skipped with lines for the config file.
     pub(super) fn snippet(&self) -> Option<(&str, &str)> {
-        let (first, rest) = reason_of(self.scenario).trim_end().split_once('\n').filter(|_| self.standing == Standing::Undecided)?;
+        let (first, rest) = reason_of(self.scenario)
+            .trim_end()
+            .split_once('\n')
+            .filter(|_| self.standing == Standing::Undecided)?;
         Some((first, rest.trim_start_matches('\n')))
     }
 
@@ -97,7 +118,11 @@ impl Reason<'_, '_> {
 pub(super) fn ids(guarantees: &[&Guarantee<'_>]) -> String {
     let ids = sorted_ids(guarantees);
     // One more takes no more room than to say so.
-    if ids.len() <= NAMED + 1 { ids.join(", ") } else { format!("{} and {} more", ids[..NAMED].join(", "), ids.len() - NAMED) }
+    if ids.len() <= NAMED + 1 {
+        ids.join(", ")
+    } else {
+        format!("{} and {} more", ids[..NAMED].join(", "), ids.len() - NAMED)
+    }
 }
 
 /// Why a scenario did not hold, as short as it is known.
@@ -125,7 +150,10 @@ mod tests {
 
     fn failed(id: &str, message: &str, line: u64) -> ScenarioResult {
         let outcome = Outcome::Failed { step: format!("Then {id}"), message: message.into() };
-        ScenarioResult { manifests: vec![Place { line, ..Place::of_file("a.yaml") }], ..ScenarioResult::sample(id, outcome) }
+        ScenarioResult {
+            manifests: vec![Place { line, ..Place::of_file("a.yaml") }],
+            ..ScenarioResult::sample(id, outcome)
+        }
     }
 
     #[test]
@@ -156,6 +184,9 @@ mod tests {
             let verdict = Verdict { scenarios, ..Verdict::default() };
             reasons(&verdict.guarantees())[0].ids()
         };
-        assert_eq!((of(4), of(22)), ("A-1, A-2, A-3, A-4".into(), "A-1, A-2, A-3 and 19 more".into()));
+        assert_eq!(
+            (of(4), of(22)),
+            ("A-1, A-2, A-3, A-4".into(), "A-1, A-2, A-3 and 19 more".into())
+        );
     }
 }

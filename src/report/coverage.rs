@@ -6,13 +6,16 @@ use serde_json::{Value, json};
 
 /// `12 sections, 3 without a guarantee`.
 pub(super) fn summary(document: &Markdown) -> String {
-    let uncovered = (0..document.sections.len()).filter(|index| document.is_uncovered(*index)).count();
+    let uncovered =
+        (0..document.sections.len()).filter(|index| document.is_uncovered(*index)).count();
     format!("{}, {uncovered} without a guarantee", plural(document.sections.len(), "section"))
 }
 
 /// One line for each document.
 pub(super) fn remarks(all: &[Coverage]) -> impl Iterator<Item = String> {
-    all.iter().flat_map(|coverage| &coverage.documents).map(|document| format!("{}: {}", document.path.display(), summary(document)))
+    all.iter()
+        .flat_map(|coverage| &coverage.documents)
+        .map(|document| format!("{}: {}", document.path.display(), summary(document)))
 }
 
 pub(super) fn json(all: &[Coverage]) -> Value {
@@ -21,5 +24,9 @@ pub(super) fn json(all: &[Coverage]) -> Value {
         let sections: Value = document.sections.iter().enumerate().map(section).collect();
         json!({"system": system, "file": document.path.to_string_lossy(), "sections": sections})
     };
-    all.iter().flat_map(|coverage| coverage.documents.iter().map(|document| of_document(&coverage.system, document))).collect()
+    all.iter()
+        .flat_map(|coverage| {
+            coverage.documents.iter().map(|document| of_document(&coverage.system, document))
+        })
+        .collect()
 }

@@ -20,12 +20,18 @@ const WORDS: [(&str, &str); 18] = [
     ("redis", "Redis is the program that stores the data."),
     ("manifests", "Manifests are the files that describe how the system runs."),
     ("clients", "The clients are test programs that write to Redis."),
-    ("sentinel", "A Sentinel watches the Redis servers, and makes another one master when the master fails."),
+    (
+        "sentinel",
+        "A Sentinel watches the Redis servers, and makes another one master when the master fails.",
+    ),
     ("master", "The master is the one Redis that takes writes."),
     ("failover", "In a failover, another Redis becomes master."),
     ("replica", "A replica is a Redis that copies everything from the master."),
     ("acknowledged", "Redis acknowledges a write by telling the client that it has stored it."),
-    ("container", "A container is a running program with its files. Kubernetes restarts it when it ends."),
+    (
+        "container",
+        "A container is a running program with its files. Kubernetes restarts it when it ends.",
+    ),
     ("pod", "A pod holds one or more containers. Kubernetes replaces a deleted pod."),
     ("quorum", "The quorum is the number of Sentinels that must agree that the master is down."),
     ("frozen", "A frozen program still runs, but answers nothing."),
@@ -103,10 +109,14 @@ impl Narrator {
         }
         let (sign, paint) = sign(standing);
         let took = self.style.paint(Paint::Quiet, seconds(now.saturating_duration_since(since)));
-        let mut lines = self.style.paragraph(&format!("  {} ", self.style.paint(paint, sign)), None, &text);
+        let mut lines =
+            self.style.paragraph(&format!("  {} ", self.style.paint(paint, sign)), None, &text);
         // The time is left out where it does not fit.
         if let Some(last) = lines.last_mut()
-            && self.style.width.is_none_or(|width| Style::columns(last) + 2 + Style::columns(&took) <= width)
+            && self
+                .style
+                .width
+                .is_none_or(|width| Style::columns(last) + 2 + Style::columns(&took) <= width)
         {
             *last = format!("{last}  {took}");
         }
@@ -129,13 +139,18 @@ impl Narrator {
             return Vec::new();
         }
         let start = format!("  {} ", self.style.paint(Paint::Bad, "▼ Broken on purpose:"));
-        [self.style.paragraph(&start, Some(Paint::Strong), &words), self.explain("      ", &words)].concat()
+        [self.style.paragraph(&start, Some(Paint::Strong), &words), self.explain("      ", &words)]
+            .concat()
     }
 
     fn opened(&mut self, title: &str, promise: &str) -> Vec<String> {
         let mut lines = vec![String::new()];
         lines.extend(self.style.paragraph("", Some(Paint::Quiet), title));
-        lines.extend(self.style.paragraph(&self.style.paint(Paint::Quiet, "The guarantee: "), Some(Paint::Strong), promise));
+        lines.extend(self.style.paragraph(
+            &self.style.paint(Paint::Quiet, "The guarantee: "),
+            Some(Paint::Strong),
+            promise,
+        ));
         lines.extend(self.explain("  ", promise));
         lines.push(String::new());
         lines
@@ -154,27 +169,46 @@ impl Narrator {
             lines.extend(self.style.paragraph("    ", None, &harmless(&text)));
         }
         for text in departures(result) {
-            lines.extend(self.style.paragraph("  ", Some(Paint::Quiet), &format!("In our example, {}", harmless(text))));
+            lines.extend(self.style.paragraph(
+                "  ",
+                Some(Paint::Quiet),
+                &format!("In our example, {}", harmless(text)),
+            ));
         }
         lines
     }
 
     /// The events with their times, then their effects.
     fn what_happened(&self, history: &History) -> Vec<String> {
-        let mut lines = self.style.paragraph("  ", None, "What happened, timed from the first fault (a step is timed from its start):");
+        let mut lines = self.style.paragraph(
+            "  ",
+            None,
+            "What happened, timed from the first fault (a step is timed from its start):",
+        );
         for event in &history.events {
-            let time = self.style.paint(Paint::Quiet, format!("  {:>8}  ", effects::since_fault(history, event.at)));
+            let time = self
+                .style
+                .paint(Paint::Quiet, format!("  {:>8}  ", effects::since_fault(history, event.at)));
             lines.extend(self.style.paragraph(&time, None, &harmless(&event.what)));
         }
         for effect in effects::all(history) {
-            lines.extend(self.style.paragraph("  ", Some(Paint::Strong), &format!("{}.", first_large(&harmless(&effect)))));
+            lines.extend(self.style.paragraph(
+                "  ",
+                Some(Paint::Strong),
+                &format!("{}.", first_large(&harmless(&effect))),
+            ));
         }
         for contents in &history.contents {
             for (when, names) in [("before", &contents.before), ("after", &contents.after)] {
                 let names: Vec<&str> = names.iter().map(String::as_str).collect();
-                let names = if names.is_empty() { "none".to_owned() } else { harmless(&names.join(" ")) };
+                let names =
+                    if names.is_empty() { "none".to_owned() } else { harmless(&names.join(" ")) };
                 let start = format!("    {}, {when}:", harmless(&contents.holder));
-                lines.extend(self.style.paragraph(&self.style.paint(Paint::Quiet, format!("{start:<36} ")), None, &names));
+                lines.extend(self.style.paragraph(
+                    &self.style.paint(Paint::Quiet, format!("{start:<36} ")),
+                    None,
+                    &names,
+                ));
             }
         }
         lines
@@ -187,7 +221,9 @@ pub(super) fn conclusion(result: &ScenarioResult, style: &Style) -> (Option<Pain
     let reason = harmless(because(result));
     let text = match (&result.survival, &result.outcome) {
         (Some(survival), _) => return (None, format!("{}.", so_far(survival, standing, style))),
-        (None, Outcome::Passed) if effects::has_expected_loss(result) => "The guarantee holds: this loss is expected.".to_owned(),
+        (None, Outcome::Passed) if effects::has_expected_loss(result) => {
+            "The guarantee holds: this loss is expected.".to_owned()
+        }
         (None, Outcome::Passed) => "The guarantee holds.".to_owned(),
         (None, _) if result.is_blocked() => format!("Blocked by another fault: {reason}"),
         (None, Outcome::Failed { .. }) => format!("The guarantee is violated: {reason}"),
@@ -201,7 +237,10 @@ impl Screen for Narrator {
         match event {
             Event::SceneOpened { number, document, guarantee, promise } => {
                 self.clients = Clients::default();
-                self.opened(&format!("{number} · {} · {}", harmless(&document), harmless(&guarantee)), &harmless(&promise))
+                self.opened(
+                    &format!("{number} · {} · {}", harmless(&document), harmless(&guarantee)),
+                    &harmless(&promise),
+                )
             }
             Event::FaultAnnounced { .. } => {
                 self.next_breaks = true;
@@ -216,19 +255,27 @@ impl Screen for Narrator {
                 if ended {
                     self.clients = Clients::default();
                 }
-                shown.into_iter().map(|line| format!("      {}", self.style.paint(Paint::Odd, line))).collect()
+                shown
+                    .into_iter()
+                    .map(|line| format!("      {}", self.style.paint(Paint::Odd, line)))
+                    .collect()
             }
             Event::ScenarioFinished { result, .. } => {
                 self.clients = Clients::default();
-                let last = self.done(result.outcome.standing(), self.end_of_last_step(&result).unwrap_or(now));
+                let last = self
+                    .done(result.outcome.standing(), self.end_of_last_step(&result).unwrap_or(now));
                 [last, self.came_out(&result)].concat()
             }
             Event::ImageComes { image, progress } => {
                 let line = self.pulls.take(&image, progress, now).filter(|_| !self.style.live);
                 line.into_iter().map(|line| format!("  {line}")).collect()
             }
-            Event::Remark(remark) => [vec![String::new()], self.style.paragraph("", None, &harmless(&remark))].concat(),
-            Event::Interrupted { .. } => vec![self.style.paint(Paint::Odd, "interrupted; taking everything down")],
+            Event::Remark(remark) => {
+                [vec![String::new()], self.style.paragraph("", None, &harmless(&remark))].concat()
+            }
+            Event::Interrupted { .. } => {
+                vec![self.style.paint(Paint::Odd, "interrupted; taking everything down")]
+            }
             _ => Vec::new(),
         }
     }
@@ -238,11 +285,22 @@ impl Screen for Narrator {
         if let Some((text, since)) = self.step.as_ref().filter(|_| !self.breaks) {
             lines.push(format!(
                 "  … {text}  {}",
-                self.style.paint(Paint::Quiet, format!("{} s", now.saturating_duration_since(*since).as_secs()))
+                self.style.paint(
+                    Paint::Quiet,
+                    format!("{} s", now.saturating_duration_since(*since).as_secs())
+                )
             ));
         }
-        lines.extend(self.clients.line(now).map(|line| self.style.paint(Paint::Quiet, format!("      {line}"))));
-        lines.extend(self.pulls.lines(now).map(|(text, speed)| self.style.paint(Paint::Quiet, format!("      {text}  {speed}"))));
+        lines.extend(
+            self.clients
+                .line(now)
+                .map(|line| self.style.paint(Paint::Quiet, format!("      {line}"))),
+        );
+        lines.extend(
+            self.pulls.lines(now).map(|(text, speed)| {
+                self.style.paint(Paint::Quiet, format!("      {text}  {speed}"))
+            }),
+        );
         let width = self.style.width.unwrap_or(80);
         lines.into_iter().map(|line| Style::cut(&line, width)).collect()
     }
@@ -259,7 +317,8 @@ impl Screen for Narrator {
 impl Clients {
     /// Takes in how many writes were acknowledged and how many failed, and returns what changed for those who write.
     fn take(&mut self, (acknowledged, failed): (u64, u64), now: Instant) -> Option<&'static str> {
-        let (came, missed) = (acknowledged.saturating_sub(self.known.0), failed.saturating_sub(self.known.1));
+        let (came, missed) =
+            (acknowledged.saturating_sub(self.known.0), failed.saturating_sub(self.known.1));
         self.known = (acknowledged, failed);
         self.go_on_until(now);
         if let Some(bar) = self.bars.back_mut() {
@@ -292,12 +351,17 @@ impl Clients {
     /// What clients write, over the last seconds.
     fn line(&self, now: Instant) -> Option<String> {
         const HEIGHTS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
-        let mut until_now = Self { bars: self.bars.clone(), began: Some(self.began?), ..Self::default() };
+        let mut until_now =
+            Self { bars: self.bars.clone(), began: Some(self.began?), ..Self::default() };
         until_now.go_on_until(now);
         // The last bar still grows.
         until_now.bars.pop_back();
         let most = until_now.bars.iter().max().map_or(1, |most| *most.max(&1));
-        let drawn: String = until_now.bars.iter().map(|bar| HEIGHTS[usize::try_from(bar * 7 / most).unwrap_or(0)]).collect();
+        let drawn: String = until_now
+            .bars
+            .iter()
+            .map(|bar| HEIGHTS[usize::try_from(bar * 7 / most).unwrap_or(0)])
+            .collect();
         let second: u64 = until_now.bars.iter().rev().take(4).sum();
         Some(format!("{drawn}  {second} writes a second, {} failed so far", self.known.1))
     }
@@ -312,7 +376,10 @@ mod tests {
         use crate::targets::image_store::{Progress, Stage};
         let (mut narrator, now) = scene();
         let progress = Some(Progress { stage: Stage::Download, done: 1000, total: 9000 });
-        assert_eq!(narrator.take(Event::ImageComes { image: "redis:7".into(), progress }, now), ["  pulling redis:7, 9.0 kB"]);
+        assert_eq!(
+            narrator.take(Event::ImageComes { image: "redis:7".into(), progress }, now),
+            ["  pulling redis:7, 9.0 kB"]
+        );
         assert_eq!(narrator.reminder(now), ["still pulling redis:7 · 1.0 kB of 9.0 kB"]);
     }
 
@@ -320,7 +387,15 @@ mod tests {
         let mut narrator = Narrator::new(Style::PLAIN);
         let now = Instant::now();
         let (document, promise) = ("Cache".into(), "When the master dies there is another".into());
-        let opened = narrator.take(Event::SceneOpened { number: "1 of 2".into(), document, guarantee: "HA-4".into(), promise }, now);
+        let opened = narrator.take(
+            Event::SceneOpened {
+                number: "1 of 2".into(),
+                document,
+                guarantee: "HA-4".into(),
+                promise,
+            },
+            now,
+        );
         let expected = [
             "",
             "1 of 2 · Cache · HA-4",
@@ -345,8 +420,14 @@ mod tests {
         let (mut narrator, now) = scene();
         let later = |seconds| now + Duration::from_secs(seconds);
         assert_eq!(step(&mut narrator, "Given it runs", now), Vec::<String>::new());
-        assert_eq!(narrator.take(Event::FaultAnnounced { index: 0 }, later(1)), ["  ✓ it runs  1.00 s"]);
-        assert_eq!(step(&mut narrator, "When the master is killed", later(2)), ["  ▼ Broken on purpose: the master is killed"]);
+        assert_eq!(
+            narrator.take(Event::FaultAnnounced { index: 0 }, later(1)),
+            ["  ✓ it runs  1.00 s"]
+        );
+        assert_eq!(
+            step(&mut narrator, "When the master is killed", later(2)),
+            ["  ▼ Broken on purpose: the master is killed"]
+        );
         assert_eq!(wrote(&mut narrator, 100, 0, later(2)), Vec::<String>::new());
         assert_eq!(wrote(&mut narrator, 100, 5, later(3)), ["      Clients can no longer write."]);
         assert_eq!(wrote(&mut narrator, 100, 9, later(4)), Vec::<String>::new());
@@ -364,9 +445,18 @@ mod tests {
         for quarter in 0..8 {
             wrote(&mut narrator, u64::from(quarter + 1) * 50, 0, later(quarter));
         }
-        assert_eq!(narrator.frame(later(12)), ["      ████████▁▁▁▁  0 writes a second, 0 failed so far"]);
-        assert_eq!(narrator.frame(later(9)), ["      ████████▁  150 writes a second, 0 failed so far"]);
-        narrator.take(Event::ClientsWrote { index: 0, acknowledged: 400, failed: 0, ended: true }, later(13));
+        assert_eq!(
+            narrator.frame(later(12)),
+            ["      ████████▁▁▁▁  0 writes a second, 0 failed so far"]
+        );
+        assert_eq!(
+            narrator.frame(later(9)),
+            ["      ████████▁  150 writes a second, 0 failed so far"]
+        );
+        narrator.take(
+            Event::ClientsWrote { index: 0, acknowledged: 400, failed: 0, ended: true },
+            later(13),
+        );
         assert_eq!(narrator.frame(later(20)), Vec::<String>::new());
     }
 
@@ -374,9 +464,14 @@ mod tests {
     fn the_last_step_has_the_time_that_the_page_gives_it() {
         let (mut narrator, now) = scene();
         step(&mut narrator, "Then it works", now);
-        let steps = vec![crate::verdicts::StepResult { text: "Then it works".into(), took: Duration::from_secs(1) }];
-        let result = Box::new(ScenarioResult { steps, ..ScenarioResult::sample("HA-4", Outcome::Passed) });
-        let out = narrator.take(Event::ScenarioFinished { index: 0, result }, now + Duration::from_secs(3));
+        let steps = vec![crate::verdicts::StepResult {
+            text: "Then it works".into(),
+            took: Duration::from_secs(1),
+        }];
+        let result =
+            Box::new(ScenarioResult { steps, ..ScenarioResult::sample("HA-4", Outcome::Passed) });
+        let out = narrator
+            .take(Event::ScenarioFinished { index: 0, result }, now + Duration::from_secs(3));
         assert_eq!(out[0], "  ✓ it works  1.00 s");
     }
 
@@ -391,8 +486,18 @@ mod tests {
     fn a_violated_guarantee_says_why() {
         let (mut narrator, now) = scene();
         step(&mut narrator, "Then nothing is lost", now);
-        let outcome = Outcome::Failed { step: "Then nothing is lost".into(), message: "lost 3 of 9".into() };
-        let out = narrator.take(Event::ScenarioFinished { index: 0, result: Box::new(ScenarioResult::sample("HA-4", outcome)) }, now);
-        assert_eq!(out, ["  ✗ nothing is lost  0.00 s", "", "  The guarantee is violated: lost 3 of 9"]);
+        let outcome =
+            Outcome::Failed { step: "Then nothing is lost".into(), message: "lost 3 of 9".into() };
+        let out = narrator.take(
+            Event::ScenarioFinished {
+                index: 0,
+                result: Box::new(ScenarioResult::sample("HA-4", outcome)),
+            },
+            now,
+        );
+        assert_eq!(
+            out,
+            ["  ✗ nothing is lost  0.00 s", "", "  The guarantee is violated: lost 3 of 9"]
+        );
     }
 }

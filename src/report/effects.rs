@@ -41,7 +41,12 @@ pub(super) fn all(history: &History) -> Vec<String> {
     effects.extend(outage(history));
     effects.extend(loss(history));
     if let Some(two) = &history.two_masters {
-        effects.push(format!("two masters: {} and {} both take writes for {}", two.servers[0], two.servers[1], short(two.span.time())));
+        effects.push(format!(
+            "two masters: {} and {} both take writes for {}",
+            two.servers[0],
+            two.servers[1],
+            short(two.span.time())
+        ));
     }
     effects.extend(history.contents.iter().map(before_and_after));
     effects
@@ -50,9 +55,12 @@ pub(super) fn all(history: &History) -> Vec<String> {
 /// Whether a guarantee's scenario has lost writes or items, and has passed without a warning.
 pub(super) fn has_expected_loss(result: &ScenarioResult) -> bool {
     let Some(history) = &result.history else { return false };
-    let is_clean = result.outcome == Outcome::Passed && result.survival.is_none() && result.findings.is_empty();
+    let is_clean = result.outcome == Outcome::Passed
+        && result.survival.is_none()
+        && result.findings.is_empty();
     let has_lost_writes = history.loss.as_ref().is_some_and(|loss| loss.writes > 0);
-    let has_lost_items = history.contents.iter().any(|contents| !contents.before.is_subset(&contents.after));
+    let has_lost_items =
+        history.contents.iter().any(|contents| !contents.before.is_subset(&contents.after));
     is_clean && (has_lost_writes || has_lost_items)
 }
 
@@ -60,7 +68,11 @@ fn faults(history: &History) -> Option<String> {
     let faults = history.events.iter().filter(|event| event.kind == EventKind::Fault);
     let faults: Vec<&str> = faults.map(|event| event.what.as_str()).collect();
     if faults.len() > MOST_FAULTS {
-        return Some(format!("{}, and {} follow", faults[0], plural(faults.len() - 1, "more fault")));
+        return Some(format!(
+            "{}, and {} follow",
+            faults[0],
+            plural(faults.len() - 1, "more fault")
+        ));
     }
     Some(faults.join(", then ")).filter(|text| !text.is_empty())
 }
@@ -80,20 +92,33 @@ fn failover(history: &History) -> Option<String> {
                 short(switch.at.saturating_sub(healed.at))
             )
         }
-        None => format!("the Sentinels fail over after {}", short(switch.at.saturating_sub(fault.at))),
+        None => {
+            format!("the Sentinels fail over after {}", short(switch.at.saturating_sub(fault.at)))
+        }
     })
 }
 
 fn outage(history: &History) -> Option<String> {
     let Some(outage) = &history.outage else {
-        let wrote = history.writes.iter().flat_map(|writes| &writes.went_on).any(|span| span.until > history.fault());
+        let wrote = history
+            .writes
+            .iter()
+            .flat_map(|writes| &writes.went_on)
+            .any(|span| span.until > history.fault());
         return wrote.then(|| "clients are never without Redis".into());
     };
     if !outage.recovered {
         return Some("writes had not come through again when clients stopped".into());
     }
-    let limit = history.limit.as_ref().map(|limit| format!(" (limit: {}, from {})", short(limit.span.time()), limit.by));
-    Some(format!("clients are without Redis for {}{}", short(outage.span.time()), limit.unwrap_or_default()))
+    let limit = history
+        .limit
+        .as_ref()
+        .map(|limit| format!(" (limit: {}, from {})", short(limit.span.time()), limit.by));
+    Some(format!(
+        "clients are without Redis for {}{}",
+        short(outage.span.time()),
+        limit.unwrap_or_default()
+    ))
 }
 
 fn loss(history: &History) -> Option<String> {
@@ -102,7 +127,10 @@ fn loss(history: &History) -> Option<String> {
     }
     Some(match history.loss.as_ref().filter(|loss| loss.writes > 0) {
         Some(loss) if loss.total => {
-            format!("total loss: all data from before the fault is gone ({})", plural(loss.writes, "acknowledged write"))
+            format!(
+                "total loss: all data from before the fault is gone ({})",
+                plural(loss.writes, "acknowledged write")
+            )
         }
         Some(loss) => format!("{} lost", plural(loss.writes, "acknowledged write")),
         None => "no acknowledged write is lost".into(),
@@ -110,8 +138,16 @@ fn loss(history: &History) -> Option<String> {
 }
 
 pub(super) fn before_and_after(contents: &Contents) -> String {
-    let after = if contents.after.is_empty() { "none".to_owned() } else { contents.after.len().to_string() };
-    format!("{} has {} before and {after} after", contents.holder, plural(contents.before.len(), &contents.item))
+    let after = if contents.after.is_empty() {
+        "none".to_owned()
+    } else {
+        contents.after.len().to_string()
+    };
+    format!(
+        "{} has {} before and {after} after",
+        contents.holder,
+        plural(contents.before.len(), &contents.item)
+    )
 }
 
 #[cfg(test)]
@@ -120,7 +156,11 @@ mod tests {
     use crate::verdicts::history::{Event, Loss, Span, Writes};
 
     fn history(events: &[(u64, EventKind, &str)]) -> History {
-        let event = |&(at, kind, what): &(u64, EventKind, &str)| Event { at: Duration::from_secs(at), kind, what: what.into() };
+        let event = |&(at, kind, what): &(u64, EventKind, &str)| Event {
+            at: Duration::from_secs(at),
+            kind,
+            what: what.into(),
+        };
         History { events: events.iter().map(event).collect(), ..History::default() }
     }
 
@@ -142,14 +182,22 @@ mod tests {
         let mut history = history(&[(2, EventKind::Fault, "redis is deleted")]);
         history.writes = Some(Writes { compared: true, ..Writes::default() });
         history.loss = Some(Loss { span: Span::default(), writes: 300, total: true });
-        assert!(summary(&history).starts_with("redis is deleted; total loss: "), "{}", summary(&history));
+        assert!(
+            summary(&history).starts_with("redis is deleted; total loss: "),
+            "{}",
+            summary(&history)
+        );
     }
 
     #[test]
     fn items_are_counted_before_and_after() {
         let mut history = history(&[(2, EventKind::Fault, "the server is deleted")]);
-        history.contents =
-            vec![Contents { holder: "the server".into(), item: "tenant".into(), before: ["a".into()].into(), after: [].into() }];
+        history.contents = vec![Contents {
+            holder: "the server".into(),
+            item: "tenant".into(),
+            before: ["a".into()].into(),
+            after: [].into(),
+        }];
         assert_eq!(all(&history), ["the server has 1 tenant before and none after"]);
     }
 }

@@ -14,7 +14,8 @@ pub(super) fn text(exemptions: &[Exemption], style: &Style) -> String {
     if exemptions.is_empty() {
         return String::new();
     }
-    let lines: Vec<String> = exemptions.iter().map(|exemption| style.hanging("  ", &line(exemption))).collect();
+    let lines: Vec<String> =
+        exemptions.iter().map(|exemption| style.hanging("  ", &line(exemption))).collect();
     format!("\n{}\n{}\n", style.paint(Paint::Strong, TITLE), lines.join("\n"))
 }
 

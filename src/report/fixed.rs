@@ -42,33 +42,67 @@ pub(crate) struct NotFixed {
     pub(crate) diff: String,
 }
 
-pub(crate) const FIXED_FORMATS: &[Format<Fixed>] = &[Format { name: "text", render: text }, Format { name: "json", render: as_json }];
+pub(crate) const FIXED_FORMATS: &[Format<Fixed>] =
+    &[Format { name: "text", render: text }, Format { name: "json", render: as_json }];
 
 pub(super) fn text(fixed: &Fixed, style: &Style) -> String {
     let mut out = String::new();
     for Tried { finding: reported, migration, preparations, applied } in &fixed.fixes {
         let finding = &reported.finding;
-        let done = if finding.basis == Basis::Observed { "fixed" } else { "changed for a prediction that no run has shown" };
+        let done = if finding.basis == Basis::Observed {
+            "fixed"
+        } else {
+            "changed for a prediction that no run has shown"
+        };
         let (paint, word) = match (applied, migration.is_empty()) {
             (true, true) => (Paint::Good, done.to_owned()),
             (true, false) => (Paint::Odd, format!("{done}, UNSAFE for existing data")),
-            (false, _) => (Paint::Odd, "left out, UNSAFE for existing data; add --unsafe to write it".into()),
+            (false, _) => {
+                (Paint::Odd, "left out, UNSAFE for existing data; add --unsafe to write it".into())
+            }
         };
-        let _ = writeln!(out, "{}: {} {}\n    {}", style.paint(paint, word), finding.id, inert(&reported.subject()), inert(&finding.text));
+        let _ = writeln!(
+            out,
+            "{}: {} {}\n    {}",
+            style.paint(paint, word),
+            finding.id,
+            inert(&reported.subject()),
+            inert(&finding.text)
+        );
         out.extend(migration.iter().map(|step| format!("    migration  {}\n", inert(step))));
         out.extend(preparations.iter().map(|step| format!("    first      {}\n", inert(step))));
     }
-    out.extend(fixed.diff.lines().map(|line| format!("\n{}", inert(line))).chain((!fixed.diff.is_empty()).then(|| "\n".into())));
-    let [before, after] = fixed.results.each_ref().map(|(verdict, _)| (verdict.survivals(), verdict.findings()));
+    out.extend(
+        fixed
+            .diff
+            .lines()
+            .map(|line| format!("\n{}", inert(line)))
+            .chain((!fixed.diff.is_empty()).then(|| "\n".into())),
+    );
+    let [before, after] =
+        fixed.results.each_ref().map(|(verdict, _)| (verdict.survivals(), verdict.findings()));
     for redis in after.0.iter().filter(|_| !fixed.diff.is_empty()) {
-        let old = before.0.iter().filter(|old| (old.system, old.redis) == (redis.system, redis.redis) || before.0.len() == 1);
+        let old = before.0.iter().filter(|old| {
+            (old.system, old.redis) == (redis.system, redis.redis) || before.0.len() == 1
+        });
         let old: Vec<_> = old.flat_map(|old| survival::rows(old, &before.1)).collect();
-        let system =
-            if after.0.iter().all(|other| other.system == redis.system) { String::new() } else { format!(" in {}", inert(redis.system)) };
-        let _ = writeln!(out, "\n{}{system}: before → after", style.paint(Paint::Strong, inert(&survival::name(redis))));
+        let system = if after.0.iter().all(|other| other.system == redis.system) {
+            String::new()
+        } else {
+            format!(" in {}", inert(redis.system))
+        };
+        let _ = writeln!(
+            out,
+            "\n{}{system}: before → after",
+            style.paint(Paint::Strong, inert(&survival::name(redis)))
+        );
         for row in survival::rows(redis, &after.1) {
-            let was = old.iter().find(|was| was.event == row.event || old.len() == 1).map_or("not tested", |was| &was.words);
-            let _ = writeln!(out, "  {:20}  {was} → {}", row.event, style.paint(row.paint, &row.words));
+            let was = old
+                .iter()
+                .find(|was| was.event == row.event || old.len() == 1)
+                .map_or("not tested", |was| &was.words);
+            let _ =
+                writeln!(out, "  {:20}  {was} → {}", row.event, style.paint(row.paint, &row.words));
         }
     }
     if !fixed.unfixed.is_empty() {
@@ -77,26 +111,42 @@ pub(super) fn text(fixed: &Fixed, style: &Style) -> String {
     }
     for NotFixed { id, subject, reason, diff } in &fixed.dropped {
         let mut findings = fixed.unfixed.iter().map(|reported| &reported.finding);
-        let has_advice = findings.any(|finding| finding.id == *id && finding.subject == *subject && finding.fix.is_some());
-        let service = fixed.unfixed.iter().find(|reported| reported.finding.subject == *subject && reported.of_compose);
-        let (of_compose, subject) = service.map_or_else(|| (false, subject.clone()), |reported| (true, reported.subject()));
+        let has_advice = findings.any(|finding| {
+            finding.id == *id && finding.subject == *subject && finding.fix.is_some()
+        });
+        let service = fixed
+            .unfixed
+            .iter()
+            .find(|reported| reported.finding.subject == *subject && reported.of_compose);
+        let (of_compose, subject) =
+            service.map_or_else(|| (false, subject.clone()), |reported| (true, reported.subject()));
         let next = match (diff.is_empty(), has_advice) {
             (false, _) => " This change was dropped:",
             (true, true) => " Make the change above by hand.",
             (true, false) => " Correct it by hand.",
         };
-        let _ = writeln!(out, "\n{}.{next}", inert(&survival::worded(of_compose, &format!("No fix for {id} of {subject}: {reason}"))));
+        let _ = writeln!(
+            out,
+            "\n{}.{next}",
+            inert(&survival::worded(
+                of_compose,
+                &format!("No fix for {id} of {subject}: {reason}")
+            ))
+        );
         out.extend(diff.lines().map(|line| format!("    {}\n", inert(line))));
     }
     let files = match (&fixed.written[..], fixed.diff.is_empty()) {
         (_, true) if fixed.results[1].1.exit == Exit::Violated => "No file was changed.".into(),
         _ if fixed.results[1].1.exit == Exit::Interrupted => "No file was changed.".into(),
-        (_, true) if fixed.unfixed.is_empty() && fixed.fixes.is_empty() => "No finding calls for a change.".into(),
+        (_, true) if fixed.unfixed.is_empty() && fixed.fixes.is_empty() => {
+            "No finding calls for a change.".into()
+        }
         (_, true) => "No file was changed.".into(),
         ([], false) => "No file was changed; add --write.".into(),
         (written, false) => format!("Wrote {}.", plural(written.len(), "file")),
     };
-    let [before, after] = fixed.results.each_ref().map(|(_, ending)| inert(&ending.line(|words| words)));
+    let [before, after] =
+        fixed.results.each_ref().map(|(_, ending)| inert(&ending.line(|words| words)));
     format!("{out}\n{files}\nbefore: {before}\nafter:  {after}\n").trim_start().to_owned()
 }
 

@@ -50,20 +50,36 @@ pub fn staying_text(staying: &Staying, style: &Style) -> String {
         return out;
     }
     let stay = if scenarios.len() == 1 { "stays" } else { "stay" };
-    let title = format!("{} {stay} up, for you to look at from another terminal", plural(scenarios.len(), "scenario"));
+    let title = format!(
+        "{} {stay} up, for you to look at from another terminal",
+        plural(scenarios.len(), "scenario")
+    );
     let _ = writeln!(out, "\n{}", style.paint(Paint::Strong, title));
     for Stay { result, ways } in scenarios {
         let (sign, paint) = sign(result.outcome.standing());
         let name = harmless(&result.scenario);
-        let _ = writeln!(out, "\n  {} {}  {name}{}", style.paint(paint, sign), style.paint(Paint::Strong, &result.guarantee), seen(result));
+        let _ = writeln!(
+            out,
+            "\n  {} {}  {name}{}",
+            style.paint(paint, sign),
+            style.paint(Paint::Strong, &result.guarantee),
+            seen(result)
+        );
         let widest = ways.iter().map(|way| way.shows.chars().count()).max().unwrap_or_default();
         for Way { shows, command } in ways {
             // Never cut: a command line is there to be copied.
             let shown = match command {
                 Ok(command) => harmless(command),
-                Err(reason) => style.paint(Paint::Odd, format!("not to be had: {}", harmless(reason).replace('\n', " "))),
+                Err(reason) => style.paint(
+                    Paint::Odd,
+                    format!("not to be had: {}", harmless(reason).replace('\n', " ")),
+                ),
             };
-            let _ = writeln!(out, "    {}  {shown}", style.paint(Paint::Quiet, format!("{shows:widest$}")));
+            let _ = writeln!(
+                out,
+                "    {}  {shown}",
+                style.paint(Paint::Quiet, format!("{shows:widest$}"))
+            );
         }
     }
     out.push('\n');
@@ -75,14 +91,19 @@ pub fn staying_text(staying: &Staying, style: &Style) -> String {
         );
     }
     let kill = process.map(|process| format!(", or kill -TERM {process}")).unwrap_or_default();
-    let ends = format!("They run on as they would in a cluster, probes included. Ctrl-C ends them{kill}; the exit code stays.");
+    let ends = format!(
+        "They run on as they would in a cluster, probes included. Ctrl-C ends them{kill}; the exit code stays."
+    );
     let _ = writeln!(out, "{}", style.paint(Paint::Strong, ends));
     out
 }
 
 /// The first line of what it saw.
 fn seen(result: &ScenarioResult) -> String {
-    let (Outcome::Failed { message, .. } | Outcome::Broken { message, .. }) = &result.outcome else { return String::new() };
+    let (Outcome::Failed { message, .. } | Outcome::Broken { message, .. }) = &result.outcome
+    else {
+        return String::new();
+    };
     format!(": {}", harmless(message.lines().next().unwrap_or_default()))
 }
 
@@ -91,17 +112,26 @@ mod tests {
     use super::*;
 
     fn stay(guarantee: &str) -> Stay {
-        let outcome = Outcome::Failed { step: "Then x".into(), message: "lost 3 of 9\ncaused by y".into() };
+        let outcome =
+            Outcome::Failed { step: "Then x".into(), message: "lost 3 of 9\ncaused by y".into() };
         let ways = vec![
             Way { shows: "all pods", command: Ok("/run/kept-1/bin/kubectl get pods -A".into()) },
-            Way { shows: "a shell in it", command: Err("nsenter is not installed (package util-linux)".into()) },
+            Way {
+                shows: "a shell in it",
+                command: Err("nsenter is not installed (package util-linux)".into()),
+            },
         ];
         Stay { result: ScenarioResult::sample(guarantee, outcome), ways }
     }
 
     #[test]
     fn each_scenario_has_its_ways_and_the_end_says_how_to_end_them() {
-        let staying = Staying { scenarios: vec![stay("MCP-P5"), stay("MCP-P9")], let_go: 1, most: 2, process: Some(4711) };
+        let staying = Staying {
+            scenarios: vec![stay("MCP-P5"), stay("MCP-P9")],
+            let_go: 1,
+            most: 2,
+            process: Some(4711),
+        };
         let scenario = "  a scenario: lost 3 of 9\n    all pods       /run/kept-1/bin/kubectl get pods -A\n    a shell in it  not to be had: nsenter is not installed (package util-linux)\n";
         let expected = format!(
             "\n2 scenarios stay up, for you to look at from another terminal\n\n  ✗ MCP-P5{scenario}\n  ✗ MCP-P9{scenario}\n1 more did not hold and was taken down: --keep keeps 2 at most, and one repetition of each; --guarantee chooses\nThey run on as they would in a cluster, probes included. Ctrl-C ends them, or kill -TERM 4711; the exit code stays.\n"
@@ -112,9 +142,14 @@ mod tests {
     #[test]
     fn no_command_line_is_cut() {
         let style = Style { color: false, live: true, width: Some(40) };
-        let staying = Staying { scenarios: vec![stay("MCP-P5")], let_go: 0, most: 2, process: None };
+        let staying =
+            Staying { scenarios: vec![stay("MCP-P5")], let_go: 0, most: 2, process: None };
         let text = staying_text(&staying, &style);
-        assert!(text.contains("/run/kept-1/bin/kubectl get pods -A\n") && text.contains("Ctrl-C ends them; the"), "{text}");
+        assert!(
+            text.contains("/run/kept-1/bin/kubectl get pods -A\n")
+                && text.contains("Ctrl-C ends them; the"),
+            "{text}"
+        );
     }
 
     #[test]

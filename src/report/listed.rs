@@ -47,9 +47,16 @@ impl Listed {
         Self::with_options(deployment, &[])
     }
 
-    fn with_options(Deployment { name, candidate, loaded, redis, same, .. }: &Deployment, options: &[String]) -> Self {
+    fn with_options(
+        Deployment { name, candidate, loaded, redis, same, .. }: &Deployment,
+        options: &[String],
+    ) -> Self {
         let untested = match loaded {
-            Ok((_, releases)) => releases.untested.iter().map(|untested| format!("{}: {}", untested.subject, untested.reason)).collect(),
+            Ok((_, releases)) => releases
+                .untested
+                .iter()
+                .map(|untested| format!("{}: {}", untested.subject, untested.reason))
+                .collect(),
             Err(error) => vec![error.to_string()],
         };
         let arguments = candidate.arguments();
@@ -64,7 +71,9 @@ impl Listed {
             unknown: Vec::new(),
             uses: Vec::new(),
             external: Vec::new(),
-            command: command_line(["verify"].into_iter().chain(arguments.iter().chain(options).map(String::as_str))),
+            command: command_line(
+                ["verify"].into_iter().chain(arguments.iter().chain(options).map(String::as_str)),
+            ),
         }
     }
 
@@ -77,14 +86,22 @@ impl Listed {
         config: &Config,
         redactor: &Redactor,
     ) {
-        let uses =
-            roles.redis.iter().filter_map(|redis| Some((set.get(&redis.server.id.workload)?, config.usage(applications, redis).purpose?)));
-        self.uses = uses.map(|(redis, purpose)| redactor.text(&format!("{} is {purpose}", redis.subject()))).collect();
+        let uses = roles.redis.iter().filter_map(|redis| {
+            Some((set.get(&redis.server.id.workload)?, config.usage(applications, redis).purpose?))
+        });
+        self.uses = uses
+            .map(|(redis, purpose)| redactor.text(&format!("{} is {purpose}", redis.subject())))
+            .collect();
         let servers = roles.redis.iter().filter_map(|redis| set.get(&redis.server.id.workload));
-        let for_development = servers.filter(|redis| redis.development() == Some(Development::Named));
-        self.uses.extend(for_development.map(|redis| format!("{} is for development or tests", redis.subject())));
+        let for_development =
+            servers.filter(|redis| redis.development() == Some(Development::Named));
+        self.uses.extend(
+            for_development.map(|redis| format!("{} is for development or tests", redis.subject())),
+        );
         for connection in &applications.connections {
-            let named = |what: &str| redactor.text(&format!("{} of {}: {what}", connection.setting, connection.client()));
+            let named = |what: &str| {
+                redactor.text(&format!("{} of {}: {what}", connection.setting, connection.client()))
+            };
             self.unknown.extend(connection.unknown.as_deref().map(named));
             self.external.extend(connection.is_external.then(|| named(&connection.address)));
         }
@@ -92,8 +109,17 @@ impl Listed {
 
     /// `deploy/prod (kustomization): StatefulSet shop/redis`.
     pub(super) fn title(&self, style: &Style) -> String {
-        let redis = if self.redis.is_empty() { "no Redis that can run".to_owned() } else { self.redis.join(", ") };
-        format!("{} ({}): {}", style.paint(Paint::Strong, inert(&self.path)), self.kind, inert(&redis))
+        let redis = if self.redis.is_empty() {
+            "no Redis that can run".to_owned()
+        } else {
+            self.redis.join(", ")
+        };
+        format!(
+            "{} ({}): {}",
+            style.paint(Paint::Strong, inert(&self.path)),
+            self.kind,
+            inert(&redis)
+        )
     }
 }
 
@@ -112,12 +138,17 @@ pub(crate) struct Listing {
 impl Listing {
     /// `options` are the arguments that every command needs.
     pub(crate) fn of(inventory: &Inventory, options: &[String]) -> Self {
-        let deployments = inventory.deployments.iter().map(|deployment| Listed::with_options(deployment, options)).collect();
+        let deployments = inventory
+            .deployments
+            .iter()
+            .map(|deployment| Listed::with_options(deployment, options))
+            .collect();
         Self { deployments, without_redis: inventory.without_redis.clone() }
     }
 }
 
-pub(crate) const LIST_FORMATS: &[Format<Listing>] = &[Format { name: "text", render: text }, Format { name: "json", render: as_json }];
+pub(crate) const LIST_FORMATS: &[Format<Listing>] =
+    &[Format { name: "text", render: text }, Format { name: "json", render: as_json }];
 
 fn text(listing: &Listing, style: &Style) -> String {
     let mut out = String::new();
@@ -126,9 +157,9 @@ fn text(listing: &Listing, style: &Style) -> String {
         if !deployment.same.is_empty() {
             let _ = writeln!(out, "  same Redis: {}", inert(&deployment.same.join(", ")));
         }
-        out.extend(
-            deployment.untested.iter().map(|reason| format!("  not tested: {}\n", inert(reason.lines().next().unwrap_or_default()))),
-        );
+        out.extend(deployment.untested.iter().map(|reason| {
+            format!("  not tested: {}\n", inert(reason.lines().next().unwrap_or_default()))
+        }));
         let _ = writeln!(out, "  {}", style.paint(Paint::Quiet, inert(&deployment.command)));
     }
     out.extend(listing.without_redis.iter().map(|line| format!("{}\n", inert(line))));
@@ -137,5 +168,8 @@ fn text(listing: &Listing, style: &Style) -> String {
 
 fn as_json(Listing { deployments, without_redis }: &Listing, _: &Style) -> String {
     let tool = json::tool(crate::base::build::VERSION);
-    format!("{:#}\n", serde_json::json!({"schema": json::SCHEMA, "tool": tool, "deployments": deployments, "without_redis": without_redis}))
+    format!(
+        "{:#}\n",
+        serde_json::json!({"schema": json::SCHEMA, "tool": tool, "deployments": deployments, "without_redis": without_redis})
+    )
 }

@@ -39,11 +39,15 @@ impl Mark {
     /// The mark of scenarios that together have this standing. No tick stands beside a loss.
     pub(super) fn of(standing: Standing, scenarios: &[&ScenarioResult]) -> Self {
         let events = || scenarios.iter().filter_map(|scenario| scenario.survival.as_deref());
-        let loses = events().any(|event| event.fate == Fate::Loses || event.lost_in_flight().is_some());
-        let warns = events().any(Survival::stays_down) || scenarios.iter().any(|scenario| !scenario.findings.is_empty());
+        let loses =
+            events().any(|event| event.fate == Fate::Loses || event.lost_in_flight().is_some());
+        let warns = events().any(Survival::stays_down)
+            || scenarios.iter().any(|scenario| !scenario.findings.is_empty());
         // The scenario of an event that the manifests rule out passes.
         let untested = events().filter(|event| event.is_untested()).count();
-        let is_blocked = scenarios.iter().all(|scenario| scenario.is_blocked() || scenario.outcome.standing() != standing);
+        let is_blocked = scenarios
+            .iter()
+            .all(|scenario| scenario.is_blocked() || scenario.outcome.standing() != standing);
         match standing {
             Standing::Violated if is_blocked => Self::Blocked,
             Standing::Holds if loses => Self::Loses,

@@ -49,10 +49,17 @@ pub(super) fn render(run: &Run, _: &Style) -> String {
         "os": { "name": consts::OS },
         "cpu": { "name": consts::ARCH },
     } })];
-    let documents: Vec<_> =
-        super::terminal::documents(&guarantees).enumerate().map(|(number, document)| (document, rules(number, document))).collect();
+    let documents: Vec<_> = super::terminal::documents(&guarantees)
+        .enumerate()
+        .map(|(number, document)| (document, rules(number, document)))
+        .collect();
     messages.extend(documents.iter().map(|(document, rules)| gherkin(document, rules)));
-    let cases = || documents.iter().flat_map(|(_, rules)| rules).flat_map(|rule| rule.cases.iter().map(move |case| (rule, case)));
+    let cases = || {
+        documents
+            .iter()
+            .flat_map(|(_, rules)| rules)
+            .flat_map(|rule| rule.cases.iter().map(move |case| (rule, case)))
+    };
     messages.extend(cases().map(|(rule, case)| pickle(rule, case)));
     messages.push(json!({ "testRunStarted": { "timestamp": at(Duration::ZERO) } }));
     for (_, Case { id, steps, .. }) in cases() {
@@ -63,7 +70,10 @@ pub(super) fn render(run: &Run, _: &Style) -> String {
     }
     messages.extend(cases().flat_map(|(_, case)| tried(run, case, &at)));
     let ending = run.exit();
-    let lines: Vec<String> = [ending.reason].into_iter().chain(run.verdict.exemptions.iter().map(ToString::to_string)).collect();
+    let lines: Vec<String> = [ending.reason]
+        .into_iter()
+        .chain(run.verdict.exemptions.iter().map(ToString::to_string))
+        .collect();
     messages
         .push(json!({ "testRunFinished": { "timestamp": at(run.took), "success": ending.exit.code() == 0, "message": lines.join("\n") } }));
     messages.iter().map(|message| format!("{message}\n")).collect()
@@ -73,7 +83,11 @@ pub(super) fn render(run: &Run, _: &Style) -> String {
 fn rules<'v>(number: usize, document: &[Guarantee<'v>]) -> Vec<Rule<'v>> {
     let rule = |(rule, guarantee): (usize, &Guarantee<'v>)| {
         let id = format!("{number}/{rule}");
-        let case = |(at, scenario): (usize, &&'v ScenarioResult)| Case { id: format!("{id}/{at}"), scenario, steps: steps(scenario) };
+        let case = |(at, scenario): (usize, &&'v ScenarioResult)| Case {
+            id: format!("{id}/{at}"),
+            scenario,
+            steps: steps(scenario),
+        };
         let cases = guarantee.scenarios.iter().enumerate().map(case).collect();
         Rule { tag: format!("{id}/0/tag"), id, cases }
     };
@@ -122,11 +136,16 @@ fn gherkin(document: &[Guarantee<'_>], rules: &[Rule<'_>]) -> Value {
 }
 
 /// From the beginning of a scenario to its end, with what was measured.
-fn tried(run: &Run, Case { id, scenario, steps }: &Case<'_>, at: &impl Fn(Duration) -> Value) -> Vec<Value> {
+fn tried(
+    run: &Run,
+    Case { id, scenario, steps }: &Case<'_>,
+    at: &impl Fn(Duration) -> Value,
+) -> Vec<Value> {
     let log = super::caveats::log(&run.verdict, scenario);
     let (mut now, case) = (scenario.started, format!("{id}/try"));
-    let mut messages =
-        vec![json!({ "testCaseStarted": { "id": case, "testCaseId": format!("{id}/test"), "timestamp": at(now), "attempt": 0 } })];
+    let mut messages = vec![
+        json!({ "testCaseStarted": { "id": case, "testCaseId": format!("{id}/test"), "timestamp": at(now), "attempt": 0 } }),
+    ];
     for (number, step) in steps.iter().enumerate() {
         let test = format!("{id}/test/{number}");
         messages.push(json!({ "testStepStarted": { "testCaseStartedId": case, "testStepId": test, "timestamp": at(now) } }));
@@ -150,7 +169,11 @@ fn tried(run: &Run, Case { id, scenario, steps }: &Case<'_>, at: &impl Fn(Durati
 
 /// A repetition has a name of its own.
 fn name(scenario: &ScenarioResult) -> String {
-    if scenario.repetition > 1 { format!("{} (repetition {})", scenario.scenario, scenario.repetition) } else { scenario.scenario.clone() }
+    if scenario.repetition > 1 {
+        format!("{} (repetition {})", scenario.scenario, scenario.repetition)
+    } else {
+        scenario.scenario.clone()
+    }
 }
 
 /// The steps that were begun, of which the last one has the outcome; one that says why where none was.
@@ -158,13 +181,21 @@ fn steps(scenario: &ScenarioResult) -> Vec<Step<'_>> {
     let (status, message) = match &scenario.outcome {
         Outcome::Passed => ("PASSED", String::new()),
         // Broken is not passed, and FAILED is the only status that all readers count as a failure.
-        Outcome::Failed { message, .. } | Outcome::Broken { message, .. } => ("FAILED", message.clone()),
-        Outcome::Unsupported { capability, reason } => ("SKIPPED", format!("{capability}: {reason}")),
+        Outcome::Failed { message, .. } | Outcome::Broken { message, .. } => {
+            ("FAILED", message.clone())
+        }
+        Outcome::Unsupported { capability, reason } => {
+            ("SKIPPED", format!("{capability}: {reason}"))
+        }
         Outcome::Skipped { reason } => ("SKIPPED", reason.clone()),
     };
     let mut purpose = "Unknown";
-    let begun = scenario.steps.iter().map(|step| (step.text.split_once(' ').unwrap_or(("*", &step.text)), step.took));
-    let nothing = scenario.steps.is_empty().then_some((("*", "the scenario is tried"), Duration::ZERO));
+    let begun = scenario
+        .steps
+        .iter()
+        .map(|step| (step.text.split_once(' ').unwrap_or(("*", &step.text)), step.took));
+    let nothing =
+        scenario.steps.is_empty().then_some((("*", "the scenario is tried"), Duration::ZERO));
     let mut steps: Vec<Step<'_>> = begun
         .chain(nothing)
         .map(|((keyword, text), took)| {

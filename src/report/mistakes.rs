@@ -24,17 +24,30 @@ const NOT_COUNTED: (&str, Paint) = ("–", Paint::Quiet);
 pub(super) fn text(mistakes: &Mistakes, style: &Style) -> String {
     let mut out = String::new();
     let width = mistakes.results.iter().map(|result| result.mutant.len()).max().unwrap_or(0);
-    for system in mistakes.systems.iter().filter(|system| mistakes.results.iter().any(|result| result.system == **system)) {
-        let heading = |words: &str| format!("\n{}\n", style.paint(Paint::Strong, format!("{} · {words}", harmless(system))));
+    for system in mistakes
+        .systems
+        .iter()
+        .filter(|system| mistakes.results.iter().any(|result| result.system == **system))
+    {
+        let heading = |words: &str| {
+            format!("\n{}\n", style.paint(Paint::Strong, format!("{} · {words}", harmless(system))))
+        };
         out.push_str(&heading("What turns each guarantee red"));
-        for guarantee in mistakes.guarantees.iter().filter(|guarantee| guarantee.system == *system) {
+        for guarantee in mistakes.guarantees.iter().filter(|guarantee| guarantee.system == *system)
+        {
             out.push_str(&guarantee_lines(guarantee, mistakes.scope, style));
         }
         out.push_str(&heading("Mistakes"));
         for result in mistakes.results.iter().filter(|result| result.system == *system) {
             let ((sign, paint), detail) = described(result, mistakes.scope);
             let detail = wrapped(&detail, width + 6, style.width.unwrap_or(usize::MAX));
-            let _ = writeln!(out, "  {} {:width$}  {}", style.paint(paint, sign), result.mutant, style.paint(paint, detail));
+            let _ = writeln!(
+                out,
+                "  {} {:width$}  {}",
+                style.paint(paint, sign),
+                result.mutant,
+                style.paint(paint, detail)
+            );
         }
     }
     out
@@ -44,30 +57,49 @@ fn guarantee_lines(guarantee: &Challenged, scope: Scope, style: &Style) -> Strin
     let (proof, room) = (guarantee.proof(), style.width.unwrap_or(usize::MAX));
     let ((sign, paint), summary) = match proof {
         Proof::TurnsRed => (GOOD, None),
-        Proof::NeverRed | Proof::NotTried if scope == Scope::Mistakes => (NOT_COUNTED, Some("no selected mistake turns it red")),
-        Proof::NeverRed if scope == Scope::Selected => (BAD, Some("no selected mistake turns it red")),
-        Proof::NeverRed if guarantee.misses_lost_data => (BAD, Some("nothing turns its check of the writes red")),
+        Proof::NeverRed | Proof::NotTried if scope == Scope::Mistakes => {
+            (NOT_COUNTED, Some("no selected mistake turns it red"))
+        }
+        Proof::NeverRed if scope == Scope::Selected => {
+            (BAD, Some("no selected mistake turns it red"))
+        }
+        Proof::NeverRed if guarantee.misses_lost_data => {
+            (BAD, Some("nothing turns its check of the writes red"))
+        }
         Proof::NeverRed => (BAD, Some("nothing turns it red")),
-        Proof::NotTried => (NOT_TESTED, Some("not tried: no mistake is known to change what it checks")),
+        Proof::NotTried => {
+            (NOT_TESTED, Some("not tried: no mistake is known to change what it checks"))
+        }
         Proof::NotTested => (NOT_TESTED, Some("not tested under any mistake")),
         Proof::Broken => (NO_VERDICT, None),
     };
     let promise = wrapped(&guarantee.promise, guarantee.id.len() + 6, room);
-    let mut out = format!("  {} {}  {promise}\n", style.paint(paint, sign), style.paint(Paint::Strong, &guarantee.id));
+    let mut out = format!(
+        "  {} {}  {promise}\n",
+        style.paint(paint, sign),
+        style.paint(Paint::Strong, &guarantee.id)
+    );
     if let Some(summary) = summary {
         let _ = writeln!(out, "      {}", style.paint(paint, summary));
     }
     for attempt in &guarantee.mistakes {
         let detail = match &attempt.reaction {
-            Reaction::Violated { message, .. } => message.lines().next().unwrap_or_default().to_owned(),
+            Reaction::Violated { message, .. } => {
+                message.lines().next().unwrap_or_default().to_owned()
+            }
             Reaction::Holds => continue,
             // The other reactions only matter as long as nothing is proved.
             _ if proof == Proof::TurnsRed => continue,
             Reaction::Broken { reason } => format!("no verdict: {reason}"),
-            Reaction::Blocked { reason } => format!("only blocks it, which proves nothing: {reason}"),
+            Reaction::Blocked { reason } => {
+                format!("only blocks it, which proves nothing: {reason}")
+            }
             Reaction::NotTested { reason } => format!("not tested: {reason}"),
         };
-        let detail = Style::cut(&harmless(&detail), style.width.unwrap_or(160).saturating_sub(attempt.mutant.len() + 8));
+        let detail = Style::cut(
+            &harmless(&detail),
+            style.width.unwrap_or(160).saturating_sub(attempt.mutant.len() + 8),
+        );
         let _ = writeln!(out, "      {}: {}", attempt.mutant, style.paint(Paint::Quiet, detail));
     }
     out
@@ -75,9 +107,15 @@ fn guarantee_lines(guarantee: &Challenged, scope: Scope, style: &Style) -> Strin
 
 fn described(result: &MistakeResult, scope: Scope) -> ((&'static str, Paint), String) {
     match &result.fate {
-        MistakeFate::Killed { guarantees } => (GOOD, format!("turns {} red", guarantees.join(", "))),
-        MistakeFate::Survived if scope == Scope::Guarantees => (NOT_COUNTED, format!("no selected guarantee notices: {}", result.change)),
-        MistakeFate::Survived if scope == Scope::Selected => (BAD, format!("no selected guarantee notices: {}", result.change)),
+        MistakeFate::Killed { guarantees } => {
+            (GOOD, format!("turns {} red", guarantees.join(", ")))
+        }
+        MistakeFate::Survived if scope == Scope::Guarantees => {
+            (NOT_COUNTED, format!("no selected guarantee notices: {}", result.change))
+        }
+        MistakeFate::Survived if scope == Scope::Selected => {
+            (BAD, format!("no selected guarantee notices: {}", result.change))
+        }
         MistakeFate::Survived => (BAD, format!("no guarantee notices: {}", result.change)),
         MistakeFate::Stillborn { reason } => (NOT_TESTED, format!("proves nothing: {reason}")),
         MistakeFate::NotApplicable { reason } => (NOT_COUNTED, format!("does not apply: {reason}")),
@@ -89,10 +127,19 @@ fn described(result: &MistakeResult, scope: Scope) -> ((&'static str, Paint), St
 
 /// The guarantees that do not hold before any mistake is made, and what to do.
 pub(super) fn red_baseline(baseline: &Verdict, systems: &[String], style: &Style) -> String {
-    let mut out = format!("\n{}\n", style.paint(Paint::Strong, "The unchanged manifests do not pass"));
-    for guarantee in baseline.guarantees().iter().filter(|guarantee| guarantee.standing > Standing::HoldsInPart) {
+    let mut out =
+        format!("\n{}\n", style.paint(Paint::Strong, "The unchanged manifests do not pass"));
+    for guarantee in
+        baseline.guarantees().iter().filter(|guarantee| guarantee.standing > Standing::HoldsInPart)
+    {
         let (sign, paint) = sign(guarantee.standing);
-        let _ = writeln!(out, "  {} {}  {}", style.paint(paint, sign), guarantee.id, harmless(guarantee.promise));
+        let _ = writeln!(
+            out,
+            "  {} {}  {}",
+            style.paint(paint, sign),
+            guarantee.id,
+            harmless(guarantee.promise)
+        );
     }
     let advice = format!(
         "No mistake was tried. `redis-conformance verify {}` shows why; fix that, or select other guarantees with --guarantee.",

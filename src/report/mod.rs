@@ -101,8 +101,12 @@ pub struct Run {
 impl Run {
     /// The events that run only on request, if the user chose no events and Redis ran.
     fn not_run(&self) -> Vec<Happening> {
-        let is_default = self.limited_by.is_empty() && self.verdict.events().any(|(_, survival)| survival.acknowledged > 0);
-        let is_left_out = |event: &Happening| event.is_on_request() && self.verdict.events().all(|(_, survival)| survival.event != *event);
+        let is_default = self.limited_by.is_empty()
+            && self.verdict.events().any(|(_, survival)| survival.acknowledged > 0);
+        let is_left_out = |event: &Happening| {
+            event.is_on_request()
+                && self.verdict.events().all(|(_, survival)| survival.event != *event)
+        };
         Happening::ALL.iter().copied().filter(|event| is_default && is_left_out(event)).collect()
     }
 
@@ -120,22 +124,33 @@ impl Run {
         if self.bug {
             return Ending {
                 exit: Exit::Bug,
-                reason: "redis-conformance itself went wrong; what it wrote about it is in the evidence".into(),
+                reason:
+                    "redis-conformance itself went wrong; what it wrote about it is in the evidence"
+                        .into(),
             };
         }
-        let mut ending = match (self.verdict.exit_with(self.strict, &self.required), &self.unmeasured) {
-            (Ending { exit: Exit::Conformant, .. }, Some(reason)) => Ending { exit: Exit::Undecided, reason: reason.clone() },
-            (Ending { exit: Exit::Undecided, .. }, Some(reason)) if self.verdict.scenarios.is_empty() => {
-                Ending { exit: Exit::Undecided, reason: reason.clone() }
-            }
-            (ending, _) => ending,
-        };
-        let exempt: Vec<&str> = self.verdict.exemptions.iter().map(|exemption| exemption.guarantee.as_str()).collect();
+        let mut ending =
+            match (self.verdict.exit_with(self.strict, &self.required), &self.unmeasured) {
+                (Ending { exit: Exit::Conformant, .. }, Some(reason)) => {
+                    Ending { exit: Exit::Undecided, reason: reason.clone() }
+                }
+                (Ending { exit: Exit::Undecided, .. }, Some(reason))
+                    if self.verdict.scenarios.is_empty() =>
+                {
+                    Ending { exit: Exit::Undecided, reason: reason.clone() }
+                }
+                (ending, _) => ending,
+            };
+        let exempt: Vec<&str> =
+            self.verdict.exemptions.iter().map(|exemption| exemption.guarantee.as_str()).collect();
         if !exempt.is_empty() {
-            ending.reason = format!("{}; exempt and not tested: {}", ending.reason, exempt.join(", "));
+            ending.reason =
+                format!("{}; exempt and not tested: {}", ending.reason, exempt.join(", "));
         }
         match &self.verdict.shard {
-            Some(shard) => Ending { reason: format!("{} (shard {})", ending.reason, shard.name), ..ending },
+            Some(shard) => {
+                Ending { reason: format!("{} (shard {})", ending.reason, shard.name), ..ending }
+            }
             None => ending,
         }
     }
@@ -151,11 +166,15 @@ pub struct Format<T = Run> {
 }
 
 /// One page for people.
-pub const HTML: Format = Format { name: "html", render: |run, _| html::render(run, Extras::default()) };
+pub const HTML: Format =
+    Format { name: "html", render: |run, _| html::render(run, Extras::default()) };
 
 /// Every format; `--report` and `--format` take their values from here.
 pub const FORMATS: &[Format] = &[
-    Format { name: "text", render: |run, style| inert(&terminal::render(run, style, Extras::default())) },
+    Format {
+        name: "text",
+        render: |run, style| inert(&terminal::render(run, style, Extras::default())),
+    },
     Format { name: "json", render: |run, _| json::render(run, &[]) },
     Format { name: "junit", render: junit::render },
     HTML,

@@ -23,7 +23,10 @@ pub fn mutation_text(mutation: &Mutation, took: Duration, style: &Style) -> Stri
 pub(crate) fn mutation_run_text(run: &MutationRun, took: Duration, style: &Style) -> String {
     let mut out = table_of_mutants(run, style);
     out.push_str(&mistakes::text(&run.mistakes, style));
-    if !run.mistakes.systems.is_empty() && !run.mutation.interrupted && !run.mutation.has_green_baseline() {
+    if !run.mistakes.systems.is_empty()
+        && !run.mutation.interrupted
+        && !run.mutation.has_green_baseline()
+    {
         out.push_str(&mistakes::red_baseline(&run.mutation.baseline, &run.mistakes.systems, style));
     }
     out.push_str(&super::exemptions::text(&run.mutation.baseline.exemptions, style));
@@ -33,7 +36,8 @@ pub(crate) fn mutation_run_text(run: &MutationRun, took: Duration, style: &Style
 fn table_of_mutants(run: &MutationRun, style: &Style) -> String {
     let mut out = String::new();
     let mutants = &run.mutation.mutants;
-    let mutant_width = mutants.iter().map(|mutant| mutant.mutant.chars().count()).max().unwrap_or(0);
+    let mutant_width =
+        mutants.iter().map(|mutant| mutant.mutant.chars().count()).max().unwrap_or(0);
     let id_width = mutants.iter().map(|mutant| mutant.guarantee.chars().count()).max().unwrap_or(0);
     let mut system = "";
     for (index, mutant) in mutants.iter().enumerate() {
@@ -42,7 +46,9 @@ fn table_of_mutants(run: &MutationRun, style: &Style) -> String {
             let _ = writeln!(out, "\n{}", style.paint(Paint::Strong, system));
         }
         let ((sign, paint), detail) = match &mutant.fate {
-            Fate::Killed { step, message, .. } => (GOOD, format!("killed by “{step}”: {}", first_line(message))),
+            Fate::Killed { step, message, .. } => {
+                (GOOD, format!("killed by “{step}”: {}", first_line(message)))
+            }
             Fate::Survived { reason } => (BAD, format!("survived: {reason}")),
             Fate::Stillborn { reason } => (BAD, format!("stillborn: {reason}")),
             Fate::Undecided { reason } => (NOT_TESTED, format!("not tested: {reason}")),
@@ -51,7 +57,9 @@ fn table_of_mutants(run: &MutationRun, style: &Style) -> String {
         let before = 4 + id_width + 2 + mutant_width + 2;
         let detail = harmless(&detail);
         let detail = match (&mutant.fate, style.width) {
-            (Fate::Killed { .. }, Some(width)) => Style::cut(&detail, width.saturating_sub(before).max(24)),
+            (Fate::Killed { .. }, Some(width)) => {
+                Style::cut(&detail, width.saturating_sub(before).max(24))
+            }
             _ => detail.replace('\n', &format!("\n{:before$}", "")),
         };
         let _ = writeln!(
@@ -63,10 +71,16 @@ fn table_of_mutants(run: &MutationRun, style: &Style) -> String {
             style.paint(if paint == Paint::Good { Paint::Quiet } else { paint }, detail),
         );
         if let Some(finding) = run.findings.get(&index) {
-            let _ = writeln!(out, "      {}", style.paint(Paint::Quiet, harmless(&answer(finding))));
+            let _ =
+                writeln!(out, "      {}", style.paint(Paint::Quiet, harmless(&answer(finding))));
         }
         if !matches!(mutant.fate, Fate::Killed { .. }) {
-            let _ = writeln!(out, "{:before$}{}", "", style.paint(Paint::Quiet, format!("change: {}", harmless(&mutant.change))));
+            let _ = writeln!(
+                out,
+                "{:before$}{}",
+                "",
+                style.paint(Paint::Quiet, format!("change: {}", harmless(&mutant.change)))
+            );
         }
     }
     out
@@ -77,9 +91,15 @@ fn summary(run: &MutationRun, took: Duration, style: &Style) -> String {
     let mutants = &mutation.mutants;
     let mut out = String::new();
     let ending = run.exit();
-    let has_untested = general.results.iter().any(|result| matches!(result.fate, MistakeFate::Undecided { .. }));
+    let has_untested =
+        general.results.iter().any(|result| matches!(result.fate, MistakeFate::Undecided { .. }));
     let paint = match ending.exit {
-        Exit::Conformant if !has_untested && mutants.iter().all(|mutant| matches!(mutant.fate, Fate::Killed { .. })) => Paint::Good,
+        Exit::Conformant
+            if !has_untested
+                && mutants.iter().all(|mutant| matches!(mutant.fate, Fate::Killed { .. })) =>
+        {
+            Paint::Good
+        }
         Exit::Conformant => Paint::Odd,
         _ => Paint::Bad,
     };
@@ -100,7 +120,12 @@ pub fn mutation_json(mutation: &Mutation, target: &str, took: Duration, version:
     mutation_run_json(&mutation.into(), target, took, version)
 }
 
-pub(crate) fn mutation_run_json(run: &MutationRun, target: &str, took: Duration, version: &str) -> String {
+pub(crate) fn mutation_run_json(
+    run: &MutationRun,
+    target: &str,
+    took: Duration,
+    version: &str,
+) -> String {
     let MutationRun { mutation, findings, mistakes: general } = run;
     let mut report = json!({
         "schema": SCHEMA,
@@ -113,7 +138,8 @@ pub(crate) fn mutation_run_json(run: &MutationRun, target: &str, took: Duration,
         "mutants": mutation.mutants,
     });
     if !general.systems.is_empty() {
-        (report["guarantees"], report["mistakes"]) = (mistakes::guarantees_json(general), json!(general.results));
+        (report["guarantees"], report["mistakes"]) =
+            (mistakes::guarantees_json(general), json!(general.results));
     }
     if !mutation.baseline.exemptions.is_empty() {
         report["exemptions"] = json!(mutation.baseline.exemptions);
@@ -127,7 +153,11 @@ pub(crate) fn mutation_run_json(run: &MutationRun, target: &str, took: Duration,
 /// The section, the line and the change.
 fn answer(finding: &Finding) -> String {
     let change = finding.fix.as_ref().map_or("no change is known", |fix| &fix.text).to_owned();
-    let places = finding.citation.iter().map(ToString::to_string).chain(finding.place.iter().map(ToString::to_string));
+    let places = finding
+        .citation
+        .iter()
+        .map(ToString::to_string)
+        .chain(finding.place.iter().map(ToString::to_string));
     places.chain([change]).collect::<Vec<_>>().join(" · ")
 }
 

@@ -90,7 +90,10 @@ impl<'v> Results<'v> {
     pub(super) fn problems(&self) -> Vec<Problem<'_, 'v>> {
         let mut problems = one_for_each_cause(self.sources());
         for problem in &mut problems {
-            let affected = self.guarantees.iter().filter(|guarantee| guarantee.scenarios.iter().any(|one| problem.shows_in(one)));
+            let affected = self
+                .guarantees
+                .iter()
+                .filter(|guarantee| guarantee.scenarios.iter().any(|one| problem.shows_in(one)));
             problem.affected = affected.collect();
         }
         problems.sort_by_key(|problem| (problem.urgency, Reverse(problem.affected.len())));
@@ -112,7 +115,11 @@ impl<'v> Results<'v> {
                 sources.push((urgency, Source::Failure(reason)));
             }
         }
-        sources.extend(self.verdict.bypassed_fault().map(|(scenario, _)| (Urgency::Blocker, Source::Crash(scenario))));
+        sources.extend(
+            self.verdict
+                .bypassed_fault()
+                .map(|(scenario, _)| (Urgency::Blocker, Source::Crash(scenario))),
+        );
         for fault in shared::group(&self.findings) {
             if !fault.all().all(|reported| only_repeats_a_failure(self.verdict, reported)) {
                 sources.push((urgency_of_finding(&fault.first.finding), Source::Finding(fault)));
@@ -124,11 +131,15 @@ impl<'v> Results<'v> {
     /// The position of the problem that a finding belongs to.
     fn owner_of(&self, index: usize, problems: &[Problem<'_, '_>]) -> Option<usize> {
         let is_its_fault = |source: &Source<'_, '_>| matches!(source, Source::Finding(fault) if fault.indices.contains(&index));
-        if let Some(owner) = problems.iter().position(|problem| problem.sources().any(is_its_fault)) {
+        if let Some(owner) = problems.iter().position(|problem| problem.sources().any(is_its_fault))
+        {
             return Some(owner);
         }
         let Reported { system, finding, .. } = &self.findings[index];
-        let failed = self.verdict.scenarios.iter().find(|scenario| scenario.system == *system && scenario.findings.contains(finding))?;
+        let failed =
+            self.verdict.scenarios.iter().find(|scenario| {
+                scenario.system == *system && scenario.findings.contains(finding)
+            })?;
         problems.iter().position(|problem| problem.ends(failed))
     }
 }
@@ -138,36 +149,62 @@ fn one_for_each_cause<'g, 'v>(mut sources: Vec<(Urgency, Source<'g, 'v>)>) -> Ve
     sources.sort_by_key(|(urgency, source)| ((*urgency).max(Urgency::Error), source.rank()));
     let mut problems: Vec<Problem<'g, 'v>> = Vec::new();
     for (urgency, source) in sources {
-        if let Some(known) = problems.iter_mut().find(|known| known.sources().any(|own| own.explains(&source))) {
+        if let Some(known) =
+            problems.iter_mut().find(|known| known.sources().any(|own| own.explains(&source)))
+        {
             known.urgency = known.urgency.min(urgency);
             known.repeats.push(source);
         } else {
-            problems.push(Problem { number: 0, urgency, source, repeats: Vec::new(), affected: Vec::new(), findings: Vec::new() });
+            problems.push(Problem {
+                number: 0,
+                urgency,
+                source,
+                repeats: Vec::new(),
+                affected: Vec::new(),
+                findings: Vec::new(),
+            });
         }
     }
     problems
 }
 
 /// The problem that kept a scenario from passing.
-pub(super) fn of_scenario<'p, 'g, 'v>(problems: &'p [Problem<'g, 'v>], scenario: &ScenarioResult) -> Option<&'p Problem<'g, 'v>> {
+pub(super) fn of_scenario<'p, 'g, 'v>(
+    problems: &'p [Problem<'g, 'v>],
+    scenario: &ScenarioResult,
+) -> Option<&'p Problem<'g, 'v>> {
     if let Some(problem) = problems.iter().find(|problem| problem.ends(scenario)) {
         return Some(problem);
     }
     // An event has only its findings.
-    let error = scenario.findings().into_iter().find(|finding| finding.severity == Severity::Error && !finding.repaired_in_copy)?;
+    let error = scenario
+        .findings()
+        .into_iter()
+        .find(|finding| finding.severity == Severity::Error && !finding.repaired_in_copy)?;
     of_finding(problems, &scenario.system, &error)
 }
 
 /// The problem that a finding of this system belongs to.
-pub(super) fn of_finding<'p, 'g, 'v>(problems: &'p [Problem<'g, 'v>], system: &str, finding: &Finding) -> Option<&'p Problem<'g, 'v>> {
+pub(super) fn of_finding<'p, 'g, 'v>(
+    problems: &'p [Problem<'g, 'v>],
+    system: &str,
+    finding: &Finding,
+) -> Option<&'p Problem<'g, 'v>> {
     let has_it = |source: &Source<'_, '_>| source.findings().contains(&(system, finding));
     let exact = problems.iter().find(|problem| problem.sources().any(has_it));
-    exact.or_else(|| problems.iter().find(|problem| problem.sources().any(|source| source.covers(system, finding))))
+    exact.or_else(|| {
+        problems
+            .iter()
+            .find(|problem| problem.sources().any(|source| source.covers(system, finding)))
+    })
 }
 
 /// The number of the problem of each finding, by the index of the finding.
 pub(super) fn numbers(problems: &[Problem<'_, '_>]) -> shared::Numbers {
-    problems.iter().flat_map(|problem| problem.findings.iter().map(|index| (*index, problem.number))).collect()
+    problems
+        .iter()
+        .flat_map(|problem| problem.findings.iter().map(|index| (*index, problem.number)))
+        .collect()
 }
 
 /// `None` if there is nothing to fix: the target or the manifests lack something, or the run was interrupted.
@@ -176,7 +213,11 @@ fn urgency_of_reason(reason: &Reason<'_, '_>, interrupted: bool) -> Option<Urgen
         Standing::Violated if reason.blocked.is_empty() => Some(Urgency::Error),
         Standing::Violated => Some(Urgency::Blocker),
         Standing::Broken => Some(Urgency::NoVerdict),
-        Standing::Undecided if !interrupted && !reason.scenario.is_absent() && reason.snippet().is_none() => Some(Urgency::NotTested),
+        Standing::Undecided
+            if !interrupted && !reason.scenario.is_absent() && reason.snippet().is_none() =>
+        {
+            Some(Urgency::NotTested)
+        }
         _ => None,
     }
 }
@@ -192,7 +233,9 @@ pub(super) fn urgency_of_finding(finding: &Finding) -> Urgency {
 
 /// A violation that no rule explains has an error with the id of its guarantee.
 fn only_repeats_a_failure(verdict: &Verdict, reported: &Reported) -> bool {
-    let has_its_id = |scenario: &ScenarioResult| scenario.guarantee == reported.finding.id && scenario.outcome != Outcome::Passed;
+    let has_its_id = |scenario: &ScenarioResult| {
+        scenario.guarantee == reported.finding.id && scenario.outcome != Outcome::Passed
+    };
     reported.finding.severity == Severity::Error && verdict.scenarios.iter().any(has_its_id)
 }
 
@@ -226,9 +269,13 @@ impl<'v> Source<'_, 'v> {
     /// The findings that its details show, each with its system.
     pub(super) fn findings(&self) -> Vec<(&str, &Finding)> {
         match self {
-            Self::Failure(Reason { scenario, .. }) => scenario.errors().map(|error| (scenario.system.as_str(), error)).collect(),
+            Self::Failure(Reason { scenario, .. }) => {
+                scenario.errors().map(|error| (scenario.system.as_str(), error)).collect()
+            }
             Self::Crash(_) => Vec::new(),
-            Self::Finding(fault) => fault.all().map(|reported| (reported.system.as_str(), &reported.finding)).collect(),
+            Self::Finding(fault) => {
+                fault.all().map(|reported| (reported.system.as_str(), &reported.finding)).collect()
+            }
         }
     }
 
@@ -245,20 +292,29 @@ impl<'v> Source<'_, 'v> {
 
     /// Whether its details say what this finding says.
     fn covers(&self, system: &str, finding: &Finding) -> bool {
-        self.findings().into_iter().any(|(its_system, own)| its_system == system && is_same_cause(own, finding))
+        self.findings()
+            .into_iter()
+            .any(|(its_system, own)| its_system == system && is_same_cause(own, finding))
     }
 
     /// Whether the other has no cause that this one lacks.
     fn explains(&self, other: &Self) -> bool {
         let findings = other.findings();
-        if !findings.is_empty() && findings.iter().all(|(system, finding)| self.covers(system, finding)) {
+        if !findings.is_empty()
+            && findings.iter().all(|(system, finding)| self.covers(system, finding))
+        {
             return true;
         }
         match (self.scenario(), other.scenario()) {
-            (Some(own), None) => findings.iter().all(|(system, finding)| *system == own.system && is_echo(finding, own)),
+            (Some(own), None) => findings
+                .iter()
+                .all(|(system, finding)| *system == own.system && is_echo(finding, own)),
             (_, Some(its)) if its.causes().next().is_some() => false,
             (Some(own), Some(its)) => is_same_crash(own, its),
-            (None, Some(its)) => self.findings().iter().any(|(system, finding)| *system == its.system && quotes_crash(finding, its)),
+            (None, Some(its)) => self
+                .findings()
+                .iter()
+                .any(|(system, finding)| *system == its.system && quotes_crash(finding, its)),
             (None, None) => false,
         }
     }
@@ -281,7 +337,9 @@ impl<'v> Source<'_, 'v> {
     /// The first line to edit.
     pub(super) fn place(&self) -> Option<&Place> {
         match self {
-            Self::Failure(Reason { scenario, .. }) | Self::Crash(scenario) => scenario.lines().next(),
+            Self::Failure(Reason { scenario, .. }) | Self::Crash(scenario) => {
+                scenario.lines().next()
+            }
             Self::Finding(fault) => fault.first.finding.place.as_ref(),
         }
     }
@@ -289,8 +347,14 @@ impl<'v> Source<'_, 'v> {
 
 /// What crashed, and its log without times and addresses.
 fn crash_of(scenario: &ScenarioResult) -> Option<(String, Vec<String>)> {
-    let cause = scenario.cause.as_ref().filter(|_| matches!(scenario.outcome, Outcome::Passed | Outcome::Failed { .. }))?;
-    Some((cause.text.to_lowercase(), cause.last_words.iter().map(|line| without_names(line)).collect()))
+    let cause = scenario
+        .cause
+        .as_ref()
+        .filter(|_| matches!(scenario.outcome, Outcome::Passed | Outcome::Failed { .. }))?;
+    Some((
+        cause.text.to_lowercase(),
+        cause.last_words.iter().map(|line| without_names(line)).collect(),
+    ))
 }
 
 /// Steps that meet one crash may name different lines.
@@ -303,14 +367,18 @@ fn quotes_crash(finding: &Finding, scenario: &ScenarioResult) -> bool {
     let Some((what, log)) = crash_of(scenario) else { return false };
     let text = without_names(&finding.text);
     let has_log = log.iter().all(|line| text.contains(line.as_str()));
-    finding.text.to_lowercase().contains(&what) && (finding.severity == Severity::Warning || has_log)
+    finding.text.to_lowercase().contains(&what)
+        && (finding.severity == Severity::Warning || has_log)
 }
 
 /// Whether the finding only shows again why the scenario failed: by its crash, or as a warning of its guarantee about its line.
 fn is_echo(finding: &Finding, scenario: &ScenarioResult) -> bool {
     let is_its_warning = finding.severity == Severity::Warning && finding.id == scenario.guarantee;
-    let is_same_edit = |error: &Finding| error.place == finding.place && (finding.fix.is_none() || has_same_fix(error, finding));
-    let needs_no_other_edit = is_its_warning && finding.place.is_some() && scenario.errors().any(is_same_edit);
+    let is_same_edit = |error: &Finding| {
+        error.place == finding.place && (finding.fix.is_none() || has_same_fix(error, finding))
+    };
+    let needs_no_other_edit =
+        is_its_warning && finding.place.is_some() && scenario.errors().any(is_same_edit);
     needs_no_other_edit || quotes_crash(finding, scenario)
 }
 
@@ -325,7 +393,9 @@ impl<'g, 'v> Problem<'g, 'v> {
     }
 
     fn shows_in(&self, scenario: &ScenarioResult) -> bool {
-        let is_own = |finding: &Finding| self.sources().any(|source| source.covers(&scenario.system, finding));
+        let is_own = |finding: &Finding| {
+            self.sources().any(|source| source.covers(&scenario.system, finding))
+        };
         self.ends(scenario) || scenario.findings.iter().any(is_own)
     }
 
@@ -346,7 +416,9 @@ impl<'g, 'v> Problem<'g, 'v> {
     }
 
     pub(super) fn affects(&self, guarantee: &Guarantee<'_>) -> bool {
-        self.affected.iter().any(|own| own.is_about(guarantee.system, guarantee.feature, &guarantee.id))
+        self.affected
+            .iter()
+            .any(|own| own.is_about(guarantee.system, guarantee.feature, &guarantee.id))
     }
 }
 
@@ -359,7 +431,10 @@ mod tests {
     };
 
     fn finding(id: &str, severity: Severity, text: &str) -> Finding {
-        Finding { severity, ..Finding::warning(id, String::new(), text.into(), Some(Place::of_file("a.yaml"))) }
+        Finding {
+            severity,
+            ..Finding::warning(id, String::new(), text.into(), Some(Place::of_file("a.yaml")))
+        }
     }
 
     fn passed(id: &str, finding: Finding) -> ScenarioResult {
@@ -368,12 +443,19 @@ mod tests {
 
     fn failed(id: &str, message: &str) -> ScenarioResult {
         let outcome = Outcome::Failed { step: "Then it holds".into(), message: message.into() };
-        ScenarioResult { findings: vec![finding(id, Severity::Error, message)], ..ScenarioResult::sample(id, outcome) }
+        ScenarioResult {
+            findings: vec![finding(id, Severity::Error, message)],
+            ..ScenarioResult::sample(id, outcome)
+        }
     }
 
     fn listed(scenarios: Vec<ScenarioResult>) -> Vec<String> {
         let verdict = Verdict { scenarios, ..Verdict::default() };
-        Results::of(&verdict).problems().iter().map(|problem| format!("{}: {}", ids(&problem.affected), problem.text())).collect()
+        Results::of(&verdict)
+            .problems()
+            .iter()
+            .map(|problem| format!("{}: {}", ids(&problem.affected), problem.text()))
+            .collect()
     }
 
     #[test]
@@ -382,24 +464,39 @@ mod tests {
         blocked.block();
         let scenarios = vec![
             passed("A-1", finding("A-1", Severity::Warning, "no budget")),
-            ScenarioResult::sample("A-2", Outcome::Broken { step: String::new(), message: "no answer".into() }),
+            ScenarioResult::sample(
+                "A-2",
+                Outcome::Broken { step: String::new(), message: "no answer".into() },
+            ),
             failed("A-3", "no claim"),
             failed("A-4", "no password"),
             failed("A-5", "no password"),
             blocked,
         ];
-        let expected = ["A-6: no start", "A-4, A-5: no password", "A-3: no claim", "A-2: no answer", "A-1: no budget"];
+        let expected = [
+            "A-6: no start",
+            "A-4, A-5: no password",
+            "A-3: no claim",
+            "A-2: no answer",
+            "A-1: no budget",
+        ];
         assert_eq!(listed(scenarios), expected);
     }
 
     #[test]
     fn a_cause_is_one_problem_for_all_guarantees_that_have_it() {
-        let quorum = |severity, text| Finding { title: Some("No quorum".into()), ..finding("quorum", severity, text) };
+        let quorum = |severity, text| Finding {
+            title: Some("No quorum".into()),
+            ..finding("quorum", severity, text)
+        };
         let scenarios = vec![
             passed("A-1", finding("A-1", Severity::Warning, "no budget")),
             passed("A-2", finding("A-2", Severity::Warning, "no budget")),
             passed("A-3", quorum(Severity::Warning, "the quorum may be too high")),
-            ScenarioResult { findings: vec![quorum(Severity::Error, "the quorum is too high")], ..failed("A-4", "no failover") },
+            ScenarioResult {
+                findings: vec![quorum(Severity::Error, "the quorum is too high")],
+                ..failed("A-4", "no failover")
+            },
         ];
         assert_eq!(listed(scenarios), ["A-3, A-4: the quorum is too high", "A-1, A-2: no budget"]);
     }
@@ -408,7 +505,11 @@ mod tests {
     #[case::same_edit(Severity::Error, "Set it.", &["A-2, A-10: no name"])]
     #[case::another_edit(Severity::Error, "Remove it.", &["A-10: no name", "A-2: no start"])]
     #[case::a_warning_never_speaks_for_an_error(Severity::Warning, "Set it.", &["A-2, A-10: no start"])]
-    fn a_failure_that_needs_the_edit_of_a_rule_shares_its_number(#[case] severity: Severity, #[case] fix: &str, #[case] expected: &[&str]) {
+    fn a_failure_that_needs_the_edit_of_a_rule_shares_its_number(
+        #[case] severity: Severity,
+        #[case] fix: &str,
+        #[case] expected: &[&str],
+    ) {
         let mut of_rule = finding("resolve", severity, "no name");
         of_rule.title = Some("No name".into());
         of_rule.fix = Some(Fix::advice("Set it.".into(), true));
@@ -421,20 +522,35 @@ mod tests {
     #[case(Severity::Warning, "no such flag", 1)]
     #[case(Severity::Error, "no such file", 1)]
     #[case(Severity::Error, "no such flag", 2)]
-    fn a_finding_that_quotes_a_crash_shares_its_number(#[case] severity: Severity, #[case] log: &str, #[case] count: usize) {
-        let cause = Cause { text: "a sidecar crashes".into(), last_words: vec!["12:01 no such file".into()], ..Cause::default() };
+    fn a_finding_that_quotes_a_crash_shares_its_number(
+        #[case] severity: Severity,
+        #[case] log: &str,
+        #[case] count: usize,
+    ) {
+        let cause = Cause {
+            text: "a sidecar crashes".into(),
+            last_words: vec!["12:01 no such file".into()],
+            ..Cause::default()
+        };
         let crashed = ScenarioResult { cause: Some(cause), ..failed("A-1", "no start") };
-        let quoted = finding("crash", severity, &format!("A sidecar crashes; its log: 12:07 {log}."));
+        let quoted =
+            finding("crash", severity, &format!("A sidecar crashes; its log: 12:07 {log}."));
         assert_eq!(listed(vec![crashed, passed("A-2", quoted)]).len(), count);
     }
 
     #[test]
     fn two_failures_of_one_guarantee_at_one_line_are_two_problems() {
-        assert_eq!(listed(vec![failed("A-1", "no claim"), failed("A-1", "no probe")]), ["A-1: no claim", "A-1: no probe"]);
+        assert_eq!(
+            listed(vec![failed("A-1", "no claim"), failed("A-1", "no probe")]),
+            ["A-1: no claim", "A-1: no probe"]
+        );
     }
 
     #[test]
     fn an_error_of_a_scenario_that_passed_is_a_problem() {
-        assert_eq!(listed(vec![passed("A-1", finding("oom", Severity::Error, "the limit is too low"))]), ["A-1: the limit is too low"]);
+        assert_eq!(
+            listed(vec![passed("A-1", finding("oom", Severity::Error, "the limit is too low"))]),
+            ["A-1: the limit is too low"]
+        );
     }
 }

@@ -85,12 +85,22 @@ struct Group<'a> {
 
 impl Group<'_> {
     fn name(&self) -> String {
-        if self.others == 0 { self.id.to_owned() } else { format!("{} and {} more", self.id, self.others) }
+        if self.others == 0 {
+            self.id.to_owned()
+        } else {
+            format!("{} and {} more", self.id, self.others)
+        }
     }
 
     fn line(&self, now: Instant) -> String {
-        let waits = |waiting: &Waiting| format!(" (waits for {}, {})", waiting.what, left(waiting, now));
-        format!("{}  {}{}", self.name(), self.running.step(), self.running.waiting.as_ref().map(waits).unwrap_or_default())
+        let waits =
+            |waiting: &Waiting| format!(" (waits for {}, {})", waiting.what, left(waiting, now));
+        format!(
+            "{}  {}{}",
+            self.name(),
+            self.running.step(),
+            self.running.waiting.as_ref().map(waits).unwrap_or_default()
+        )
     }
 }
 
@@ -106,7 +116,17 @@ impl Progress {
     pub fn new(style: Style, now: Instant) -> Self {
         let (running, finished, shown) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
         let pulls = Pulls::default();
-        Self { style, started: now, purpose: Purpose::Verify, selected: Vec::new(), running, pulls, done: 0, finished, shown }
+        Self {
+            style,
+            started: now,
+            purpose: Purpose::Verify,
+            selected: Vec::new(),
+            running,
+            pulls,
+            done: 0,
+            finished,
+            shown,
+        }
     }
 
     /// The running scenarios, grouped by their step and what it waits for. The one that has run longest comes first.
@@ -118,7 +138,11 @@ impl Progress {
         for (index, running) in all {
             match groups.iter_mut().find(|group| group.running.activity() == running.activity()) {
                 Some(group) => group.others += 1,
-                None => groups.push(Group { id: self.selected.get(*index).map_or("", String::as_str), running, others: 0 }),
+                None => groups.push(Group {
+                    id: self.selected.get(*index).map_or("", String::as_str),
+                    running,
+                    others: 0,
+                }),
             }
         }
         groups
@@ -138,8 +162,12 @@ impl Progress {
             (_, Some(first)) if result.is_blocked() => format!(": blocked, see {first}"),
             (_, None) if result.is_blocked() => format!(": blocked ({reason})"),
             (_, Some(first)) => format!(": {}, as {first}", word(standing)),
-            (Outcome::Unsupported { capability, .. }, None) => format!(": {}: {capability}", word(standing)),
-            (Outcome::Skipped { .. } | Outcome::Broken { .. }, None) => format!(": {}: {reason}", word(standing)),
+            (Outcome::Unsupported { capability, .. }, None) => {
+                format!(": {}: {capability}", word(standing))
+            }
+            (Outcome::Skipped { .. } | Outcome::Broken { .. }, None) => {
+                format!(": {}: {reason}", word(standing))
+            }
             (Outcome::Failed { .. }, None) => format!(": {reason}"),
         };
         let total = self.selected.len();
@@ -148,7 +176,12 @@ impl Progress {
         if let Some(survival) = &result.survival {
             return format!("{number} {}", so_far(survival, standing, &self.style));
         }
-        let line = format!("{}  {} {}{shown}", result.guarantee, harmless(&result.scenario), seconds(result.took));
+        let line = format!(
+            "{}  {} {}{shown}",
+            result.guarantee,
+            harmless(&result.scenario),
+            seconds(result.took)
+        );
         format!("{number} {} {}", self.style.paint(paint, sign), harmless(&line))
     }
 }
@@ -164,17 +197,27 @@ impl Screen for Progress {
                     Purpose::Baseline => ", unchanged",
                     Purpose::Mutants => ", under mutants",
                 };
-                let line = format!("run {run_id}: {}{what}, {jobs} at once", plural(self.selected.len(), "scenario"));
+                let line = format!(
+                    "run {run_id}: {}{what}, {jobs} at once",
+                    plural(self.selected.len(), "scenario")
+                );
                 lines.push(self.style.paint(Paint::Quiet, line));
             }
-            Event::ScenarioStarted { index } => drop(self.running.insert(index, Running::of("", now))),
+            Event::ScenarioStarted { index } => {
+                drop(self.running.insert(index, Running::of("", now)))
+            }
             Event::StepStarted { index, text } => {
-                let is_event = self.selected.get(index).is_some_and(|name| name.parse::<survival::Event>().is_ok());
-                self.running.insert(index, Running::of(if is_event { phase(&text) } else { &text }, now));
+                let is_event = self
+                    .selected
+                    .get(index)
+                    .is_some_and(|name| name.parse::<survival::Event>().is_ok());
+                self.running
+                    .insert(index, Running::of(if is_event { phase(&text) } else { &text }, now));
             }
             Event::StepWaits { index, waiting } => {
                 if let Some(running) = self.running.get_mut(&index) {
-                    running.waiting = waiting.map(|waiting| Waiting { what: harmless(&waiting.what), ..waiting });
+                    running.waiting =
+                        waiting.map(|waiting| Waiting { what: harmless(&waiting.what), ..waiting });
                 }
             }
             Event::ScenarioFinished { index, result } => {
@@ -186,7 +229,9 @@ impl Screen for Progress {
                 }
                 // On a terminal the final report shows what held; what did not must not wait for it.
                 let expected = standing <= Standing::NotProven || self.purpose == Purpose::Mutants;
-                let first = Key::of(&result).map(|key| self.shown.entry(key).or_insert_with(|| result.guarantee.clone()).clone());
+                let first = Key::of(&result).map(|key| {
+                    self.shown.entry(key).or_insert_with(|| result.guarantee.clone()).clone()
+                });
                 let first = first.filter(|first| *first != result.guarantee);
                 // What each Redis keeps is reported in its table.
                 let is_reported = expected || first.is_some() || result.survival.is_some();
@@ -200,8 +245,13 @@ impl Screen for Progress {
             Event::Remark(remark) if !self.style.live => lines.push(harmless(&remark)),
             Event::Interrupted { doing } => {
                 let running = self.groups().into_iter().map(|group| group.line(now));
-                let doing: Vec<String> = running.chain(doing).map(|doing| format!("  {}", harmless(&doing))).collect();
-                let shown = if doing.is_empty() { "interrupted" } else { "interrupted; taking everything down. It was doing:" };
+                let doing: Vec<String> =
+                    running.chain(doing).map(|doing| format!("  {}", harmless(&doing))).collect();
+                let shown = if doing.is_empty() {
+                    "interrupted"
+                } else {
+                    "interrupted; taking everything down. It was doing:"
+                };
                 lines.push(self.style.paint(Paint::Odd, shown));
                 lines.extend(doing);
             }
@@ -217,26 +267,48 @@ impl Screen for Progress {
     fn frame(&self, now: Instant) -> Vec<String> {
         let width = self.style.width.unwrap_or(80);
         let groups = self.groups();
-        let names = self.selected.iter().map(String::len).chain(groups.iter().map(|group| group.name().len())).fold(8, usize::max);
+        let names = self
+            .selected
+            .iter()
+            .map(String::len)
+            .chain(groups.iter().map(|group| group.name().len()))
+            .fold(8, usize::max);
         let row = |id: &str, text: &str, time: &str| {
             let room = width.saturating_sub(2 + names + 2 + 2 + time.chars().count());
-            format!("  {id:names$}  {}  {}", Style::fit(text, room), self.style.paint(Paint::Quiet, time))
+            format!(
+                "  {id:names$}  {}  {}",
+                Style::fit(text, room),
+                self.style.paint(Paint::Quiet, time)
+            )
         };
-        let mut counts = format!("{}/{} scenarios · {}", self.done, self.selected.len(), seconds(now.duration_since(self.started)));
+        let mut counts = format!(
+            "{}/{} scenarios · {}",
+            self.done,
+            self.selected.len(),
+            seconds(now.duration_since(self.started))
+        );
         for (standing, number) in &self.finished {
             counts.push_str(&format!(" · {} {number}", sign(*standing).0));
         }
-        let counts = (!self.selected.is_empty()).then(|| self.style.paint(Paint::Strong, Style::cut(&counts, width)));
+        let counts = (!self.selected.is_empty())
+            .then(|| self.style.paint(Paint::Strong, Style::cut(&counts, width)));
         let mut lines = Vec::from_iter(counts);
         for group in groups.iter().take(SHOWN) {
             let running = group.running;
             let (text, time) = match &running.waiting {
-                Some(waiting) => (format!("{} · waits for {}", running.step(), waiting.what), left(waiting, now)),
-                None => (running.step().to_owned(), seconds(now.saturating_duration_since(running.since))),
+                Some(waiting) => {
+                    (format!("{} · waits for {}", running.step(), waiting.what), left(waiting, now))
+                }
+                None => (
+                    running.step().to_owned(),
+                    seconds(now.saturating_duration_since(running.since)),
+                ),
             };
             lines.push(row(&group.name(), &text, &time));
         }
-        lines.extend(not_shown(&groups).map(|line| self.style.paint(Paint::Quiet, format!("  {line}"))));
+        lines.extend(
+            not_shown(&groups).map(|line| self.style.paint(Paint::Quiet, format!("  {line}"))),
+        );
         lines.extend(self.pulls.lines(now).map(|(text, speed)| row("image", &text, &speed)));
         lines
     }
@@ -247,7 +319,8 @@ impl Screen for Progress {
 
     fn reminder(&self, now: Instant) -> Vec<String> {
         let groups = self.groups();
-        let mut lines: Vec<String> = groups.iter().take(SHOWN).map(|group| group.line(now)).collect();
+        let mut lines: Vec<String> =
+            groups.iter().take(SHOWN).map(|group| group.line(now)).collect();
         lines.extend(not_shown(&groups));
         lines.extend(self.pulls.lines(now).map(|(text, _)| text));
         if lines.is_empty() {
@@ -277,7 +350,11 @@ fn left(waiting: &Waiting, now: Instant) -> String {
 /// Shows events until the run is finished or its sender is gone; blocks the thread only in writing.
 ///
 /// A stream that takes no more bytes ends the showing, not the run.
-pub async fn show(mut events: UnboundedReceiver<Event>, mut screen: impl Screen, mut out: impl Write) {
+pub async fn show(
+    mut events: UnboundedReceiver<Event>,
+    mut screen: impl Screen,
+    mut out: impl Write,
+) {
     let mut ticks = tokio::time::interval(TICK);
     let mut reminders = tokio::time::interval_at(tokio::time::Instant::now() + REMINDER, REMINDER);
     let mut drawn = 0;
@@ -321,11 +398,19 @@ mod tests {
     use tokio::sync::mpsc::unbounded_channel;
 
     fn started() -> Event {
-        Event::RunStarted { run_id: "r1".into(), purpose: Purpose::Verify, selected: vec!["MCP-P5".into(), "MCP-P8".into()], jobs: 2 }
+        Event::RunStarted {
+            run_id: "r1".into(),
+            purpose: Purpose::Verify,
+            selected: vec!["MCP-P5".into(), "MCP-P8".into()],
+            jobs: 2,
+        }
     }
 
     fn finished(index: usize, outcome: Outcome) -> Event {
-        Event::ScenarioFinished { index, result: Box::new(ScenarioResult::sample("MCP-P5", outcome)) }
+        Event::ScenarioFinished {
+            index,
+            result: Box::new(ScenarioResult::sample("MCP-P5", outcome)),
+        }
     }
 
     fn waits(index: usize, what: &str, until: Instant) -> Event {
@@ -358,17 +443,36 @@ mod tests {
         // The wait is over, the step is not.
         progress.take(Event::StepWaits { index: 0, waiting: None }, now);
         let frame = progress.frame(now + Duration::from_secs(5));
-        assert_eq!(frame[1], "  MCP-P5    Then Redis is ready again within 60 seconds                         5.00 s");
+        assert_eq!(
+            frame[1],
+            "  MCP-P5    Then Redis is ready again within 60 seconds                         5.00 s"
+        );
     }
 
     #[test]
     fn an_event_is_shown_without_its_steps() {
         let now = Instant::now();
         let mut progress = Progress::new(Style::PLAIN, now);
-        progress.take(Event::RunStarted { run_id: "r1".into(), purpose: Purpose::Verify, selected: vec!["failover".into()], jobs: 1 }, now);
-        progress.take(Event::StepStarted { index: 0, text: "When \"failover\" happens to it".into() }, now);
+        progress.take(
+            Event::RunStarted {
+                run_id: "r1".into(),
+                purpose: Purpose::Verify,
+                selected: vec!["failover".into()],
+                jobs: 1,
+            },
+            now,
+        );
+        progress.take(
+            Event::StepStarted { index: 0, text: "When \"failover\" happens to it".into() },
+            now,
+        );
         progress.take(waits(0, "a replica to take over", now + Duration::from_secs(9)), now);
-        assert_eq!(progress.reminder(now), ["still running after 0 s: failover  under way (waits for a replica to take over, 9 s left)"]);
+        assert_eq!(
+            progress.reminder(now),
+            [
+                "still running after 0 s: failover  under way (waits for a replica to take over, 9 s left)"
+            ]
+        );
     }
 
     #[test]
@@ -380,7 +484,12 @@ mod tests {
             progress.take(Event::StepStarted { index, text: "Given Redis runs".into() }, now);
             progress.take(waits(index, "PONG", now), now);
         }
-        assert_eq!(progress.reminder(now), ["still running after 0 s: MCP-P5 and 1 more  Given Redis runs (waits for PONG, 0 s left)"]);
+        assert_eq!(
+            progress.reminder(now),
+            [
+                "still running after 0 s: MCP-P5 and 1 more  Given Redis runs (waits for PONG, 0 s left)"
+            ]
+        );
         assert_eq!(progress.frame(now).len(), 2);
 
         progress.take(waits(1, "a pod", now), now);
@@ -405,7 +514,11 @@ mod tests {
         progress.take(started(), now);
         progress.take(Event::StepStarted { index: 0, text: "Then ".repeat(40) }, now);
         progress.take(waits(0, "a pod", now), now);
-        assert!(progress.frame(now).iter().all(|line| line.chars().count() <= 40), "{:?}", progress.frame(now));
+        assert!(
+            progress.frame(now).iter().all(|line| line.chars().count() <= 40),
+            "{:?}",
+            progress.frame(now)
+        );
     }
 
     #[test]
@@ -413,10 +526,15 @@ mod tests {
         let now = Instant::now();
         let mut progress = Progress::new(Style::PLAIN, now);
         progress.take(started(), now);
-        progress.take(Event::StepStarted { index: 0, text: "Then Redis is ready again".into() }, now);
+        progress
+            .take(Event::StepStarted { index: 0, text: "Then Redis is ready again".into() }, now);
         progress.take(waits(0, "PONG", now + Duration::from_secs(60)), now);
-        progress.take(Event::StepStarted { index: 1, text: "When the Redis pod is killed".into() }, now);
-        let lines = progress.take(Event::Interrupted { doing: Vec::new() }, now + Duration::from_secs(20));
+        progress.take(
+            Event::StepStarted { index: 1, text: "When the Redis pod is killed".into() },
+            now,
+        );
+        let lines =
+            progress.take(Event::Interrupted { doing: Vec::new() }, now + Duration::from_secs(20));
         assert_eq!(
             lines,
             [
@@ -430,7 +548,9 @@ mod tests {
     #[tokio::test]
     async fn without_a_terminal_each_finished_scenario_is_one_line() {
         let (events, receiver) = unbounded_channel();
-        for event in [started(), finished(0, Outcome::Passed), finished(1, failed()), Event::RunFinished] {
+        for event in
+            [started(), finished(0, Outcome::Passed), finished(1, failed()), Event::RunFinished]
+        {
             events.send(event).expect("the receiver is there");
         }
         let mut out = Vec::new();
@@ -444,11 +564,18 @@ mod tests {
     #[tokio::test]
     async fn on_a_terminal_only_what_did_not_hold_stays() {
         let (events, receiver) = unbounded_channel();
-        for event in [started(), finished(0, Outcome::Passed), finished(1, failed()), Event::RunFinished] {
+        for event in
+            [started(), finished(0, Outcome::Passed), finished(1, failed()), Event::RunFinished]
+        {
             events.send(event).expect("the receiver is there");
         }
         let mut out = Vec::new();
-        show(receiver, Progress::new(Style { color: false, live: true, width: Some(80) }, Instant::now()), &mut out).await;
+        show(
+            receiver,
+            Progress::new(Style { color: false, live: true, width: Some(80) }, Instant::now()),
+            &mut out,
+        )
+        .await;
         let out = String::from_utf8_lossy(&out);
         assert!(!out.contains("✓ MCP-P5") && out.contains("✗ MCP-P5"), "{out}");
         assert!(out.ends_with("\x1b[J"), "the picture is erased at the end: {out:?}");

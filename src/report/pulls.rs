@@ -19,7 +19,12 @@ struct Pull {
 
 impl Pulls {
     /// Takes in how far an image is, and returns a line when it begins to come.
-    pub(super) fn take(&mut self, image: &str, progress: Option<Progress>, now: Instant) -> Option<String> {
+    pub(super) fn take(
+        &mut self,
+        image: &str,
+        progress: Option<Progress>,
+        now: Instant,
+    ) -> Option<String> {
         let Some(progress) = progress else {
             self.0.remove(image);
             return None;
@@ -42,19 +47,27 @@ impl Pulls {
 
     /// What is done with each image, and how fast.
     pub(super) fn lines(&self, now: Instant) -> impl Iterator<Item = (String, String)> {
-        self.0.iter().map(move |(image, Pull { since, before, now: Progress { stage, done, total } })| {
-            let image = harmless(image);
-            match stage {
-                Stage::Unpack => (format!("{image} · unpacks {}", size(*total)), String::new()),
-                Stage::Download if *total == 0 => (format!("{image} · Docker pulls it"), String::new()),
-                Stage::Download => {
-                    let milliseconds = now.saturating_duration_since(*since).as_millis().max(100);
-                    let speed = u128::from(done.saturating_sub(*before)) * 1000 / milliseconds;
-                    let speed = size(u64::try_from(speed).unwrap_or(u64::MAX));
-                    (format!("{image} · {} of {}", size(*done), size(*total)), format!("{speed}/s"))
+        self.0.iter().map(
+            move |(image, Pull { since, before, now: Progress { stage, done, total } })| {
+                let image = harmless(image);
+                match stage {
+                    Stage::Unpack => (format!("{image} · unpacks {}", size(*total)), String::new()),
+                    Stage::Download if *total == 0 => {
+                        (format!("{image} · Docker pulls it"), String::new())
+                    }
+                    Stage::Download => {
+                        let milliseconds =
+                            now.saturating_duration_since(*since).as_millis().max(100);
+                        let speed = u128::from(done.saturating_sub(*before)) * 1000 / milliseconds;
+                        let speed = size(u64::try_from(speed).unwrap_or(u64::MAX));
+                        (
+                            format!("{image} · {} of {}", size(*done), size(*total)),
+                            format!("{speed}/s"),
+                        )
+                    }
                 }
-            }
-        })
+            },
+        )
     }
 }
 
@@ -72,10 +85,16 @@ mod tests {
     fn an_image_is_reported_once_and_shown_with_its_speed_until_it_is_there() {
         let (mut pulls, began) = (Pulls::default(), Instant::now());
         let at = |stage, done| Some(Progress { stage, done, total: 15_200_000 });
-        assert_eq!(pulls.take("redis:7", at(Stage::Download, 200_000), began).as_deref(), Some("pulling redis:7, 15.2 MB"));
+        assert_eq!(
+            pulls.take("redis:7", at(Stage::Download, 200_000), began).as_deref(),
+            Some("pulling redis:7, 15.2 MB")
+        );
         assert_eq!(pulls.take("redis:7", at(Stage::Download, 4_200_000), began), None);
         let shown = |pulls: &Pulls| pulls.lines(began + Duration::from_secs(2)).collect::<Vec<_>>();
-        assert_eq!(shown(&pulls), [("redis:7 · 4.2 MB of 15.2 MB".to_owned(), "2.0 MB/s".to_owned())]);
+        assert_eq!(
+            shown(&pulls),
+            [("redis:7 · 4.2 MB of 15.2 MB".to_owned(), "2.0 MB/s".to_owned())]
+        );
         pulls.take("redis:7", at(Stage::Unpack, 9), began);
         assert_eq!(shown(&pulls), [("redis:7 · unpacks 15.2 MB".to_owned(), String::new())]);
         pulls.take("redis:7", None, began);

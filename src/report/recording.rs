@@ -30,7 +30,13 @@ pub struct Recording<W> {
 impl<W: Write> Recording<W> {
     /// Nothing is on the screen, which has this style.
     pub fn of(out: W, style: &Style) -> Self {
-        Self { out, columns: style.width.unwrap_or(0).max(COLUMNS), began: Instant::now(), moments: String::new(), lines: Vec::new() }
+        Self {
+            out,
+            columns: style.width.unwrap_or(0).max(COLUMNS),
+            began: Instant::now(),
+            moments: String::new(),
+            lines: Vec::new(),
+        }
     }
 
     /// All moments, for a player such as that of asciinema.
@@ -49,7 +55,8 @@ impl<W: Write> Recording<W> {
     /// Follows what a terminal does: lines go back, are cleared and written.
     fn follow(&mut self, text: &str) {
         let mut rest = text;
-        if let Some((back, after)) = text.strip_prefix("\x1b[").and_then(|text| text.split_once("A\x1b[J"))
+        if let Some((back, after)) =
+            text.strip_prefix("\x1b[").and_then(|text| text.split_once("A\x1b[J"))
             && let Ok(back) = back.parse::<usize>()
         {
             self.lines.truncate(self.lines.len().saturating_sub(back));
@@ -97,7 +104,8 @@ fn picture(lines: &[String]) -> String {
 fn parts(line: &str) -> Vec<Markup> {
     let mut parts = Vec::new();
     for (number, part) in line.split("\x1b[").enumerate() {
-        let (code, text) = if number == 0 { ("0", part) } else { part.split_once('m').unwrap_or(("0", part)) };
+        let (code, text) =
+            if number == 0 { ("0", part) } else { part.split_once('m').unwrap_or(("0", part)) };
         let (fill, weight) = match code {
             "32" => (Some("#55c79c"), None),
             "1;31" => (Some("#ff8a7d"), Some("bold")),
@@ -120,15 +128,26 @@ mod tests {
     #[test]
     fn the_picture_has_what_stands_on_the_screen_at_the_end_and_no_more() {
         let mut recording = Recording::of(Vec::new(), &Style::PLAIN);
-        for text in ["one\nframe\nof two lines\n", "\x1b[2A\x1b[J\x1b[32m✓\x1b[0m <two>\nframe\n", "\x1b[1A\x1b[J"] {
+        for text in [
+            "one\nframe\nof two lines\n",
+            "\x1b[2A\x1b[J\x1b[32m✓\x1b[0m <two>\nframe\n",
+            "\x1b[1A\x1b[J",
+        ] {
             recording.write_all(text.as_bytes()).expect("written");
         }
         assert_eq!(recording.lines, ["one", "\x1b[32m✓\x1b[0m <two>"]);
         let picture = recording.picture();
-        assert!(picture.contains("<tspan fill=\"#55c79c\">✓</tspan><tspan> &lt;two&gt;</tspan>"), "{picture}");
+        assert!(
+            picture.contains("<tspan fill=\"#55c79c\">✓</tspan><tspan> &lt;two&gt;</tspan>"),
+            "{picture}"
+        );
         assert!(!picture.contains("frame") && !picture.contains('\x1b'), "{picture}");
         let moments = recording.moments();
-        let kept: Vec<serde_json::Value> = moments.lines().map(|line| serde_json::from_str(line).expect("is JSON")).collect();
-        assert_eq!((kept.len(), &kept[0]["version"], &kept[1][2]), (4, &json!(2), &json!("one\r\nframe\r\nof two lines\r\n")));
+        let kept: Vec<serde_json::Value> =
+            moments.lines().map(|line| serde_json::from_str(line).expect("is JSON")).collect();
+        assert_eq!(
+            (kept.len(), &kept[0]["version"], &kept[1][2]),
+            (4, &json!(2), &json!("one\r\nframe\r\nof two lines\r\n"))
+        );
     }
 }

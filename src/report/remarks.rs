@@ -4,7 +4,8 @@ use super::style::plural;
 use crate::{base::host::pods::POLLED_LIMITS, manifest::SECOND_DOCUMENT};
 use std::collections::BTreeSet;
 
-const RUN_APPLICATIONS: &str = "add --run-applications to test whether workers take jobs again after an outage";
+const RUN_APPLICATIONS: &str =
+    "add --run-applications to test whether workers take jobs again after an outage";
 pub(super) const SAME: &str = "stands for the same Redis in";
 
 /// A remark with one of these says that what ran is not all that the manifests name.
@@ -35,16 +36,19 @@ const MOST_NOT_STARTED: usize = 2;
 /// The remark for workers that only `--run-applications` would start.
 pub(crate) fn workers_not_run(names: &BTreeSet<String>) -> Option<String> {
     let first = names.first()?;
-    let others = if names.len() > 1 { format!(" and {} more", names.len() - 1) } else { String::new() };
+    let others =
+        if names.len() > 1 { format!(" and {} more", names.len() - 1) } else { String::new() };
     Some(format!("{first}{others} did not run; {RUN_APPLICATIONS}"))
 }
 
 /// The remarks with a count in place of most containers that are not started.
 pub(super) fn condensed(remarks: Vec<String>) -> Vec<String> {
-    if remarks.iter().filter(|remark| remark.contains(NOT_STARTED)).count() <= MOST_NOT_STARTED + 1 {
+    if remarks.iter().filter(|remark| remark.contains(NOT_STARTED)).count() <= MOST_NOT_STARTED + 1
+    {
         return remarks;
     }
-    let (mut containers, mut others): (Vec<_>, Vec<_>) = remarks.into_iter().partition(|remark| remark.contains(NOT_STARTED));
+    let (mut containers, mut others): (Vec<_>, Vec<_>) =
+        remarks.into_iter().partition(|remark| remark.contains(NOT_STARTED));
     others.extend(containers.drain(..MOST_NOT_STARTED));
     others.push(format!("{} more containers are not started; -v names them", containers.len()));
     others
@@ -60,8 +64,11 @@ pub(super) fn short(remarks: &[String], verbose: bool) -> Vec<String> {
         }
     }
 
-    let (others, what) = (remarks.len() - shown.len(), if shown.is_empty() { "remark" } else { "more remark" });
-    shown.extend((others > 0).then(|| format!("{}; -v shows {}", plural(others, what), if others == 1 { "it" } else { "them" })));
+    let (others, what) =
+        (remarks.len() - shown.len(), if shown.is_empty() { "remark" } else { "more remark" });
+    shown.extend((others > 0).then(|| {
+        format!("{}; -v shows {}", plural(others, what), if others == 1 { "it" } else { "them" })
+    }));
     shown
 }
 
@@ -71,13 +78,18 @@ mod tests {
 
     #[test]
     fn many_containers_that_are_not_started_are_counted() {
-        let remarks = condensed((0..32).map(|number| format!("Pod a/b, container c{number}{NOT_STARTED}no image")).collect());
+        let remarks = condensed(
+            (0..32)
+                .map(|number| format!("Pod a/b, container c{number}{NOT_STARTED}no image"))
+                .collect(),
+        );
         assert_eq!(remarks[2..], ["30 more containers are not started; -v names them"]);
     }
 
     #[test]
     fn members_without_a_run_are_named_after_many_other_remarks() {
-        let mut remarks: Vec<String> = (0..=MOST).map(|number| format!("Secret default/s{number} is in no file")).collect();
+        let mut remarks: Vec<String> =
+            (0..=MOST).map(|number| format!("Secret default/s{number} is in no file")).collect();
         let members = format!("StatefulSet default/a is tested in the place of b; {NOT_RESTARTED}");
         remarks.push(members.clone());
 

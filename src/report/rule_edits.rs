@@ -16,7 +16,10 @@ pub(super) fn listed(edits: &[RuleEdit]) -> Vec<(String, Vec<String>)> {
         if alike.len() > MOST_RULES && matches!(edit, EditKind::Added | EditKind::Removed) {
             let verb = if *edit == EditKind::Added { "added" } else { "removed" };
             let ids: Vec<&str> = alike.iter().map(|rule| rule.id.as_str()).collect();
-            all.push((format!("{system}: {} Rules are {verb}: {}", ids.len(), ids.join(", ")), Vec::new()));
+            all.push((
+                format!("{system}: {} Rules are {verb}: {}", ids.len(), ids.join(", ")),
+                Vec::new(),
+            ));
         } else {
             all.extend(alike.iter().map(|rule| (heading(rule), diff(rule))));
         }
@@ -41,7 +44,12 @@ fn heading(RuleEdit { system, id, promise, edit, .. }: &RuleEdit) -> String {
 /// Both versions, without the lines that they share at their beginning and their end.
 fn diff(RuleEdit { before, after, .. }: &RuleEdit) -> Vec<String> {
     let start = before.iter().zip(after).take_while(|(old, new)| old == new).count();
-    let end = before[start..].iter().rev().zip(after[start..].iter().rev()).take_while(|(old, new)| old == new).count();
+    let end = before[start..]
+        .iter()
+        .rev()
+        .zip(after[start..].iter().rev())
+        .take_while(|(old, new)| old == new)
+        .count();
     let mut lines = Vec::new();
     for (sign, version) in [('-', before), ('+', after)] {
         let own = &version[start..version.len() - end];

@@ -43,7 +43,8 @@ impl WholeReport {
 
         let text = change::whole_text(compared);
         let name = format!("{} compared with {}", compared.head, compared.base);
-        let page = html::comparison(&name, &ending, change::is_green(&compared.changes), &findings, &text);
+        let page =
+            html::comparison(&name, &ending, change::is_green(&compared.changes), &findings, &text);
         Some(Self { text, page })
     }
 
@@ -55,7 +56,13 @@ impl WholeReport {
 
         let text = fixed::text(fixed, &Style::PLAIN);
         // The verdict is that of a copy, so the page is never green.
-        let page = html::comparison("Redis with the proposed fixes", &fixed.results[1].1, false, &fixed.unfixed, &text);
+        let page = html::comparison(
+            "Redis with the proposed fixes",
+            &fixed.results[1].1,
+            false,
+            &fixed.unfixed,
+            &text,
+        );
         Some(Self { text, page })
     }
 
@@ -64,7 +71,8 @@ impl WholeReport {
         let mut paths = Vec::new();
         for (name, report) in [(WHOLE_REPORT, &self.text), (PAGE, &self.page)] {
             let path = folder.join(name);
-            fs::write(&path, report).map_err(|cause| EvidenceError::Lost { path: path.clone(), cause })?;
+            fs::write(&path, report)
+                .map_err(|cause| EvidenceError::Lost { path: path.clone(), cause })?;
             paths.push(path);
         }
         Ok(paths)
@@ -81,7 +89,13 @@ mod tests {
     };
 
     fn gate(new_warning: Option<&str>) -> Option<WholeReport> {
-        let old = || Survival::sample(Event::PodDeleted, Fate::Loses, None).with("no-volume", Severity::Warning, "It has no volume.");
+        let old = || {
+            Survival::sample(Event::PodDeleted, Fate::Loses, None).with(
+                "no-volume",
+                Severity::Warning,
+                "It has no volume.",
+            )
+        };
         let new = match new_warning {
             Some(text) => old().with("no-limit", Severity::Warning, text),
             None => old(),
@@ -92,16 +106,27 @@ mod tests {
     }
 
     fn fix(before: Exit) -> Option<WholeReport> {
-        let results = [before, Exit::Conformant].map(|exit| (Verdict::default(), Ending { exit, reason: "it ran".into() }));
-        let fixed =
-            Fixed { fixes: Vec::new(), unfixed: Vec::new(), dropped: Vec::new(), diff: String::new(), results, written: Vec::new() };
+        let results = [before, Exit::Conformant]
+            .map(|exit| (Verdict::default(), Ending { exit, reason: "it ran".into() }));
+        let fixed = Fixed {
+            fixes: Vec::new(),
+            unfixed: Vec::new(),
+            dropped: Vec::new(),
+            diff: String::new(),
+            results,
+            written: Vec::new(),
+        };
         WholeReport::of_fix(&fixed)
     }
 
     #[test]
     fn the_report_of_a_gate_has_the_findings_that_the_terminal_only_counts() {
         let WholeReport { text, page } = gate(Some("It has no <limit>.")).expect("a problem");
-        for words in ["[1] warning[no-limit]", "As before the change\n\n[2] warning[no-volume]", "It has no volume."] {
+        for words in [
+            "[1] warning[no-limit]",
+            "As before the change\n\n[2] warning[no-volume]",
+            "It has no volume.",
+        ] {
             assert!(text.contains(words) && page.contains(words), "{words}: {text}\n{page}");
         }
         assert!(page.contains("It has no &lt;limit&gt;.") && !page.contains("<limit>"), "{page}");
@@ -116,6 +141,9 @@ mod tests {
     #[test]
     fn the_page_of_a_fix_is_not_green() {
         let page = fix(Exit::Violated).expect("a problem").page;
-        assert!(page.contains("<header class=\"warning\">") && page.contains("before: violated"), "{page}");
+        assert!(
+            page.contains("<header class=\"warning\">") && page.contains("before: violated"),
+            "{page}"
+        );
     }
 }

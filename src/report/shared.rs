@@ -31,7 +31,11 @@ struct Location<'a> {
 }
 
 fn locations<S: serde::Serializer>(all: &[&Reported], serializer: S) -> Result<S::Ok, S::Error> {
-    serializer.collect_seq(all.iter().map(|one| Location { system: &one.system, subject: &one.finding.subject, place: &one.finding.place }))
+    serializer.collect_seq(all.iter().map(|one| Location {
+        system: &one.system,
+        subject: &one.finding.subject,
+        place: &one.finding.place,
+    }))
 }
 
 /// The faults in the order of their first findings. Findings are one fault if only their subjects, locations and assumptions differ.
@@ -39,11 +43,14 @@ pub(super) fn group(findings: &[Reported]) -> Vec<Shared<'_>> {
     let (mut groups, mut known) = (Vec::<Shared<'_>>::new(), HashMap::new());
     for (index, reported) in findings.iter().enumerate() {
         let finding = &reported.finding;
-        let fix = finding.fix.as_ref().map(|fix| (without_subject(reported, &fix.text), fix.safe_for_existing_data, &fix.values));
+        let fix = finding.fix.as_ref().map(|fix| {
+            (without_subject(reported, &fix.text), fix.safe_for_existing_data, &fix.values)
+        });
         let alone = finding.place.is_none().then_some(index);
         // One variant may write down what is only assumed of another.
         let fault = finding.text.split(ASSUMES).next().unwrap_or_default();
-        let key = (finding.label(), without_subject(reported, fault), fix, &finding.accepted, alone);
+        let key =
+            (finding.label(), without_subject(reported, fault), fix, &finding.accepted, alone);
         let position = *known.entry(key).or_insert(groups.len());
         if let Some(group) = groups.get_mut(position) {
             group.also.push(reported);
@@ -73,9 +80,18 @@ pub(super) fn headline(reported: &Reported, number: Option<&usize>) -> String {
 /// A text names its subject as `Service shop/redis`, as `Service redis`, or as a key of the config file, and its file in a command.
 fn without_subject(reported: &Reported, text: &str) -> String {
     let subject = reported.subject();
-    let (kind, name) = (subject.split(' ').next().unwrap_or_default(), subject.rsplit([' ', '/']).next().unwrap_or_default());
-    let file = reported.finding.place.as_ref().map(|place| place.file.display().to_string()).unwrap_or_default();
-    let forms = [subject.clone(), format!("{kind} {name}"), format!("{{{name}:"), format!("verify {file}")];
+    let (kind, name) = (
+        subject.split(' ').next().unwrap_or_default(),
+        subject.rsplit([' ', '/']).next().unwrap_or_default(),
+    );
+    let file = reported
+        .finding
+        .place
+        .as_ref()
+        .map(|place| place.file.display().to_string())
+        .unwrap_or_default();
+    let forms =
+        [subject.clone(), format!("{kind} {name}"), format!("{{{name}:"), format!("verify {file}")];
     forms.iter().fold(text.to_owned(), |text, form| text.replace(form, ""))
 }
 
@@ -92,11 +108,23 @@ impl Shared<'_> {
     pub(super) fn other_locations(&self) -> Vec<String> {
         let describe = |other: &&Reported| {
             let subject = Some(other.subject()).filter(|subject| *subject != self.first.subject());
-            let place = other.finding.place.clone().filter(|_| other.finding.place != self.first.finding.place);
+            let place = other
+                .finding
+                .place
+                .clone()
+                .filter(|_| other.finding.place != self.first.finding.place);
             let place = place.map(|place| Place { column: 0, ..place }.to_string());
-            let is_named = place.iter().chain(&subject).any(|text| text.contains(other.system.trim_start_matches("./")));
-            let system = (other.system != self.first.system && !is_named).then(|| format!("in {}", other.system));
-            [subject, place.map(|place| format!("at {place}")), system].into_iter().flatten().collect::<Vec<_>>().join(" ")
+            let is_named = place
+                .iter()
+                .chain(&subject)
+                .any(|text| text.contains(other.system.trim_start_matches("./")));
+            let system = (other.system != self.first.system && !is_named)
+                .then(|| format!("in {}", other.system));
+            [subject, place.map(|place| format!("at {place}")), system]
+                .into_iter()
+                .flatten()
+                .collect::<Vec<_>>()
+                .join(" ")
         };
         self.also.iter().map(describe).filter(|location| !location.is_empty()).collect()
     }

@@ -46,14 +46,24 @@ impl Style {
     #[must_use]
     pub fn of(stream: &(impl IsTerminal + std::os::fd::AsFd), when: ColorWhen) -> Self {
         let terminal = stream.is_terminal();
-        let of_terminal = terminal.then(|| terminal_size_of(stream)).flatten().map(|(Width(width), _)| usize::from(width));
-        let width = env::var("COLUMNS").ok().and_then(|columns| columns.parse().ok()).or(of_terminal);
+        let of_terminal = terminal
+            .then(|| terminal_size_of(stream))
+            .flatten()
+            .map(|(Width(width), _)| usize::from(width));
+        let width =
+            env::var("COLUMNS").ok().and_then(|columns| columns.parse().ok()).or(of_terminal);
         let set = |name: &str| env::var_os(name).is_some_and(|value| !value.is_empty());
         let dumb = env::var_os("TERM").is_some_and(|term| term == "dumb");
         Self::choose(when, terminal, set("NO_COLOR"), dumb, width)
     }
 
-    fn choose(when: ColorWhen, terminal: bool, no_color: bool, dumb: bool, width: Option<usize>) -> Self {
+    fn choose(
+        when: ColorWhen,
+        terminal: bool,
+        no_color: bool,
+        dumb: bool,
+        width: Option<usize>,
+    ) -> Self {
         let color = match when {
             ColorWhen::Always => true,
             ColorWhen::Never => false,
@@ -166,7 +176,9 @@ pub(crate) fn plural(number: usize, word: &str) -> String {
 
 /// Breaks a text that starts at column `indent` between words, so that it fits `width` columns. Control characters are removed.
 pub(super) fn wrapped(text: &str, indent: usize, width: usize) -> String {
-    Style { width: Some(width), ..Style::PLAIN }.hanging(&" ".repeat(indent), &harmless(text)).split_off(indent)
+    Style { width: Some(width), ..Style::PLAIN }
+        .hanging(&" ".repeat(indent), &harmless(text))
+        .split_off(indent)
 }
 
 /// The parts of a line between its blanks. Code in backticks is one part if it fits `room` columns, so that it can be copied.
@@ -196,7 +208,13 @@ pub(super) fn harmless(text: &str) -> String {
 
 /// Breaks up what a GitHub runner would obey in a log: `::command` at the start of a line, and `##[command]` anywhere.
 pub(crate) fn inert(text: &str) -> String {
-    let line = |line: &str| if line.trim_start().starts_with("::") { line.replacen("::", ":\u{2060}:", 1) } else { line.to_owned() };
+    let line = |line: &str| {
+        if line.trim_start().starts_with("::") {
+            line.replacen("::", ":\u{2060}:", 1)
+        } else {
+            line.to_owned()
+        }
+    };
     text.split_inclusive(['\n', '\r']).map(line).collect::<String>().replace("##[", "##\u{2060}[")
 }
 
@@ -244,7 +262,10 @@ mod tests {
     #[case::words("one two three four five", "fix one two three\n    four five")]
     #[case::code("then set `appendonly yes`", "fix then set\n    `appendonly yes`")]
     #[case::long_code("`a command that cannot fit`", "fix `a command that\n    cannot fit`")]
-    #[case::path("at k8s/base/redis/statefulset.yaml:12", "fix at\n    k8s/base/redis/statefulset.yaml:12")]
+    #[case::path(
+        "at k8s/base/redis/statefulset.yaml:12",
+        "fix at\n    k8s/base/redis/statefulset.yaml:12"
+    )]
     #[case::own_lines("one\n  two", "fix one\n      two")]
     fn a_long_text_hangs_below_its_start(#[case] text: &str, #[case] expected: &str) {
         assert_eq!(Style { width: Some(20), ..Style::PLAIN }.hanging("fix ", text), expected);
@@ -253,7 +274,10 @@ mod tests {
     #[test]
     fn each_line_of_a_paragraph_has_its_own_colour() {
         let style = Style { color: true, live: false, width: Some(12) };
-        assert_eq!(style.paragraph("> ", Some(Paint::Good), "one two three"), ["> \x1b[32mone two\x1b[0m", "  \x1b[32mthree\x1b[0m"]);
+        assert_eq!(
+            style.paragraph("> ", Some(Paint::Good), "one two three"),
+            ["> \x1b[32mone two\x1b[0m", "  \x1b[32mthree\x1b[0m"]
+        );
     }
 
     #[test]

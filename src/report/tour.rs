@@ -24,22 +24,49 @@ pub(crate) struct Tour {
 
 impl Tour {
     pub(crate) fn new(style: Style, titles: Vec<&'static str>) -> Self {
-        Self { style, titles, finished: BTreeMap::new(), printed: 0, pulls: Pulls::default(), started: Instant::now() }
+        Self {
+            style,
+            titles,
+            finished: BTreeMap::new(),
+            printed: 0,
+            pulls: Pulls::default(),
+            started: Instant::now(),
+        }
     }
 
     fn scene(&self, index: usize, result: &ScenarioResult) -> Vec<String> {
         let style = &self.style;
         let mut lines = vec![String::new()];
-        lines.extend(style.paragraph(&style.paint(Paint::Strong, format!("{}. ", index + 1)), Some(Paint::Strong), self.titles[index]));
+        lines.extend(style.paragraph(
+            &style.paint(Paint::Strong, format!("{}. ", index + 1)),
+            Some(Paint::Strong),
+            self.titles[index],
+        ));
         for fault in result.steps.iter().filter_map(|step| step.text.strip_prefix("When ")) {
-            lines.extend(style.paragraph(&format!("   {} ", style.paint(Paint::Bad, "▼")), None, &harmless(fault)));
+            lines.extend(style.paragraph(
+                &format!("   {} ", style.paint(Paint::Bad, "▼")),
+                None,
+                &harmless(fault),
+            ));
         }
 
         let (sign, sign_paint) = sign(result.outcome.standing());
-        let (paint, text) = if result.outcome == Outcome::Passed { (None, harmless(&observed(result))) } else { conclusion(result, style) };
-        lines.extend(style.paragraph(&format!("   {} ", style.paint(sign_paint, sign)), paint, &text));
+        let (paint, text) = if result.outcome == Outcome::Passed {
+            (None, harmless(&observed(result)))
+        } else {
+            conclusion(result, style)
+        };
+        lines.extend(style.paragraph(
+            &format!("   {} ", style.paint(sign_paint, sign)),
+            paint,
+            &text,
+        ));
         for text in departures(result) {
-            lines.extend(style.paragraph("     ", Some(Paint::Quiet), &format!("In our example, {}", harmless(text))));
+            lines.extend(style.paragraph(
+                "     ",
+                Some(Paint::Quiet),
+                &format!("In our example, {}", harmless(text)),
+            ));
         }
         lines
     }
@@ -70,22 +97,29 @@ fn measurements(history: &History) -> Option<String> {
     }
     history.writes.as_ref().filter(|writes| writes.compared)?;
     let last = |kind| history.events.iter().rfind(|event| event.kind == kind);
-    let new_master = last(EventKind::SwitchMaster).and(last(EventKind::Writable)).map(|event| event.what.clone());
+    let new_master = last(EventKind::SwitchMaster)
+        .and(last(EventKind::Writable))
+        .map(|event| event.what.clone());
     let loss = match &history.loss {
-        Some(loss) if loss.total => format!("total loss of {}, as expected", plural(loss.writes, "acknowledged write")),
+        Some(loss) if loss.total => {
+            format!("total loss of {}, as expected", plural(loss.writes, "acknowledged write"))
+        }
         Some(loss) => format!("{} lost, as expected", plural(loss.writes, "acknowledged write")),
         None => "no acknowledged write lost".to_owned(),
     };
-    let outage = history.outage.as_ref().map(|outage| format!("down {}", seconds(outage.span.time())));
+    let outage =
+        history.outage.as_ref().map(|outage| format!("down {}", seconds(outage.span.time())));
     Some([new_master, Some(loss), outage].into_iter().flatten().collect::<Vec<_>>().join(" · "))
 }
 
 impl Screen for Tour {
     fn take(&mut self, event: Event, now: Instant) -> Vec<String> {
         match event {
-            Event::RunStarted { .. } => {
-                self.style.paragraph("", None, "Running example manifests with real Redis. ▼ marks what is broken on purpose.")
-            }
+            Event::RunStarted { .. } => self.style.paragraph(
+                "",
+                None,
+                "Running example manifests with real Redis. ▼ marks what is broken on purpose.",
+            ),
             Event::ScenarioFinished { index, result } => {
                 self.finished.insert(index, result);
                 let mut lines = Vec::new();
@@ -95,20 +129,32 @@ impl Screen for Tour {
                 }
                 lines
             }
-            Event::ImageComes { image, progress } => {
-                self.pulls.take(&image, progress, now).filter(|_| !self.style.live).into_iter().collect()
-            }
+            Event::ImageComes { image, progress } => self
+                .pulls
+                .take(&image, progress, now)
+                .filter(|_| !self.style.live)
+                .into_iter()
+                .collect(),
             Event::Remark(remark) => self.remark(&harmless(&remark)),
-            Event::Interrupted { .. } => vec![self.style.paint(Paint::Odd, "interrupted; taking everything down")],
+            Event::Interrupted { .. } => {
+                vec![self.style.paint(Paint::Odd, "interrupted; taking everything down")]
+            }
             _ => Vec::new(),
         }
     }
 
     fn frame(&self, now: Instant) -> Vec<String> {
         let elapsed = now.saturating_duration_since(self.started).as_secs();
-        let progress = format!("… {} of {} done, {elapsed} s", self.finished.len(), self.titles.len());
-        let lines = [String::new(), progress].into_iter().chain(self.pulls.lines(now).map(|(text, speed)| format!("  {text}  {speed}")));
-        lines.map(|line| self.style.paint(Paint::Quiet, Style::cut(&line, self.style.width.unwrap_or(80)))).collect()
+        let progress =
+            format!("… {} of {} done, {elapsed} s", self.finished.len(), self.titles.len());
+        let lines = [String::new(), progress]
+            .into_iter()
+            .chain(self.pulls.lines(now).map(|(text, speed)| format!("  {text}  {speed}")));
+        lines
+            .map(|line| {
+                self.style.paint(Paint::Quiet, Style::cut(&line, self.style.width.unwrap_or(80)))
+            })
+            .collect()
     }
 
     fn is_live(&self) -> bool {
@@ -128,9 +174,18 @@ mod tests {
     fn scenes_are_printed_in_order_and_a_violation_has_its_reason() {
         let mut tour = Tour::new(Style::PLAIN, vec!["First", "Second"]);
         let mut finish = |index, outcome| {
-            tour.take(Event::ScenarioFinished { index, result: Box::new(ScenarioResult::sample("A-1", outcome)) }, Instant::now())
+            tour.take(
+                Event::ScenarioFinished {
+                    index,
+                    result: Box::new(ScenarioResult::sample("A-1", outcome)),
+                },
+                Instant::now(),
+            )
         };
-        assert!(finish(1, Outcome::Failed { step: "Then x".into(), message: "lost 3 of 9".into() }).is_empty());
+        assert!(
+            finish(1, Outcome::Failed { step: "Then x".into(), message: "lost 3 of 9".into() })
+                .is_empty()
+        );
         let lines = finish(0, Outcome::Skipped { reason: "no Redis".into() });
         assert!(lines[1] == "1. First" && lines[2].ends_with("Not tested: no Redis"), "{lines:?}");
         assert_eq!(lines[4..], ["2. Second", "   ✗ The guarantee is violated: lost 3 of 9"]);

@@ -36,27 +36,33 @@ pub(super) fn order(context: &Context<'_>) -> (bool, u8) {
 fn waits_for_a_pod(context: &Context<'_>) -> bool {
     let workload = &context.server().id.workload;
     workload.kind == "StatefulSet"
-        && context
-            .view()
-            .members
-            .iter()
-            .any(|member| member.workload == workload.to_string() && (!member.ready || member.blocked_sidecar.is_some()))
+        && context.view().members.iter().any(|member| {
+            member.workload == workload.to_string()
+                && (!member.ready || member.blocked_sidecar.is_some())
+        })
 }
 
 /// Whether this replica cannot connect to the master that the Sentinel in its pod monitors.
 fn cannot_reach_the_monitored(replica: &Context<'_>) -> bool {
-    let Some(member) = replica.member().filter(|_| replica.is(&[Kind::ReplicaNotSynced])) else { return false };
-    let master = member.redis().filter(|redis| !redis.link_up).and_then(|redis| redis.follows.as_ref());
-    replica.view().monitors().any(|(sentinel, monitor)| sentinel.pod == member.pod && master == Some(&monitor.host))
+    let Some(member) = replica.member().filter(|_| replica.is(&[Kind::ReplicaNotSynced])) else {
+        return false;
+    };
+    let master =
+        member.redis().filter(|redis| !redis.link_up).and_then(|redis| redis.follows.as_ref());
+    replica
+        .view()
+        .monitors()
+        .any(|(sentinel, monitor)| sentinel.pod == member.pod && master == Some(&monitor.host))
         && last_error(replica).is_some_and(|line| !Logged::LoginRefused.is_in(line))
 }
 
 /// Whether several Sentinels knew a replica but no other Sentinel before the event, and needed no other vote to fail over.
 fn sentinels_act_alone(root: &Context<'_>) -> bool {
-    let alone = root
-        .view()
-        .monitors()
-        .filter(|(_, monitor)| monitor.quorum == 1 && monitor.other_sentinels == 0 && !monitor.reachable_replicas.is_empty());
+    let alone = root.view().monitors().filter(|(_, monitor)| {
+        monitor.quorum == 1
+            && monitor.other_sentinels == 0
+            && !monitor.reachable_replicas.is_empty()
+    });
     matches!(root.symptom.kind, SymptomKind::Unhealthy(_))
         && root.is(&[Kind::SentinelWithoutPeers, Kind::SentinelWithoutMaster])
         && alone.map(|(member, _)| &member.pod).collect::<BTreeSet<_>>().len() > 1
@@ -64,19 +70,27 @@ fn sentinels_act_alone(root: &Context<'_>) -> bool {
 
 /// Whether failovers that contradict each other explain the symptom, of which this rule confirms a cause if it is taken alone.
 fn is_of_rival_failovers(effect: &Context<'_>, rule: Option<&Rule>) -> bool {
-    let roles =
-        [Kind::NoMaster, Kind::SeveralMasters, Kind::ReplicaNotSynced, Kind::RefusesWrites, Kind::SentinelWithoutMaster, Kind::ClientsFail];
+    let roles = [
+        Kind::NoMaster,
+        Kind::SeveralMasters,
+        Kind::ReplicaNotSynced,
+        Kind::RefusesWrites,
+        Kind::SentinelWithoutMaster,
+        Kind::ClientsFail,
+    ];
     let view = effect.view();
     let has_wrong_roles = match effect.symptom.kind {
         SymptomKind::NotRecovered(_) if effect.is(&roles) => {
-            view.masters().count() != 1 || view.monitors().any(|(_, monitor)| view.names_a_replica(monitor))
+            view.masters().count() != 1
+                || view.monitors().any(|(_, monitor)| view.names_a_replica(monitor))
         }
         SymptomKind::LostInFlight { two_masters, .. } => two_masters,
         SymptomKind::Lost { .. } => false,
         _ => return false,
     };
     // At an upgrade, the Sentinels were those of the old manifests.
-    !effect.observation.is_upgrade() && rule.is_none_or(|rule| has_wrong_roles && causes::OF_ROLES.contains(&rule.id))
+    !effect.observation.is_upgrade()
+        && rule.is_none_or(|rule| has_wrong_roles && causes::OF_ROLES.contains(&rule.id))
 }
 
 /// Whether `root`, which sorts earlier, explains `effect`. `rule` confirms a cause of `effect` alone.
@@ -87,15 +101,24 @@ pub(super) fn follows(effect: &Context<'_>, root: &Context<'_>, rule: Option<&Ru
     if sentinels_act_alone(root) && is_of_rival_failovers(effect, rule) {
         return true;
     }
-    let of_sentinel = root.facts.roles.sentinels.iter().any(|sentinel| sentinel.server.id == root.server().id);
-    let (redis_down, sentinel_down) = (root.is_down() && !of_sentinel, root.is_down() && of_sentinel);
+    let of_sentinel =
+        root.facts.roles.sentinels.iter().any(|sentinel| sentinel.server.id == root.server().id);
+    let (redis_down, sentinel_down) =
+        (root.is_down() && !of_sentinel, root.is_down() && of_sentinel);
     let Some(problem) = effect.problem() else {
         return match effect.symptom.kind {
             SymptomKind::NotPromoted { .. } => {
                 matches!(root.symptom.kind, SymptomKind::Unhealthy(_))
-                    && (root.is_down() || root.is(&[Kind::ReplicaNotSynced, Kind::SentinelWithoutMaster, Kind::SentinelWithoutPeers]))
+                    && (root.is_down()
+                        || root.is(&[
+                            Kind::ReplicaNotSynced,
+                            Kind::SentinelWithoutMaster,
+                            Kind::SentinelWithoutPeers,
+                        ]))
             }
-            SymptomKind::LostInFlight { two_masters, .. } => two_masters && cause.kind == Kind::SeveralMasters,
+            SymptomKind::LostInFlight { two_masters, .. } => {
+                two_masters && cause.kind == Kind::SeveralMasters
+            }
             SymptomKind::StuckRollout => cause.kind <= Kind::NotReady,
             _ => false,
         };
@@ -104,25 +127,44 @@ pub(super) fn follows(effect: &Context<'_>, root: &Context<'_>, rule: Option<&Ru
         return false;
     }
     // A pod that is not ready has no name, so nobody finds it.
-    let hides_pod = cause.kind == Kind::Crash && root.member().is_some_and(|member| member.answers() && member.blocked_sidecar.is_some());
+    let hides_pod = cause.kind == Kind::Crash
+        && root.member().is_some_and(|member| member.answers() && member.blocked_sidecar.is_some());
     let no_single_master = hides_pod
         || root.is(&[Kind::NoMaster, Kind::SeveralMasters, Kind::ClusterSplit])
         || redis_down && effect.view().masters().next().is_none();
-    let holds_up_redis = sentinel_down && waits_for_a_pod(root) && cause.workload == problem.workload;
+    let holds_up_redis =
+        sentinel_down && waits_for_a_pod(root) && cause.workload == problem.workload;
     let lacks_replica = redis_down || holds_up_redis || cause.kind == Kind::ReplicaNotSynced;
     match problem.kind {
-        Kind::Crash | Kind::Protected | Kind::Unschedulable | Kind::SeveralMasters | Kind::SentinelTilt => false,
-        Kind::MissingPod => cause.workload == problem.workload && cause.kind <= Kind::NotReady && waits_for_a_pod(effect),
+        Kind::Crash
+        | Kind::Protected
+        | Kind::Unschedulable
+        | Kind::SeveralMasters
+        | Kind::SentinelTilt => false,
+        Kind::MissingPod => {
+            cause.workload == problem.workload
+                && cause.kind <= Kind::NotReady
+                && waits_for_a_pod(effect)
+        }
         Kind::NotReady => cause.pod == problem.pod,
         Kind::NoMaster | Kind::ClusterSplit => redis_down,
         Kind::ReplicaNotSynced => no_single_master,
-        Kind::SentinelWithoutMaster => no_single_master || cause.pod == problem.pod && cannot_reach_the_monitored(root),
-        Kind::RefusesWrites => {
-            (no_single_master || lacks_replica) && effect.refusal("NOREPLICAS").or_else(|| effect.refusal("CLUSTERDOWN")).is_some()
+        Kind::SentinelWithoutMaster => {
+            no_single_master || cause.pod == problem.pod && cannot_reach_the_monitored(root)
         }
-        Kind::SentinelWithoutPeers => no_single_master || lacks_replica || sentinel_down || cause.kind == Kind::SentinelWithoutMaster,
+        Kind::RefusesWrites => {
+            (no_single_master || lacks_replica)
+                && effect.refusal("NOREPLICAS").or_else(|| effect.refusal("CLUSTERDOWN")).is_some()
+        }
+        Kind::SentinelWithoutPeers => {
+            no_single_master
+                || lacks_replica
+                || sentinel_down
+                || cause.kind == Kind::SentinelWithoutMaster
+        }
         Kind::ClientsFail => {
-            effect.refusal("READONLY").is_none() && (cause.kind <= Kind::ClusterSplit || cause.kind == Kind::SentinelWithoutMaster)
+            effect.refusal("READONLY").is_none()
+                && (cause.kind <= Kind::ClusterSplit || cause.kind == Kind::SentinelWithoutMaster)
         }
     }
 }

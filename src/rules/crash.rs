@@ -47,31 +47,46 @@ impl FailedPod<'_> {
     pub(crate) fn diagnose(&self) -> Diagnosis {
         let error = self.obstacle.words.trim_end_matches([':', ' ']);
         let (subject, server) = self.subject();
-        let cause = Cause { text: format!("{subject} does not start: {error}"), last_words: self.log.clone(), ..Cause::default() };
+        let cause = Cause {
+            text: format!("{subject} does not start: {error}"),
+            last_words: self.log.clone(),
+            ..Cause::default()
+        };
         let Some(container) = &self.obstacle.ending else {
             let place = quoted(error).and_then(|name| place_of_text(self.workload, name));
-            return Diagnosis::NotCreated { cause, place: place.unwrap_or_else(|| self.workload.place.clone()) };
+            return Diagnosis::NotCreated {
+                cause,
+                place: place.unwrap_or_else(|| self.workload.place.clone()),
+            };
         };
         // Docker makes any mount point.
-        let lacks_mount_point = self.workload.is_of_compose() && error.contains("making the mount point");
+        let lacks_mount_point =
+            self.workload.is_of_compose() && error.contains("making the mount point");
         if lacks_mount_point || error.contains(": starting the container: ") {
             return Diagnosis::Runtime(cause.text);
         }
-        let (image, place) = image_of(self.workload, container).unwrap_or_else(|| (String::new(), self.workload.place.clone()));
-        if let Some(lack) = StandIn::applied(self.applied, &image).and_then(|stand_in| stand_in.lacks_to_start(error, &self.log)) {
+        let (image, place) = image_of(self.workload, container)
+            .unwrap_or_else(|| (String::new(), self.workload.place.clone()));
+        if let Some(lack) = StandIn::applied(self.applied, &image)
+            .and_then(|stand_in| stand_in.lacks_to_start(error, &self.log))
+        {
             return Diagnosis::StandIn { lack, place };
         }
         if self.is_ours(container) && self.misses_a_program() {
             return Diagnosis::NoTools { image, place };
         }
-        let place = server.and_then(|server| place_of_directive(&server.config, &self.log)).unwrap_or(place);
+        let place = server
+            .and_then(|server| place_of_directive(&server.config, &self.log))
+            .unwrap_or(place);
         Diagnosis::Exits { cause, place }
     }
 
     /// Whether the files do not have this container: it prepares a volume of a Compose service.
     fn is_ours(&self, container: &str) -> bool {
         let pod = &self.workload.json["spec"]["template"];
-        list(pod, "/spec/initContainers").iter().any(|init| init["name"] == container && prepares_volume(pod, init))
+        list(pod, "/spec/initContainers")
+            .iter()
+            .any(|init| init["name"] == container && prepares_volume(pod, init))
     }
 
     /// Container runtimes and shells say it in the same words.
@@ -88,7 +103,9 @@ impl FailedPod<'_> {
         let servers = redis.chain(sentinels).filter(|(_, server)| server.id.workload == workload);
         match servers.min_by_key(|(_, server)| server.id.name != container) {
             None => (workload.to_string(), None),
-            Some(_) if is_sidecar(self.roles, self.workload, container) => (format!("a sidecar of {workload}"), None),
+            Some(_) if is_sidecar(self.roles, self.workload, container) => {
+                (format!("a sidecar of {workload}"), None)
+            }
             Some((role, server)) => (role.to_owned(), Some(server)),
         }
     }
@@ -96,13 +113,20 @@ impl FailedPod<'_> {
 
 /// Whether a container runs beside Redis or Sentinel, which start without it.
 pub(crate) fn is_sidecar(roles: &Roles, workload: &Object, name: &str) -> bool {
-    let is_server = roles.servers().any(|server| server.id.workload == workload.key() && server.id.name == name);
-    let mut containers = Workload::of(workload).into_iter().flat_map(|workload| workload.containers());
+    let is_server = roles
+        .servers()
+        .any(|server| server.id.workload == workload.key() && server.id.name == name);
+    let mut containers =
+        Workload::of(workload).into_iter().flat_map(|workload| workload.containers());
     !is_server && containers.any(|container| container.name() == name && !container.init)
 }
 
 /// Why the kubelet's error says nothing about production: it names a key that an operator adds to a Secret of the files.
-pub(crate) fn key_of_an_operator(written: &ManifestSet, workload: &Object, error: &str) -> Option<Assumption> {
+pub(crate) fn key_of_an_operator(
+    written: &ManifestSet,
+    workload: &Object,
+    error: &str,
+) -> Option<Assumption> {
     let index = Index::of(written);
     let makers = Maker::all_of(written);
     let references = Reference::all_of(&index, &Workload::of(workload)?);
@@ -110,9 +134,14 @@ pub(crate) fn key_of_an_operator(written: &ManifestSet, workload: &Object, error
         return None;
     }
     for reference in references {
-        let Some((entry, secret)) = reference.entry.as_deref().zip(index.get(&reference.to)) else { continue };
+        let Some((entry, secret)) = reference.entry.as_deref().zip(index.get(&reference.to)) else {
+            continue;
+        };
         if !secret.has_entry(entry) && error.split([' ', '"']).any(|word| word == entry) {
-            let text = format!("an operator adds the key {entry} to {}; pass the whole Secret with --with FILE", reference.to);
+            let text = format!(
+                "an operator adds the key {entry} to {}; pass the whole Secret with --with FILE",
+                reference.to
+            );
             return Some(Assumption::hindering(Kind::Ignored, reference.to.to_string(), text));
         }
     }
@@ -131,7 +160,8 @@ pub(crate) fn end_of(log: &str) -> Vec<String> {
     let last = lines.len().saturating_sub(LOG_LINES);
     // Node names a missing module above its stack trace.
     let lacks_module = lines[last..].iter().any(|line| line.contains("MODULE_NOT_FOUND"));
-    let error = error.or_else(|| lines.iter().rposition(|line| lacks_module && line.contains(": Cannot find ")));
+    let error = error
+        .or_else(|| lines.iter().rposition(|line| lacks_module && line.contains(": Cannot find ")));
     lines[error.unwrap_or(last)..].iter().take(LOG_LINES).map(|line| (*line).to_owned()).collect()
 }
 
@@ -143,19 +173,26 @@ fn place_of_directive(config: &Config, words: &[String]) -> Option<Place> {
     let values: Vec<_> = parts.collect();
     let settings = config.settings(&name);
     // A comment behind the values may be a part of neither.
-    let alike = |setting: &&Setting| setting.values.iter().zip(&values).take_while(|(one, other)| one == *other).count();
+    let alike = |setting: &&Setting| {
+        setting.values.iter().zip(&values).take_while(|(one, other)| one == *other).count()
+    };
     settings.iter().rev().max_by_key(alike).map(|setting| setting.place.clone())
 }
 
 /// The image of that container as it is written, and its location.
 pub(crate) fn image_of(object: &Object, name: &str) -> Option<(String, Place)> {
-    let container = Workload::of(object)?.containers().find(|container| container.name() == name)?;
+    let container =
+        Workload::of(object)?.containers().find(|container| container.name() == name)?;
     Some((text(container.json, "/image").to_owned(), object.place_of(&container.pointer)))
 }
 
 /// Where the manifests name it.
 fn place_of_text(object: &Object, text: &str) -> Option<Place> {
-    object.places.keys().find(|pointer| object.str_at(pointer) == Some(text)).map(|pointer| object.place_of(pointer))
+    object
+        .places
+        .keys()
+        .find(|pointer| object.str_at(pointer) == Some(text))
+        .map(|pointer| object.place_of(pointer))
 }
 
 /// The first text in double quotes.
@@ -170,10 +207,15 @@ pub(crate) fn refuses_a_line_of(set: &ManifestSet, cause: &Cause) -> bool {
     if cause.last_words.iter().any(|line| Logged::UnresolvedMaster.is_in(line)) {
         return false;
     }
-    let Some(refused) = cause.last_words.iter().find_map(|line| refused_lines(line).next()) else { return false };
+    let Some(refused) = cause.last_words.iter().find_map(|line| refused_lines(line).next()) else {
+        return false;
+    };
     let mut texts = Vec::new();
     set.objects.iter().for_each(|object| every_text(&object.json, &mut texts));
-    texts.iter().flat_map(|text| text.lines()).any(|line| Some(line.trim()) == refused.strip_suffix('\''))
+    texts
+        .iter()
+        .flat_map(|text| text.lines())
+        .any(|line| Some(line.trim()) == refused.strip_suffix('\''))
 }
 
 #[cfg(test)]
@@ -210,17 +252,28 @@ spec:
     #[case(&["Reading the configuration file, at line 3", ">>> 'save 900 1 # often'", "Invalid save parameters"], Some(8))]
     #[case(&[">>> 'appendonly \"yes\"'"], Some(6))]
     #[case(&["Bad file format"], None)]
-    fn the_line_that_redis_quotes_is_found_in_the_manifests(#[case] words: &[&str], #[case] line: Option<u64>) {
+    fn the_line_that_redis_quotes_is_found_in_the_manifests(
+        #[case] words: &[&str],
+        #[case] line: Option<u64>,
+    ) {
         let set = ManifestSet::parse(SET, "redis.yaml").expect("is read");
         let roles = Roles::of(&set);
         let words: Vec<String> = words.iter().map(|word| (*word).to_owned()).collect();
-        assert_eq!(place_of_directive(&roles.redis[0].server.config, &words).map(|place| place.line), line);
+        assert_eq!(
+            place_of_directive(&roles.redis[0].server.config, &words).map(|place| place.line),
+            line
+        );
     }
 
     #[rstest::rstest]
     #[case::no_shell("new-volume", r#"exec: "sh": executable file not found in $PATH"#, "", true)]
     #[case::no_tool("new-volume", "Error with exit code 1", "sh: stat: not found", true)]
-    #[case::the_command_of_the_service("redis", r#"exec: "redis-server": executable file not found in $PATH"#, "", false)]
+    #[case::the_command_of_the_service(
+        "redis",
+        r#"exec: "redis-server": executable file not found in $PATH"#,
+        "",
+        false
+    )]
     #[tokio::test]
     async fn a_compose_file_is_not_blamed_for_the_tools_of_our_init_container(
         #[case] container: &str,
@@ -236,28 +289,55 @@ spec:
         let roles = Roles::of(&set);
         let workload = set.get(&roles.redis[0].server.id.workload).expect("the service");
 
-        let obstacle = Obstacle { words: error.to_owned(), missing: false, ending: Some(container.to_owned()) };
+        let obstacle = Obstacle {
+            words: error.to_owned(),
+            missing: false,
+            ending: Some(container.to_owned()),
+        };
         let applied = Applied { pulled: ["redis:7".to_owned()].into(), ..Applied::default() };
-        let failed = FailedPod { workload, roles: &roles, applied: &applied, obstacle: &obstacle, log: end_of(log) };
+        let failed = FailedPod {
+            workload,
+            roles: &roles,
+            applied: &applied,
+            obstacle: &obstacle,
+            log: end_of(log),
+        };
         assert_eq!(matches!(failed.diagnose(), Diagnosis::NoTools { .. }), is_ours);
     }
 
     #[test]
     fn the_error_is_quoted_and_no_time() {
         let log = "7:X 21 Dec 2026 07:36:00.123 # Sentinel started\n\n*** FATAL CONFIG FILE ERROR (Redis 7.2.4) ***\nReading the configuration file, at line 4\n";
-        assert_eq!(end_of(log), ["*** FATAL CONFIG FILE ERROR (Redis 7.2.4) ***", "Reading the configuration file, at line 4"]);
-        assert_eq!(end_of("7:X 21 Dec 2026 07:36:00.123 # Can't open  the log\n"), ["Can't open  the log"]);
-        assert_eq!(end_of("unknown flag: -x\nUsage of /redis_exporter:\n  -version\n"), ["unknown flag: -x"]);
+        assert_eq!(
+            end_of(log),
+            [
+                "*** FATAL CONFIG FILE ERROR (Redis 7.2.4) ***",
+                "Reading the configuration file, at line 4"
+            ]
+        );
+        assert_eq!(
+            end_of("7:X 21 Dec 2026 07:36:00.123 # Can't open  the log\n"),
+            ["Can't open  the log"]
+        );
+        assert_eq!(
+            end_of("unknown flag: -x\nUsage of /redis_exporter:\n  -version\n"),
+            ["unknown flag: -x"]
+        );
     }
 
     #[test]
     fn every_log_has_an_end_of_few_lines() {
-        const PARTS: [&str; 7] = ["\n", " ", "7:X 21 Dec 2026 07:36:00.123 # ", "*** FATAL", "é:", "1:M", "bye\n"];
+        const PARTS: [&str; 7] =
+            ["\n", " ", "7:X 21 Dec 2026 07:36:00.123 # ", "*** FATAL", "é:", "1:M", "bye\n"];
         for number in 0..PARTS.len().pow(6) {
-            let log: String = (0..6).map(|digit| PARTS[number / PARTS.len().pow(digit) % PARTS.len()]).collect();
+            let log: String =
+                (0..6).map(|digit| PARTS[number / PARTS.len().pow(digit) % PARTS.len()]).collect();
             let log = log.repeat(3);
             let end = end_of(&log);
-            assert!(end.len() <= LOG_LINES && end.iter().all(|line| log.contains(line.as_str())), "{log:?}: {end:?}");
+            assert!(
+                end.len() <= LOG_LINES && end.iter().all(|line| log.contains(line.as_str())),
+                "{log:?}: {end:?}"
+            );
             assert_eq!(end.is_empty(), log.lines().all(|line| message(line).is_empty()), "{log:?}");
         }
     }
@@ -270,7 +350,10 @@ spec:
     fn only_a_refused_line_of_the_files_is_certain(#[case] log: &[&str], #[case] is_certain: bool) {
         let map = "{apiVersion: v1, kind: ConfigMap, metadata: {name: c}, data: {s.conf: \"port 1\\nsentinel monitor m redis-0 6379\\n\"}}";
         let set = ManifestSet::parse(map, "c.yaml").expect("manifests");
-        let cause = Cause { last_words: log.iter().map(|line| (*line).to_owned()).collect(), ..Cause::default() };
+        let cause = Cause {
+            last_words: log.iter().map(|line| (*line).to_owned()).collect(),
+            ..Cause::default()
+        };
         assert_eq!(refuses_a_line_of(&set, &cause), is_certain);
     }
 }

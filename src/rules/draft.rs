@@ -25,11 +25,15 @@ impl Draft {
         let mut text = format!("{}{quote}", explanation.why.trim_end_matches('.'));
         text.extend((!text.ends_with('?')).then_some('.'));
         // Names of pods and settings keep their case.
-        if ["the ", "a ", "no ", "two ", "clients ", "nothing ", "drains ", "after ", "user "].iter().any(|word| text.starts_with(word)) {
+        if ["the ", "a ", "no ", "two ", "clients ", "nothing ", "drains ", "after ", "user "]
+            .iter()
+            .any(|word| text.starts_with(word))
+        {
             text[..1].make_ascii_uppercase();
         }
         let advice = explanation.fix.unwrap_or_else(|| rule.fix.to_owned());
-        let fix = Fix { kind: explanation.fix_kind, ..Fix::advice(advice, !explanation.endangers_data) };
+        let fix =
+            Fix { kind: explanation.fix_kind, ..Fix::advice(advice, !explanation.endangers_data) };
         let finding = Finding {
             title: Some(rule.title.to_owned()),
             basis: if explanation.predicted { Basis::Predicted } else { Basis::Observed },
@@ -38,7 +42,12 @@ impl Draft {
             fix: Some(fix).filter(|fix| !fix.text.is_empty()),
             ..Finding::warning(rule.id, explanation.subject, text, explanation.place)
         };
-        Self { finding, category: rule.category, impact: explanation.impact, sources: explanation.sources }
+        Self {
+            finding,
+            category: rule.category,
+            impact: explanation.impact,
+            sources: explanation.sources,
+        }
     }
 
     pub(super) fn is(&self, rule: &Rule) -> bool {
@@ -53,7 +62,9 @@ impl Draft {
 
     /// Adds it, or merges it into the one with its id and subject. Returns its index.
     pub(super) fn add_to(self, drafts: &mut Vec<Self>) -> usize {
-        let is_same = |known: &Self| known.finding.id == self.finding.id && known.finding.subject == self.finding.subject;
+        let is_same = |known: &Self| {
+            known.finding.id == self.finding.id && known.finding.subject == self.finding.subject
+        };
         let Some(index) = drafts.iter().position(is_same) else {
             drafts.push(self);
             return drafts.len() - 1;
@@ -80,7 +91,11 @@ impl Draft {
 
     /// The finding, which names each fact that is not certain.
     pub(super) fn finish(self) -> Finding {
-        let mut finding = Finding { severity: severity(self.impact, &self.sources), is_hint: self.impact == Impact::Hint, ..self.finding };
+        let mut finding = Finding {
+            severity: severity(self.impact, &self.sources),
+            is_hint: self.impact == Impact::Hint,
+            ..self.finding
+        };
         finding.is_failure = self.impact == Impact::Failure;
         let mut assumptions = Vec::new();
         for source in self.sources {
@@ -88,14 +103,18 @@ impl Draft {
                 Source::Observed | Source::Written => {}
                 Source::Inferred(assumption) => push_new(&mut assumptions, assumption),
                 Source::Assumed { record, remedy } => {
-                    let (first, rest) = record.text.split_at_checked(1).unwrap_or(("", &record.text));
+                    let (first, rest) =
+                        record.text.split_at_checked(1).unwrap_or(("", &record.text));
                     finding.text.extend([" ", &first.to_uppercase(), rest, "."]);
                     finding.assumed.push(*record);
                     finding.fix = Some(Fix::advice(remedy, true));
                 }
             }
         }
-        finding.text.extend((!assumptions.is_empty()).then(|| format!("{ASSUMES}{}.", assumptions.join(", and that "))));
+        finding.text.extend(
+            (!assumptions.is_empty())
+                .then(|| format!("{ASSUMES}{}.", assumptions.join(", and that "))),
+        );
         finding
     }
 }

@@ -32,7 +32,12 @@ pub(super) struct Explanation {
 impl Explanation {
     /// Blames the server's workload and points at its container.
     pub(super) fn new(server: &Server, why: impl Into<String>) -> Self {
-        Self { subject: server.id.workload.to_string(), why: why.into(), place: Some(server.id.place.clone()), ..Self::default() }
+        Self {
+            subject: server.id.workload.to_string(),
+            why: why.into(),
+            place: Some(server.id.place.clone()),
+            ..Self::default()
+        }
     }
 
     /// Points at a more exact line, if there is one.
@@ -100,6 +105,9 @@ impl Explanation {
     }
 
     pub(super) fn cause(&self) -> Cause {
-        self.released.clone().unwrap_or_else(|| Cause { text: self.why.clone(), place: self.place.clone().filter(|place| place.line > 0) })
+        self.released.clone().unwrap_or_else(|| Cause {
+            text: self.why.clone(),
+            place: self.place.clone().filter(|place| place.line > 0),
+        })
     }
 }

@@ -29,13 +29,19 @@ pub(crate) struct Facts<'a> {
 }
 
 impl<'a> Facts<'a> {
-    pub(crate) fn new(set: &'a Index<'a>, roles: &'a Roles, redis: &'a roles::Redis, usage: &'a Usage) -> Self {
+    pub(crate) fn new(
+        set: &'a Index<'a>,
+        roles: &'a Roles,
+        redis: &'a roles::Redis,
+        usage: &'a Usage,
+    ) -> Self {
         Self { set, roles, redis, usage, own_scripts: OnceLock::new() }
     }
 
     /// The server in this container, else the first of the workload, else the Redis under test.
     pub(super) fn server(&self, workload: &str, container: &str) -> &'a Server {
-        let servers = self.roles.servers().filter(|server| server.id.workload.to_string() == workload);
+        let servers =
+            self.roles.servers().filter(|server| server.id.workload.to_string() == workload);
         servers.min_by_key(|server| server.id.name != container).unwrap_or(&self.redis.server)
     }
 
@@ -45,8 +51,14 @@ impl<'a> Facts<'a> {
 
     /// Each shard with the server of its master.
     pub(super) fn masters<'o>(&self, observation: &'o Observation) -> Vec<(&'o Shard, &'a Server)> {
-        let master = |shard: &Shard| observation.before.view.redis().find(|(member, _)| member.pod == shard.pod);
-        observation.shards.iter().filter_map(|shard| Some((shard, self.server_of(master(shard)?.0)))).collect()
+        let master = |shard: &Shard| {
+            observation.before.view.redis().find(|(member, _)| member.pod == shard.pod)
+        };
+        observation
+            .shards
+            .iter()
+            .filter_map(|shard| Some((shard, self.server_of(master(shard)?.0))))
+            .collect()
     }
 
     pub(super) fn workload(&self, server: &Server) -> Option<Workload<'a>> {
@@ -63,7 +75,10 @@ impl<'a> Facts<'a> {
 
     /// Puts a finding about a Compose service into the words of Compose.
     pub(super) fn reword(&self, finding: &mut Finding) {
-        let texts = [&mut finding.text].into_iter().chain(&mut finding.title).chain(finding.fix.as_mut().map(|fix| &mut fix.text));
+        let texts = [&mut finding.text]
+            .into_iter()
+            .chain(&mut finding.title)
+            .chain(finding.fix.as_mut().map(|fix| &mut fix.text));
         if self.is_compose(&self.redis.server) {
             let names = Names::of(self.set.all);
             texts.for_each(|text| *text = in_compose_words(&names.restore(text)));
@@ -84,8 +99,12 @@ impl<'a> Facts<'a> {
     /// The line of a field that the container, or else its pod, sets.
     pub(super) fn field(&self, server: &Server, field: &str) -> Option<Place> {
         let workload = self.workload(server)?;
-        let pointers = [format!("{}/{field}", server.id.pointer), format!("{}/{field}", workload.pod_spec())];
-        pointers.iter().find(|pointer| workload.object.at(pointer).is_some()).map(|pointer| workload.object.place_of(pointer))
+        let pointers =
+            [format!("{}/{field}", server.id.pointer), format!("{}/{field}", workload.pod_spec())];
+        pointers
+            .iter()
+            .find(|pointer| workload.object.at(pointer).is_some())
+            .map(|pointer| workload.object.place_of(pointer))
     }
 
     /// The line of the setting in force.
@@ -111,8 +130,16 @@ impl<'a> Facts<'a> {
 
     /// What the init containers of a server run, and then its own container.
     pub(super) fn scripts(&self, server: &Server) -> Arc<[Script]> {
-        let read = || Arc::<[Script]>::from(self.container(server).map(|own| Script::up_to(self.set, &own)).unwrap_or_default());
-        if server.id == self.redis.server.id { Arc::clone(self.own_scripts.get_or_init(read)) } else { read() }
+        let read = || {
+            Arc::<[Script]>::from(
+                self.container(server).map(|own| Script::up_to(self.set, &own)).unwrap_or_default(),
+            )
+        };
+        if server.id == self.redis.server.id {
+            Arc::clone(self.own_scripts.get_or_init(read))
+        } else {
+            read()
+        }
     }
 
     /// Whether such a command runs, or may run, when the pod of a server starts.
@@ -122,26 +149,40 @@ impl<'a> Facts<'a> {
 
     /// Whether a command or a mounted file has one of these settings. It is then unknown whether the server lacks it.
     pub(super) fn may_set(&self, server: &Server, settings: &[&str]) -> bool {
-        self.scripts(server).iter().any(|script| settings.iter().any(|setting| !script.lines_with(setting).is_empty()))
+        self.scripts(server)
+            .iter()
+            .any(|script| settings.iter().any(|setting| !script.lines_with(setting).is_empty()))
     }
 
     /// The first line of [`Self::lines`] with one of these lower-case texts. It only chooses the line to show, and decides nothing.
     pub(super) fn mention(&self, server: &Server, texts: &[&str]) -> Option<Place> {
-        self.lines(server).into_iter().find(|(line, _)| logs::has_any(&line.to_lowercase(), texts)).map(|(_, place)| place)
+        self.lines(server)
+            .into_iter()
+            .find(|(line, _)| logs::has_any(&line.to_lowercase(), texts))
+            .map(|(_, place)| place)
     }
 
     /// The commands, hooks and mounted files of the server and of its init containers, without comments. They may hold secrets.
     /// They are the text that a repair edits. A rule decides from [`Self::scripts`].
     pub(crate) fn lines(&self, server: &Server) -> Vec<(String, Place)> {
-        let containers = self.workload(server).into_iter().flat_map(|workload| workload.containers());
+        let containers =
+            self.workload(server).into_iter().flat_map(|workload| workload.containers());
         let mut lines = Vec::new();
-        for container in containers.filter(|container| container.init || container.pointer == server.id.pointer) {
+        for container in
+            containers.filter(|container| container.init || container.pointer == server.id.pointer)
+        {
             let object = container.workload.object;
             let mut blocks = Vec::new();
-            for field in ["command", "args", "lifecycle/postStart/exec/command", "lifecycle/preStop/exec/command"] {
+            for field in [
+                "command",
+                "args",
+                "lifecycle/postStart/exec/command",
+                "lifecycle/preStop/exec/command",
+            ] {
                 let mut words = Vec::new();
                 for (pointer, word) in container.items(field) {
-                    let (word, place) = (word.as_str().unwrap_or_default(), object.place_of(&pointer));
+                    let (word, place) =
+                        (word.as_str().unwrap_or_default(), object.place_of(&pointer));
                     if word.contains('\n') {
                         blocks.push((word.to_owned(), place));
                     } else {
@@ -149,15 +190,21 @@ impl<'a> Facts<'a> {
                         lines.push((word.to_owned(), place));
                     }
                 }
-                lines.push((words.join(" "), object.place_of(&format!("{}/{field}", container.pointer))));
+                lines.push((
+                    words.join(" "),
+                    object.place_of(&format!("{}/{field}", container.pointer)),
+                ));
             }
-            blocks.extend(self.set.mounted_files(&container).into_iter().map(|file| (file.content, file.place)));
+            blocks.extend(
+                self.set
+                    .mounted_files(&container)
+                    .into_iter()
+                    .map(|file| (file.content, file.place)),
+            );
             for (text, above) in blocks {
-                lines.extend(
-                    text.lines()
-                        .zip(above.line + 1..)
-                        .map(|(text, line)| (text.trim().to_owned(), Place { line, column: 0, ..above.clone() })),
-                );
+                lines.extend(text.lines().zip(above.line + 1..).map(|(text, line)| {
+                    (text.trim().to_owned(), Place { line, column: 0, ..above.clone() })
+                }));
             }
         }
         lines.retain(|(line, _)| !line.starts_with('#'));

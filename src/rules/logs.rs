@@ -5,7 +5,9 @@ use crate::survival::{observation::Log, wordings::Logged};
 /// Splits `1:M 25 Dec 2026 12:42:48.123 * Ready` into day, time and message.
 fn split(line: &str) -> Option<(&str, &str, &str)> {
     match line.splitn(7, ' ').collect::<Vec<_>>()[..] {
-        [process, day, _, _, time, "." | "-" | "*" | "#", message] if process.contains(':') => Some((day, time, message)),
+        [process, day, _, _, time, "." | "-" | "*" | "#", message] if process.contains(':') => {
+            Some((day, time, message))
+        }
         _ => None,
     }
 }
@@ -17,7 +19,9 @@ pub(super) fn message(line: &str) -> &str {
 
 /// Whether the time stamps show that `first` was not written after `second`.
 pub(super) fn in_order(first: &str, second: &str) -> bool {
-    split(first).zip(split(second)).is_some_and(|(first, second)| first.0 == second.0 && first.1 <= second.1)
+    split(first)
+        .zip(split(second))
+        .is_some_and(|(first, second)| first.0 == second.0 && first.1 <= second.1)
 }
 
 pub(super) fn has_any(line: &str, texts: &[&str]) -> bool {
@@ -26,7 +30,11 @@ pub(super) fn has_any(line: &str, texts: &[&str]) -> bool {
 
 /// The line that reports a complete snapshot at shutdown.
 pub(super) fn final_save(log: &Log) -> Option<&str> {
-    log.lines.iter().map(String::as_str).skip_while(|line| !Logged::FinalSave.is_in(line)).find(|line| Logged::Saved.is_in(line))
+    log.lines
+        .iter()
+        .map(String::as_str)
+        .skip_while(|line| !Logged::FinalSave.is_in(line))
+        .find(|line| Logged::Saved.is_in(line))
 }
 
 /// Two logs of which the second Redis became ready while the first accepted connections.
@@ -38,7 +46,9 @@ pub(crate) fn overlap<'l>(logs: impl Iterator<Item = &'l Log>) -> Option<[&'l Lo
     };
     let spans: Vec<_> = logs.filter_map(serving).collect();
     spans.iter().find_map(|(old, from, until)| {
-        let (new, ..) = spans.iter().find(|(new, ready, _)| new.pod != old.pod && in_order(from, ready) && in_order(ready, until))?;
+        let (new, ..) = spans.iter().find(|(new, ready, _)| {
+            new.pod != old.pod && in_order(from, ready) && in_order(ready, until)
+        })?;
         Some([*old, *new])
     })
 }
@@ -50,7 +60,11 @@ mod tests {
 
     fn log(pod: &str, ready: u8, later: &[(u8, &str)]) -> Log {
         let line = |(ms, text): (u8, &str)| format!("1:M 25 Dec 2026 12:42:48.{ms:03} * {text}");
-        let lines = [(ready, "Ready to accept connections tcp")].into_iter().chain(later.iter().copied()).map(line).collect();
+        let lines = [(ready, "Ready to accept connections tcp")]
+            .into_iter()
+            .chain(later.iter().copied())
+            .map(line)
+            .collect();
         Log { pod: pod.into(), lines, ..Log::default() }
     }
 
@@ -60,7 +74,10 @@ mod tests {
     #[case::only_saves(&[(4, "User requested shutdown..."), (6, "DB saved on disk")], false)]
     #[case::is_killed_late(&[(6, "Background saving started")], true)]
     #[case::is_killed(&[], false)]
-    fn two_logs_overlap_if_the_old_redis_serves_when_the_new_one_is_ready(#[case] later: &[(u8, &str)], #[case] overlaps: bool) {
+    fn two_logs_overlap_if_the_old_redis_serves_when_the_new_one_is_ready(
+        #[case] later: &[(u8, &str)],
+        #[case] overlaps: bool,
+    ) {
         let (old, new) = (log("old", 1, later), log("new", 5, &[(9, "Background saving started")]));
         for logs in [[&old, &new], [&new, &old]] {
             assert_eq!(overlap(logs.into_iter()), overlaps.then_some([&old, &new]));

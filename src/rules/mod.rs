@@ -52,7 +52,8 @@ pub(crate) use checks::{check, predict, without_redis};
 pub(crate) use facts::Facts;
 pub(crate) use manual::{explain, ids};
 pub(crate) use repairs::{
-    Reader, Shift, advise_corrections, advise_values, concerned, guard, is_of_sentinel, new_findings, repair, repaired, try_advice,
+    Reader, Shift, advise_corrections, advise_values, concerned, guard, is_of_sentinel,
+    new_findings, repair, repaired, try_advice,
 };
 pub(crate) use stand_ins::{Lack, StandIn};
 pub(crate) use start::{refused_service, repaired_build, repaired_in_copy};
@@ -118,7 +119,11 @@ impl Rule {
     };
 
     fn all() -> impl Iterator<Item = &'static Self> {
-        causes::RULES.iter().chain(connections::RULES).chain(workers::RULES).chain([&Self::UNKNOWN, &start::RULE, &not_restarted::RULE])
+        causes::RULES.iter().chain(connections::RULES).chain(workers::RULES).chain([
+            &Self::UNKNOWN,
+            &start::RULE,
+            &not_restarted::RULE,
+        ])
     }
 
     fn with_id(id: &str) -> Option<&'static Self> {
@@ -147,12 +152,19 @@ impl Diagnosis {
 }
 
 /// Gives each symptom a finding, and adds the warnings that need no symptom.
-pub(crate) fn diagnose(facts: &Facts<'_>, observation: &Observation, symptoms: &[Symptom]) -> Diagnosis {
+pub(crate) fn diagnose(
+    facts: &Facts<'_>,
+    observation: &Observation,
+    symptoms: &[Symptom],
+) -> Diagnosis {
     let (mut drafts, causes) = explain_symptoms(facts, observation, symptoms);
     explain_signs(facts, observation, symptoms, &mut drafts);
     add_risks(facts, observation, &mut drafts);
     let findings = conclude(facts, drafts, Some(observation));
-    let mut reported = findings.iter().filter(|finding| !finding.is_hint).filter_map(|finding| Rule::with_id(&finding.id));
+    let mut reported = findings
+        .iter()
+        .filter(|finding| !finding.is_hint)
+        .filter_map(|finding| Rule::with_id(&finding.id));
     let race = reported.find(|rule| can_lose_by_race(rule, facts, observation)).map(|rule| rule.id);
     Diagnosis { findings, causes, race }
 }
@@ -160,7 +172,8 @@ pub(crate) fn diagnose(facts: &Facts<'_>, observation: &Observation, symptoms: &
 /// An upgrade replaces the pods as a rollout does, and can lose data in the same way.
 fn race_of(rule: &Rule, facts: &Facts<'_>, observation: &Observation) -> Option<Explanation> {
     let mut race = (rule.race)(facts).filter(|race| race.impact != Impact::Hint)?;
-    let is_of_rollout = race.event.is_some_and(|event| event.traits().replacement == Some(Replacement::ByStrategy));
+    let is_of_rollout =
+        race.event.is_some_and(|event| event.traits().replacement == Some(Replacement::ByStrategy));
     if is_of_rollout && observation.is_upgrade() && rule.category == Category::DataRisk {
         race.event = observation.event;
     }
@@ -168,32 +181,48 @@ fn race_of(rule: &Rule, facts: &Facts<'_>, observation: &Observation) -> Option<
 }
 
 fn can_lose_by_race(rule: &Rule, facts: &Facts<'_>, observation: &Observation) -> bool {
-    rule.category == Category::DataRisk && race_of(rule, facts, observation).is_some_and(|race| race.event == observation.event)
+    rule.category == Category::DataRisk
+        && race_of(rule, facts, observation).is_some_and(|race| race.event == observation.event)
 }
 
-fn explain_symptoms(facts: &Facts<'_>, observation: &Observation, symptoms: &[Symptom]) -> (Vec<Draft>, Vec<Cause>) {
-    let mut contexts: Vec<_> = symptoms.iter().map(|symptom| Context { facts, observation, symptom }).collect();
+fn explain_symptoms(
+    facts: &Facts<'_>,
+    observation: &Observation,
+    symptoms: &[Symptom],
+) -> (Vec<Draft>, Vec<Cause>) {
+    let mut contexts: Vec<_> =
+        symptoms.iter().map(|symptom| Context { facts, observation, symptom }).collect();
     contexts.sort_by_key(consequences::order);
     let (mut drafts, mut causes) = (Vec::<Draft>::new(), Vec::new());
     let mut explained: Vec<(&Context<'_>, usize)> = Vec::new();
     for context in &contexts {
-        let confirmed = causes::RULES.iter().find_map(|rule| Some((rule, (rule.confirm)(context)?)));
+        let confirmed =
+            causes::RULES.iter().find_map(|rule| Some((rule, (rule.confirm)(context)?)));
         let rule = confirmed.as_ref().map(|(rule, _)| *rule);
         // A known cause is never folded into an unknown one.
-        let mut roots = explained.iter().filter(|(_, index)| confirmed.is_none() || !is_unexplained(&drafts[*index].finding));
-        let index = if let Some((_, index)) = roots.find(|(root, _)| consequences::follows(context, root, rule)) {
+        let mut roots = explained
+            .iter()
+            .filter(|(_, index)| confirmed.is_none() || !is_unexplained(&drafts[*index].finding));
+        let index = if let Some((_, index)) =
+            roots.find(|(root, _)| consequences::follows(context, root, rule))
+        {
             if matches!(context.symptom.kind, SymptomKind::Lost { .. }) {
                 let Finding { text, place, .. } = &drafts[*index].finding;
-                push_new(&mut causes, Cause { text: text.trim_end_matches('.').to_owned(), place: place.clone() });
+                push_new(
+                    &mut causes,
+                    Cause { text: text.trim_end_matches('.').to_owned(), place: place.clone() },
+                );
             }
             *index
         } else {
-            let (rule, explanation) = confirmed.unwrap_or_else(|| (&Rule::UNKNOWN, unknown(context)));
+            let (rule, explanation) =
+                confirmed.unwrap_or_else(|| (&Rule::UNKNOWN, unknown(context)));
             if context.is_down() || matches!(context.symptom.kind, SymptomKind::Lost { .. }) {
                 push_new(&mut causes, explanation.cause());
             }
             let why = format!("{}{}", context.headline(), explanation.why);
-            let explanation = Explanation { why, event: observation.event, ..explanation }.rests_on(stand_ins::source(context));
+            let explanation = Explanation { why, event: observation.event, ..explanation }
+                .rests_on(stand_ins::source(context));
             let mut draft = Draft::new(rule, explanation);
             draft.finding.text.extend(rollback(context));
             draft.add_to(&mut drafts)
@@ -205,17 +234,27 @@ fn explain_symptoms(facts: &Facts<'_>, observation: &Observation, symptoms: &[Sy
     (drafts, causes)
 }
 
-fn explain_signs(facts: &Facts<'_>, observation: &Observation, symptoms: &[Symptom], drafts: &mut Vec<Draft>) {
-    for sign in signs::all(observation).iter().filter(|sign| sign.account(symptoms) == Account::Open) {
-        let explained = causes::RULES.iter().find_map(|rule| Some((rule, (rule.explain_sign)(facts, sign)?)));
-        let (rule, explanation) = explained.unwrap_or_else(|| (&Rule::UNKNOWN, sign.explain(facts, sign.seen())));
+fn explain_signs(
+    facts: &Facts<'_>,
+    observation: &Observation,
+    symptoms: &[Symptom],
+    drafts: &mut Vec<Draft>,
+) {
+    for sign in
+        signs::all(observation).iter().filter(|sign| sign.account(symptoms) == Account::Open)
+    {
+        let explained =
+            causes::RULES.iter().find_map(|rule| Some((rule, (rule.explain_sign)(facts, sign)?)));
+        let (rule, explanation) =
+            explained.unwrap_or_else(|| (&Rule::UNKNOWN, sign.explain(facts, sign.seen())));
         Draft::new(rule, explanation).add_to(drafts);
     }
 }
 
 /// What the tags of its images show about a Redis that could not be tested. `old` is the one that an upgrade replaces.
 pub(crate) fn of_tags(facts: &Facts<'_>, old: Option<&Redis>) -> Vec<Finding> {
-    let drafts = causes::of_tags(facts, old).map(|(rule, explanation)| Draft::new(rule, explanation.predicted()));
+    let drafts = causes::of_tags(facts, old)
+        .map(|(rule, explanation)| Draft::new(rule, explanation.predicted()));
     weigh(facts, drafts.collect(), Vec::new())
 }
 
@@ -224,19 +263,35 @@ fn add_risks(facts: &Facts<'_>, observation: &Observation, drafts: &mut Vec<Draf
     let confirmed = drafts.len();
     for rule in causes::RULES {
         // An operator configures its servers while they run, so their manifests predict nothing.
-        let predictions = if observation.operator.is_some() { Vec::new() } else { irrefutable(rule, facts, observation) };
-        for risk in predictions.into_iter().map(Explanation::predicted).chain((rule.inspect)(facts, observation)) {
-            let is_known = drafts[..confirmed].iter().any(|known| known.is(rule) && known.finding.subject == risk.subject);
+        let predictions = if observation.operator.is_some() {
+            Vec::new()
+        } else {
+            irrefutable(rule, facts, observation)
+        };
+        for risk in predictions
+            .into_iter()
+            .map(Explanation::predicted)
+            .chain((rule.inspect)(facts, observation))
+        {
+            let is_known = drafts[..confirmed]
+                .iter()
+                .any(|known| known.is(rule) && known.finding.subject == risk.subject);
             // At an upgrade the settings that were read are those of the old manifests.
             let is_due = match risk.event {
                 // An event that runs only on request is predicted where it has not run.
-                Some(event) if event.is_on_request() && observation.event == Some(event) => observation.skipped.is_some(),
+                Some(event) if event.is_on_request() && observation.event == Some(event) => {
+                    observation.skipped.is_some()
+                }
                 Some(event) if !event.is_on_request() => observation.event == Some(event),
                 _ => !observation.is_upgrade() || rule.category == Category::OpenLogin,
             };
             if !is_known && is_due {
                 // It fails the event that shows it, and not this one. A missing login depends on no event.
-                let impact = if rule.category == Category::OpenLogin { risk.impact } else { risk.impact.min(Impact::Risk) };
+                let impact = if rule.category == Category::OpenLogin {
+                    risk.impact
+                } else {
+                    risk.impact.min(Impact::Risk)
+                };
                 Draft::new(rule, Explanation { impact, ..risk }).add_to(drafts);
             }
         }
@@ -247,13 +302,20 @@ fn add_risks(facts: &Facts<'_>, observation: &Observation, drafts: &mut Vec<Draf
 fn irrefutable(rule: &Rule, facts: &Facts<'_>, observation: &Observation) -> Vec<Explanation> {
     let mut predictions = (rule.predict)(facts);
     if let Some(race) = race_of(rule, facts, observation) {
-        predictions.push(Explanation { why: format!("{}. A run can miss this by chance", race.why), ..race });
+        predictions.push(Explanation {
+            why: format!("{}. A run can miss this by chance", race.why),
+            ..race
+        });
     }
     predictions
 }
 
 /// The last step of `check` and `verify`: weighs the drafts by the use of Redis, and adds those of its connections.
-fn conclude(facts: &Facts<'_>, drafts: Vec<Draft>, observation: Option<&Observation>) -> Vec<Finding> {
+fn conclude(
+    facts: &Facts<'_>,
+    drafts: Vec<Draft>,
+    observation: Option<&Observation>,
+) -> Vec<Finding> {
     let mut finished = of_connections(facts, observation);
     finished.extend(causes::policy_blocks_replication::undecided(facts).map(Draft::finish));
     weigh(facts, drafts, finished)
@@ -261,15 +323,19 @@ fn conclude(facts: &Facts<'_>, drafts: Vec<Draft>, observation: Option<&Observat
 
 /// Whether it is about a connection of an application, or between the servers.
 pub(crate) fn is_about_connection(finding: &Finding) -> bool {
-    category(&finding.id) == Category::Client || finding.id == causes::policy_blocks_replication::RULE.id
+    category(&finding.id) == Category::Client
+        || finding.id == causes::policy_blocks_replication::RULE.id
 }
 
 fn weigh(facts: &Facts<'_>, mut drafts: Vec<Draft>, finished: Vec<Finding>) -> Vec<Finding> {
     drafts.iter_mut().for_each(|draft| uses::weigh(facts, draft));
-    let mut findings: Vec<Finding> = drafts.into_iter().map(Draft::finish).chain(finished).collect();
+    let mut findings: Vec<Finding> =
+        drafts.into_iter().map(Draft::finish).chain(finished).collect();
     for finding in &mut findings {
         finding.is_hint &= facts.usage.hides_findings;
-        if finding.place.is_some() && finding.place.as_ref() == facts.redis.server.config.main_file() {
+        if finding.place.is_some()
+            && finding.place.as_ref() == facts.redis.server.config.main_file()
+        {
             finding.related.push(facts.redis.server.id.place.clone());
         }
         repairs::add_cautions(facts, finding);
@@ -280,7 +346,8 @@ fn weigh(facts: &Facts<'_>, mut drafts: Vec<Draft>, finished: Vec<Finding>) -> V
 
 /// One finding for each connection that failed in the observation or, without one, that would fail.
 pub(crate) fn of_connections(facts: &Facts<'_>, observation: Option<&Observation>) -> Vec<Finding> {
-    let outdated = observation.into_iter().flat_map(|observation| not_restarted::drafts(facts, observation));
+    let outdated =
+        observation.into_iter().flat_map(|observation| not_restarted::drafts(facts, observation));
     connections::drafts(facts, observation).into_iter().chain(outdated).map(Draft::finish).collect()
 }
 
@@ -296,7 +363,14 @@ fn rollback(context: &Context<'_>) -> Option<String> {
 
     let rollback = upgrade.rollback.as_ref()?;
     let is_back = rollback.lost == 0 && rollback.failure.is_none();
-    Some(if is_back { " A rollback brings the data back." } else { " A rollback does not bring the data back." }.to_owned())
+    Some(
+        if is_back {
+            " A rollback brings the data back."
+        } else {
+            " A rollback does not bring the data back."
+        }
+        .to_owned(),
+    )
 }
 
 /// Whether no rule found the cause.
@@ -337,7 +411,8 @@ pub(crate) fn needs_no_run(id: &str) -> bool {
 
 /// The finding for manifests that gave no observation.
 pub(crate) fn failed_start(subject: String, text: String, place: Option<Place>) -> Finding {
-    let explanation = Explanation { subject, place, ..Explanation::default() }.fails(Source::Observed);
+    let explanation =
+        Explanation { subject, place, ..Explanation::default() }.fails(Source::Observed);
     Finding { text, ..Draft::new(&start::RULE, explanation).finish() }
 }
 
@@ -347,7 +422,11 @@ pub(crate) fn is_override(finding: &Finding) -> bool {
 }
 
 /// The finding for a container that crash-loops, and that no observation has.
-pub(crate) fn crashed(subject: String, crash: &crate::verdicts::Cause, place: Option<Place>) -> Finding {
+pub(crate) fn crashed(
+    subject: String,
+    crash: &crate::verdicts::Cause,
+    place: Option<Place>,
+) -> Finding {
     let explanation = Explanation {
         subject,
         place,
@@ -360,7 +439,9 @@ pub(crate) fn crashed(subject: String, crash: &crate::verdicts::Cause, place: Op
 }
 
 fn unknown(context: &Context<'_>) -> Explanation {
-    let mut explanation = context.explain(format!("cause unknown; seen: {}", context.symptom.text)).roles(context.view());
+    let mut explanation = context
+        .explain(format!("cause unknown; seen: {}", context.symptom.text))
+        .roles(context.view());
     if let Some(log) = context.logs().next_back() {
         explanation.evidence.extend(log.lines.iter().rev().take(5).rev().cloned());
     }

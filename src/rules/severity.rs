@@ -29,8 +29,11 @@ impl From<Severity> for Impact {
 
 /// The highest severity that the weakest of these facts supports.
 pub(super) fn severity(impact: Impact, sources: &[Source]) -> Severity {
-    let is_explained = sources.iter().any(|source| matches!(source, Source::Assumed { record, .. } if record.explains_failure()));
-    let is_guessed = sources.is_empty() || sources.iter().any(|source| matches!(source, Source::Inferred(_)));
+    let is_explained = sources.iter().any(
+        |source| matches!(source, Source::Assumed { record, .. } if record.explains_failure()),
+    );
+    let is_guessed =
+        sources.is_empty() || sources.iter().any(|source| matches!(source, Source::Inferred(_)));
     match impact {
         Impact::Hint | Impact::Risk => Severity::Warning,
         Impact::Unknown => Severity::Untested,
@@ -46,7 +49,10 @@ mod tests {
     use crate::base::assumption::{Assumption, Kind};
 
     fn stand_in() -> Source {
-        Source::assumed(Assumption::hindering(Kind::StandIn, "redis:7", "it lacks nc"), "Install nc.")
+        Source::assumed(
+            Assumption::hindering(Kind::StandIn, "redis:7", "it lacks nc"),
+            "Install nc.",
+        )
     }
 
     #[rstest::rstest]
@@ -57,7 +63,11 @@ mod tests {
     #[case::a_guess_hides_no_stand_in(Impact::Failure, &[stand_in(), Source::inferred("")], Severity::Untested)]
     #[case::a_guess_makes_nothing_tested(Impact::Unknown, &[Source::inferred("")], Severity::Untested)]
     #[case(Impact::Risk, &[Source::Observed], Severity::Warning)]
-    fn the_weakest_fact_limits_the_severity(#[case] impact: Impact, #[case] sources: &[Source], #[case] expected: Severity) {
+    fn the_weakest_fact_limits_the_severity(
+        #[case] impact: Impact,
+        #[case] sources: &[Source],
+        #[case] expected: Severity,
+    ) {
         assert_eq!(severity(impact, sources), expected);
     }
 }

@@ -45,7 +45,8 @@ impl From<Lack> for Source {
 impl<'a> StandIn<'a> {
     /// `None` if the image itself runs.
     pub(crate) fn applied(applied: &Applied, image: &'a str) -> Option<Self> {
-        (!applied.pulled.contains(image)).then(|| Self { image, is_other_version: applied.other_version(image).is_some() })
+        (!applied.pulled.contains(image))
+            .then(|| Self { image, is_other_version: applied.other_version(image).is_some() })
     }
 
     pub(super) fn observed(observation: &Observation, image: &'a str) -> Option<Self> {
@@ -55,9 +56,18 @@ impl<'a> StandIn<'a> {
     /// What keeps a container from starting, by the kubelet's error and the end of its log.
     pub(super) fn lacks_to_start(self, error: &str, log: &[String]) -> Option<Lack> {
         let lines = || [error].into_iter().chain(log.iter().map(String::as_str));
-        let module = || lines().find(|line| Logged::ModuleNotOpened.is_in(line)).map(|line| self.lack("a module", line));
-        let command = error.contains("no such file or directory").then(|| self.lack("a program", error));
-        let build = || lines().find(|line| Logged::NotInBuild.is_in(line)).map(|line| self.lack("a build option", line));
+        let module = || {
+            lines()
+                .find(|line| Logged::ModuleNotOpened.is_in(line))
+                .map(|line| self.lack("a module", line))
+        };
+        let command =
+            error.contains("no such file or directory").then(|| self.lack("a program", error));
+        let build = || {
+            lines()
+                .find(|line| Logged::NotInBuild.is_in(line))
+                .map(|line| self.lack("a build option", line))
+        };
         let of_redis = || module().or_else(build).or_else(|| self.lacks_setting(log));
         command
             .or_else(|| self.lacks_program(lines()))
@@ -80,12 +90,15 @@ impl<'a> StandIn<'a> {
 
     /// The stand-in for PostgreSQL has another version and fewer extensions, so none of its crashes says anything about the image.
     fn of_database(self, log: &[String]) -> Option<Lack> {
-        Programs::is_postgres(self.image).then(|| self.lack("something that it needs to start", &log.join(" / ")))
+        Programs::is_postgres(self.image)
+            .then(|| self.lack("something that it needs to start", &log.join(" / ")))
     }
 
     /// A command that a start script does not find. The image may have it at any path.
     pub(crate) fn lacks_program<'l>(self, log: impl IntoIterator<Item = &'l str>) -> Option<Lack> {
-        log.into_iter().find_map(|line| self.lacks_tool([line]).or_else(|| Some(self.lack(not_found(line)?, line))))
+        log.into_iter().find_map(|line| {
+            self.lacks_tool([line]).or_else(|| Some(self.lack(not_found(line)?, line)))
+        })
     }
 
     /// A command that a probe or a hook does not find. A script at another path must come from the manifests.
@@ -109,16 +122,23 @@ impl<'a> StandIn<'a> {
     fn lacks_shell_feature(self, line: &str) -> bool {
         let is_of = |systems: &[&str]| systems.iter().any(|name| self.image.contains(name));
         line.contains(": Bad substitution") && is_of(&["alpine", "busybox"])
-            || line.contains(": Illegal option -o pipefail") && !is_of(&["buster", "bullseye", "bookworm"])
+            || line.contains(": Illegal option -o pipefail")
+                && !is_of(&["buster", "bullseye", "bookworm"])
     }
 
     /// Redis 8 names all settings that it refuses. One typing error among them stops the image too.
     fn lacks_setting(self, log: &[String]) -> Option<Lack> {
         let error = log.iter().find(|line| Logged::UnknownSetting.is_in(line))?;
-        let names: Vec<&str> = log.iter().flat_map(|line| refused_lines(line)).filter_map(|line| line.split([' ', '\'']).next()).collect();
+        let names: Vec<&str> = log
+            .iter()
+            .flat_map(|line| refused_lines(line))
+            .filter_map(|line| line.split([' ', '\'']).next())
+            .collect();
         let may_exist = |name: &&str| {
-            let is_name = name.chars().all(|letter| letter.is_ascii_lowercase() || letter == '-') && name.contains('-');
-            let is_plausible = ["primaryauth", "primaryuser", "lookahead"].contains(name) || is_name && meant_setting(name).is_none();
+            let is_name = name.chars().all(|letter| letter.is_ascii_lowercase() || letter == '-')
+                && name.contains('-');
+            let is_plausible = ["primaryauth", "primaryuser", "lookahead"].contains(name)
+                || is_name && meant_setting(name).is_none();
             self.is_other_version && is_plausible || ImageRef::parse(self.image).adds_setting(name)
         };
         let first = names.first().filter(|_| names.iter().all(may_exist))?;
@@ -127,21 +147,28 @@ impl<'a> StandIn<'a> {
 
     fn lack(self, what: &str, line: &str) -> Lack {
         let remedy = "Run with access to the registry, or name a program under `images:` in the config file.".to_owned();
-        let record = Assumption::hindering(Kind::StandIn, self.image, format!("the stand-in for {} lacks {what}", self.image));
+        let record = Assumption::hindering(
+            Kind::StandIn,
+            self.image,
+            format!("the stand-in for {} lacks {what}", self.image),
+        );
         Lack { record, line: line.to_owned(), remedy }
     }
 }
 
 /// The command that a shell or the container runtime does not find.
 fn not_found(line: &str) -> Option<&str> {
-    let of_shell = [": not found", ": command not found"].iter().find_map(|end| line.trim_end().strip_suffix(end));
+    let of_shell = [": not found", ": command not found"]
+        .iter()
+        .find_map(|end| line.trim_end().strip_suffix(end));
     let before = of_shell.or_else(|| Some(line.split_once(": executable file not found")?.0))?;
     Some(before.rsplit(' ').next()?.trim_matches('"'))
 }
 
 /// How a symptom is known.
 pub(super) fn source(context: &Context<'_>) -> Source {
-    let lack = tool_of_probe(context).or_else(|| data_format(context)).or_else(|| protected_mode(context));
+    let lack =
+        tool_of_probe(context).or_else(|| data_format(context)).or_else(|| protected_mode(context));
     lack.map(Source::from).or_else(|| plugin_policy(context)).unwrap_or(Source::Observed)
 }
 
@@ -149,25 +176,50 @@ pub(super) fn source(context: &Context<'_>) -> Source {
 fn protected_mode(context: &Context<'_>) -> Option<Lack> {
     let problem = context.problem_of(&[ProblemKind::Protected])?;
     let server = context.server();
-    let may_bind = server.config.setting("bind").is_some() || server.config.unknown("bind").is_some();
+    let may_bind =
+        server.config.setting("bind").is_some() || server.config.unknown("bind").is_some();
     let is_open_by_bind = server.id.image.major().is_some_and(|major| major < 7) && may_bind;
-    let is_left_to_vendor = !server.id.image.is_official() && !context.facts.may_set(server, &["protected-mode"]);
+    let is_left_to_vendor =
+        !server.id.image.is_official() && !context.facts.may_set(server, &["protected-mode"]);
     if !is_open_by_bind && !is_left_to_vendor {
         return None;
     }
 
     let image = context.facts.container(server)?.json["image"].as_str()?;
-    Some(StandIn::observed(context.observation, image)?.lack("an exception from protected mode", &problem.text))
+    Some(
+        StandIn::observed(context.observation, image)?
+            .lack("an exception from protected mode", &problem.text),
+    )
 }
 
 /// The servers never reached each other, and a policy that the run does not enforce may allow that.
 fn plugin_policy(context: &Context<'_>) -> Option<Source> {
-    use ProblemKind::{ClusterSplit, NoMaster, ReplicaNotSynced, SentinelWithoutMaster, SentinelWithoutPeers, SeveralMasters};
-    let why = context.facts.usage.unknown_policy.as_ref().filter(|_| !context.observation.before.problems.is_empty())?;
-    let is_apart = context.is(&[ClusterSplit, NoMaster, ReplicaNotSynced, SentinelWithoutMaster, SentinelWithoutPeers, SeveralMasters]);
+    use ProblemKind::{
+        ClusterSplit, NoMaster, ReplicaNotSynced, SentinelWithoutMaster, SentinelWithoutPeers,
+        SeveralMasters,
+    };
+    let why = context
+        .facts
+        .usage
+        .unknown_policy
+        .as_ref()
+        .filter(|_| !context.observation.before.problems.is_empty())?;
+    let is_apart = context.is(&[
+        ClusterSplit,
+        NoMaster,
+        ReplicaNotSynced,
+        SentinelWithoutMaster,
+        SentinelWithoutPeers,
+        SeveralMasters,
+    ]);
     let may_wait_for_a_peer = context.is(&[ProblemKind::NotReady]) && context.facts.is_replicated();
-    let lacks_dns = context.crash().is_some_and(|crash| Logged::UnresolvedMaster.is_in(&crash.text));
-    let record = Assumption::hindering(Kind::Ignored, "a policy", format!("a NetworkPolicy isolates Redis, and {why}"));
+    let lacks_dns =
+        context.crash().is_some_and(|crash| Logged::UnresolvedMaster.is_in(&crash.text));
+    let record = Assumption::hindering(
+        Kind::Ignored,
+        "a policy",
+        format!("a NetworkPolicy isolates Redis, and {why}"),
+    );
     let remedy = "Pass a NetworkPolicy that allows the same traffic with `--with FILE`.";
     (is_apart || may_wait_for_a_peer || lacks_dns).then(|| Source::assumed(record, remedy))
 }
@@ -175,19 +227,28 @@ fn plugin_policy(context: &Context<'_>) -> Option<Source> {
 /// A tool that a probe or a hook of the server that is down does not find.
 fn tool_of_probe(context: &Context<'_>) -> Option<Lack> {
     context.problem_of(&[ProblemKind::Crash, ProblemKind::NotReady])?;
-    let was_stopped = |(reason, code): &(String, _)| reason != "OOMKilled" && matches!(code, 0 | 137 | 143);
-    let member = context.member().filter(|member| member.last_exit.as_ref().is_none_or(was_stopped))?;
+    let was_stopped =
+        |(reason, code): &(String, _)| reason != "OOMKilled" && matches!(code, 0 | 137 | 143);
+    let member =
+        context.member().filter(|member| member.last_exit.as_ref().is_none_or(was_stopped))?;
     let image = context.facts.container(context.server())?.json["image"].as_str()?;
-    let warnings = context.observation.warnings.iter().filter(|warning| warning.object == member.pod);
-    StandIn::observed(context.observation, image)?.lacks_tool(warnings.flat_map(|warning| warning.message.lines()))
+    let warnings =
+        context.observation.warnings.iter().filter(|warning| warning.object == member.pod);
+    StandIn::observed(context.observation, image)?
+        .lacks_tool(warnings.flat_map(|warning| warning.message.lines()))
 }
 
 /// The new Redis refuses files that its image reads, as Redis 7.0 does in the place of `redis:7`.
 fn data_format(context: &Context<'_>) -> Option<Lack> {
     let [old, new] = &context.observation.upgrade.as_ref()?.images;
     let line = context.logs().find_map(|log| log.find(Logged::UnreadableFormat))?;
-    let is_readable = ImageRef::parse(new).reads_files_of(&ImageRef::parse(old)) == Some(Readable::Yes);
-    Some(StandIn::observed(context.observation, new).filter(|_| is_readable)?.lack("support for these files", line))
+    let is_readable =
+        ImageRef::parse(new).reads_files_of(&ImageRef::parse(old)) == Some(Readable::Yes);
+    Some(
+        StandIn::observed(context.observation, new)
+            .filter(|_| is_readable)?
+            .lack("support for these files", line),
+    )
 }
 
 #[cfg(test)]
@@ -201,7 +262,11 @@ mod tests {
     #[case("redis:alpine", "/ping.sh: 2: set: Illegal option -o typo", false)]
     #[case("valkey/valkey:8.1.4", "/init.sh: 2: set: Illegal option -o pipefail", true)]
     #[case("valkey/valkey:8.1.4", "sh: 1: Bad substitution", false)]
-    fn dash_does_not_stand_for_another_shell(#[case] image: &str, #[case] line: &str, #[case] lacks: bool) {
+    fn dash_does_not_stand_for_another_shell(
+        #[case] image: &str,
+        #[case] line: &str,
+        #[case] lacks: bool,
+    ) {
         let stand_in = StandIn { image, is_other_version: false };
         assert_eq!(stand_in.lacks_tool([line]).is_some(), lacks);
     }
@@ -220,10 +285,18 @@ mod tests {
         #[case] is_other_version: bool,
         #[case] names: &[&str],
         #[case] expected: bool,
-        #[values("Bad directive or wrong number of arguments", "Unresolved Configuration(s) Detected:")] error: &str,
+        #[values(
+            "Bad directive or wrong number of arguments",
+            "Unresolved Configuration(s) Detected:"
+        )]
+        error: &str,
     ) {
-        let log: Vec<String> = names.iter().map(|name| format!(">>> '{name} 1'")).chain([error.to_owned()]).collect();
-        assert_eq!(StandIn { image, is_other_version }.lacks_to_start("", &log).is_some(), expected);
+        let log: Vec<String> =
+            names.iter().map(|name| format!(">>> '{name} 1'")).chain([error.to_owned()]).collect();
+        assert_eq!(
+            StandIn { image, is_other_version }.lacks_to_start("", &log).is_some(),
+            expected
+        );
     }
 
     #[rstest::rstest]
@@ -232,7 +305,9 @@ mod tests {
     fn a_missing_module_of_node_is_named(#[case] module: &str, #[case] remedy: &str) {
         let error = format!("Error: Cannot find module '{module}'");
         let trace = "    at Module._load (node:internal/modules/cjs/loader:1038:27)\n".repeat(20);
-        let log = format!("{error}\n{trace}  code: 'MODULE_NOT_FOUND',\n  requireStack: []\n}}\n\nNode.js v20.20.2\n");
+        let log = format!(
+            "{error}\n{trace}  code: 'MODULE_NOT_FOUND',\n  requireStack: []\n}}\n\nNode.js v20.20.2\n"
+        );
         let stand_in = StandIn { image: "shop:1", is_other_version: false };
         let lack = stand_in.lacks_to_start("", &crate::rules::crash::end_of(&log)).expect("a lack");
         assert_eq!(lack.line, error);
@@ -241,8 +316,15 @@ mod tests {
 
     #[test]
     fn the_image_may_be_built_with_another_allocator() {
-        let log = [">>> 'activedefrag yes'", "Active defragmentation cannot be enabled: it requires a Redis server compiled with"]
-            .map(Into::into);
-        assert!(StandIn { image: "redis:7", is_other_version: false }.lacks_to_start("", &log).is_some());
+        let log = [
+            ">>> 'activedefrag yes'",
+            "Active defragmentation cannot be enabled: it requires a Redis server compiled with",
+        ]
+        .map(Into::into);
+        assert!(
+            StandIn { image: "redis:7", is_other_version: false }
+                .lacks_to_start("", &log)
+                .is_some()
+        );
     }
 }

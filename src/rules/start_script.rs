@@ -61,7 +61,11 @@ fn script(facts: &Facts<'_>) -> Option<Vec<String>> {
     let server = &facts.redis.server;
     let mut lines = Vec::new();
     if !facts.redis.replicates {
-        lines.push(format!("case $HOSTNAME in *-0) ;; *) role='--replicaof {} {}' ;; esac", facts.pod_name(server, 0)?, server.port));
+        lines.push(format!(
+            "case $HOSTNAME in *-0) ;; *) role='--replicaof {} {}' ;; esac",
+            facts.pod_name(server, 0)?,
+            server.port
+        ));
     }
     // The first process of a container ignores a signal that it does not handle.
     let is_replaced = facts.script_lines(server).iter().all(|(line, _)| line.contains("exec "));
@@ -78,12 +82,17 @@ fn script(facts: &Facts<'_>) -> Option<Vec<String>> {
 fn filled_in(template: &str, facts: &Facts<'_>, sentinel: &Sentinel) -> Option<String> {
     let server = &sentinel.server;
     let monitor = sentinel.monitors.first()?;
-    let pods: Option<Vec<String>> = (0..server.replicas?).map(|ordinal| facts.pod_name(server, ordinal)).collect();
-    let hosts = pods.map(|pods| pods.join(" ")).or_else(|| Some(server.services.first()?.key.name.clone()))?;
+    let pods: Option<Vec<String>> =
+        (0..server.replicas?).map(|ordinal| facts.pod_name(server, ordinal)).collect();
+    let hosts = pods
+        .map(|pods| pods.join(" "))
+        .or_else(|| Some(server.services.first()?.key.name.clone()))?;
     // Sentinels repeat a failed election after twice the failover timeout. Only a Redis without its data waits for that.
     let retry_ms = if keeps_data(facts) { 0 } else { monitor.failover_timeout.saturating_mul(2) };
     let longest_ms = retry_ms.saturating_add(monitor.down_after).saturating_add(TILT_MS);
-    let text = template.replace("@PORT@", &server.port.to_string()).replace("@SECONDS@", &(longest_ms / 1000).to_string());
+    let text = template
+        .replace("@PORT@", &server.port.to_string())
+        .replace("@SECONDS@", &(longest_ms / 1000).to_string());
     // A master that resumes needs the other half to load its data and answer.
     let text = text.replace("@MARGIN@", &(monitor.down_after / 2).to_string());
     Some(text.replace("@HOSTS@", &hosts).replace("@NAME@", &monitor.name))
@@ -100,7 +109,11 @@ fn choose_role(facts: &Facts<'_>) -> Vec<String> {
     // A promoted replica that restarts without its data must not stay master: it would wipe the others.
     let own_role = if keeps_data || !facts.redis.replicates { "--replicaof no one" } else { "" };
     // A master with its data resumes at once, unless the Sentinels may be about to replace it, or would not see it return.
-    let resume = if keeps_data && is_reachable_before_ready(facts) { "; [ -n \"$failover\" ] || break" } else { "" };
+    let resume = if keeps_data && is_reachable_before_ready(facts) {
+        "; [ -n \"$failover\" ] || break"
+    } else {
+        ""
+    };
     let follow = format!("role=\"--replicaof $current {port}\"");
     let answers = format!("timeout 1 redis-cli -h $current -p {port} ping >/dev/null 2>&1");
     let mut lines = vec![
@@ -110,7 +123,8 @@ fn choose_role(facts: &Facts<'_>) -> Vec<String> {
     match separate_master(facts) {
         // Sentinels answer with an address, which is lost when the master's pod is replaced.
         Some(first) => lines.extend([
-            "    # Keep the configured name, unless another Redis is master and answers.".to_owned(),
+            "    # Keep the configured name, unless another Redis is master and answers."
+                .to_owned(),
             format!("    *) role=; getent hosts {first} | grep -qwF $current && break"),
             format!("       {answers} && {follow} && break ;;"),
         ]),
@@ -122,13 +136,16 @@ fn choose_role(facts: &Facts<'_>) -> Vec<String> {
 
 /// Whether the name of a pod resolves as soon as it runs.
 fn is_reachable_before_ready(facts: &Facts<'_>) -> bool {
-    let service = facts.object().and_then(|workload| facts.service(workload.str_at("/spec/serviceName")?));
-    service.is_none_or(|service| service.json["spec"]["publishNotReadyAddresses"] == true) || facts.value("readinessProbe").is_none()
+    let service =
+        facts.object().and_then(|workload| facts.service(workload.str_at("/spec/serviceName")?));
+    service.is_none_or(|service| service.json["spec"]["publishNotReadyAddresses"] == true)
+        || facts.value("readinessProbe").is_none()
 }
 
 /// The name by which these replicas follow a master of another workload.
 fn separate_master<'a>(facts: &Facts<'a>) -> Option<&'a str> {
     let server = &facts.redis.server;
     let host = server.config.setting("replicaof")?.values.first()?.split(' ').next()?;
-    (!server.is_behind(host) && facts.roles.redis.iter().any(|redis| redis.server.is_behind(host))).then_some(host)
+    (!server.is_behind(host) && facts.roles.redis.iter().any(|redis| redis.server.is_behind(host)))
+        .then_some(host)
 }

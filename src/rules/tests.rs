@@ -16,7 +16,12 @@ use std::collections::BTreeSet;
 fn each_rule_has_a_title_of_its_own() {
     let mut titles = BTreeSet::new();
     for rule in Rule::all() {
-        assert!(crate::verdicts::title::is_title(rule.title) && titles.insert(rule.title), "{}: {}", rule.id, rule.title);
+        assert!(
+            crate::verdicts::title::is_title(rule.title) && titles.insert(rule.title),
+            "{}: {}",
+            rule.id,
+            rule.title
+        );
     }
 }
 
@@ -89,11 +94,17 @@ fn diagnosis(fields: &str, changes: &Value, kinds: &[SymptomKind]) -> Diagnosis 
         ],
     });
     for (at, value) in changes.as_object().unwrap() {
-        let at = at.replace("REDIS", "/after/view/members/0").replace("MONITOR", "/after/view/members/1/state/sentinel/monitors/0");
+        let at = at
+            .replace("REDIS", "/after/view/members/0")
+            .replace("MONITOR", "/after/view/members/1/state/sentinel/monitors/0");
         pointer::set(&mut observation, &at, value.clone());
     }
-    let severity = |kind| if kinds.last() == Some(kind) { Severity::Error } else { Severity::Warning };
-    let symptoms: Vec<_> = kinds.iter().map(|kind| Symptom { kind: kind.clone(), severity: severity(kind), text: "seen".into() }).collect();
+    let severity =
+        |kind| if kinds.last() == Some(kind) { Severity::Error } else { Severity::Warning };
+    let symptoms: Vec<_> = kinds
+        .iter()
+        .map(|kind| Symptom { kind: kind.clone(), severity: severity(kind), text: "seen".into() })
+        .collect();
     diagnose(
         &Facts::new(&Index::of(&set), &roles, &roles.redis[0], &Usage::default()),
         &serde_json::from_value(observation).unwrap(),
@@ -106,7 +117,13 @@ fn ids(findings: &[Finding]) -> Vec<&str> {
 }
 
 fn problem(kind: Kind) -> SymptomKind {
-    SymptomKind::NotRecovered(Problem { kind, workload: String::new(), pod: "b".into(), container: "redis".into(), text: "seen".into() })
+    SymptomKind::NotRecovered(Problem {
+        kind,
+        workload: String::new(),
+        pod: "b".into(),
+        container: "redis".into(),
+        text: "seen".into(),
+    })
 }
 
 #[test]
@@ -117,7 +134,10 @@ fn a_cluster_is_not_sent_to_the_sentinels() {
 }
 
 fn saved_at(second: u8) -> Value {
-    json!(["Saving the final RDB", format!("1:M 01 Jan 2026 10:00:0{second}.000 * DB saved on disk")])
+    json!([
+        "Saving the final RDB",
+        format!("1:M 01 Jan 2026 10:00:0{second}.000 * DB saved on disk")
+    ])
 }
 
 const LOST: SymptomKind = SymptomKind::Lost { shard: 0 };
@@ -151,13 +171,25 @@ fn sentinels_with_one_id_explain_a_monitored_replica(
 }
 
 /// Diagnoses a symptom of Sentinels that share an id and monitor `a`.
-fn beside_a_shared_id(quorum: u64, replicas: &[&str], effect: SymptomKind, changes: &Value) -> Diagnosis {
-    let monitor = json!({"host": "a", "run_id": "a", "quorum": quorum, "reachable_replicas": replicas});
+fn beside_a_shared_id(
+    quorum: u64,
+    replicas: &[&str],
+    effect: SymptomKind,
+    changes: &Value,
+) -> Diagnosis {
+    let monitor =
+        json!({"host": "a", "run_id": "a", "quorum": quorum, "reachable_replicas": replicas});
     let mut all = json!({"/before/view/members/1": sentinel("s", &monitor), "/before/view/members/2": sentinel("t", &monitor),
         "/logs/0/lines": saved_at(4), "/logs/2": sentinel_log("s", "1"), "/logs/3": sentinel_log("t", "1")});
     all.as_object_mut().unwrap().extend(changes.as_object().unwrap().clone());
     let (pod, container) = ("s".into(), "sentinel".into());
-    let alone = Problem { kind: Kind::SentinelWithoutPeers, workload: String::new(), pod, container, text: "seen".into() };
+    let alone = Problem {
+        kind: Kind::SentinelWithoutPeers,
+        workload: String::new(),
+        pod,
+        container,
+        text: "seen".into(),
+    };
     diagnosis("", &all, &[SymptomKind::Unhealthy(alone), effect])
 }
 
@@ -217,7 +249,11 @@ fn an_unexplained_loss_gets_the_cause_of_sentinels_that_act_alone() {
 #[case("no-automatic-failover", NOT_PROMOTED, json!({"/topology": "replicated"}))]
 #[case("cluster-node-loses-identity", problem(Kind::ClusterSplit),
     json!({"/topology": "cluster", "REDIS/state/redis/cluster": [{"id": "new", "flags": "myself"}]}))]
-fn a_rule_needs_all_of_its_evidence(#[case] id: &str, #[case] kind: SymptomKind, #[case] evidence: Value) {
+fn a_rule_needs_all_of_its_evidence(
+    #[case] id: &str,
+    #[case] kind: SymptomKind,
+    #[case] evidence: Value,
+) {
     let kinds = [kind];
     assert_eq!(ids(&findings(PASSWORD, &evidence, &kinds)), [id]);
     for key in evidence.as_object().unwrap().keys() {
@@ -239,8 +275,7 @@ fn a_stale_master_wipes_a_successor_that_restarts(
     #[case] is_cause: bool,
 ) {
     let stale = |redis: Value| json!({"pod": "a", "run_id": "returned", "state": {"redis": redis}});
-    let successor =
-        json!({"workload": "Deployment default/redis", "pod": "b", "container": "redis", "run_id": run_id, "state": {"redis": {}}});
+    let successor = json!({"workload": "Deployment default/redis", "pod": "b", "container": "redis", "run_id": run_id, "state": {"redis": {}}});
     let changes = json!({
         "/views": [
             {"at_ms": 1, "members": [stale(json!({"replication_id": "alone"})), successor, sentinel("s", &json!({"host": "b", "epoch": epoch}))]},
@@ -261,7 +296,11 @@ fn a_stale_master_wipes_a_successor_that_restarts(
 #[case("args: [/conf/redis.conf]", json!({"/shards/0/config": {"maxmemory": "1048576"}}), &[])]
 #[case("env: [{name: REDIS_PASSWORD, value: example}]", json!({}), &["variable-without-effect"])]
 #[case("env: [{name: REDIS_PASSWORD, value: example}], args: [--requirepass, $(REDIS_PASSWORD)]", json!({}), &[])]
-fn configuration_without_effect_is_reported(#[case] fields: &str, #[case] changes: Value, #[case] expected: &[&str]) {
+fn configuration_without_effect_is_reported(
+    #[case] fields: &str,
+    #[case] changes: Value,
+    #[case] expected: &[&str],
+) {
     assert_eq!(ids(&findings(fields, &changes, &[])), expected);
 }
 
@@ -281,7 +320,8 @@ fn the_sentinels_are_blamed_for_a_redis_that_follows_itself_if_they_listed_it_tw
     #[case] follows: &str,
     #[case] id: &str,
 ) {
-    let changes = json!({"REDIS/state/redis/follows": follows, "MONITOR/reachable_replicas": listed});
+    let changes =
+        json!({"REDIS/state/redis/follows": follows, "MONITOR/reachable_replicas": listed});
     assert_eq!(ids(&findings(PASSWORD, &changes, &[problem(Kind::NoMaster)])), [id]);
 }
 
@@ -291,9 +331,17 @@ fn the_sentinels_are_blamed_for_a_redis_that_follows_itself_if_they_listed_it_tw
 #[case::the_image_itself("sh: 1: nc: not found", &["redis"], Severity::Error)]
 #[case::a_script_of_the_manifests("sh: 1: /health/ping.sh: not found", &[], Severity::Error)]
 #[case::a_refused_login("NOAUTH", &[], Severity::Error)]
-fn a_probe_that_lacks_a_tool_of_its_image_is_no_error(#[case] output: &str, #[case] pulled: &[&str], #[case] severity: Severity) {
+fn a_probe_that_lacks_a_tool_of_its_image_is_no_error(
+    #[case] output: &str,
+    #[case] pulled: &[&str],
+    #[case] severity: Severity,
+) {
     let warning = json!({"object": "b", "reason": "Unhealthy", "message": format!("Readiness probe failed: {output}")});
-    let found = findings(PASSWORD, &json!({"/warnings": [warning], "/pulled": pulled}), &[problem(Kind::NotReady)]);
+    let found = findings(
+        PASSWORD,
+        &json!({"/warnings": [warning], "/pulled": pulled}),
+        &[problem(Kind::NotReady)],
+    );
     assert_eq!((ids(&found), found[0].severity), (vec!["readiness-probe-fails"], severity));
     assert_eq!(found[0].to_string().contains("install nc"), severity == Severity::Untested);
 }
@@ -325,8 +373,10 @@ fn restarted(container: &str, reason: &str) -> Value {
 #[case(json!({"/faults/0/overdue": [["a", "redis"]], "/logs/0/lines": ["7:M Server initialized"]}), "Warning sigterm-not-delivered")]
 #[case::just_in_time(json!({"/faults/0/overdue": [["a", "redis"]], "/logs/0/lines": ["Redis is now ready to exit"]}), "")]
 fn what_the_fault_does_not_explain_gets_a_finding(#[case] changes: Value, #[case] expected: &str) {
-    let found: Vec<String> =
-        findings(PASSWORD, &changes, &[]).iter().map(|finding| format!("{:?} {}", finding.severity, finding.id)).collect();
+    let found: Vec<String> = findings(PASSWORD, &changes, &[])
+        .iter()
+        .map(|finding| format!("{:?} {}", finding.severity, finding.id))
+        .collect();
     assert_eq!(found.join(", "), expected);
 }
 
@@ -336,7 +386,12 @@ fn what_the_fault_does_not_explain_gets_a_finding(#[case] changes: Value, #[case
 #[case("", "", "empty", false)]
 #[case("--save, ''", "", "data", false)]
 #[case("--appendonly, 'yes', --aof-use-rdb-preamble, 'no'", "", "data", false)]
-fn the_tags_warn_only_of_files_that_would_be_refused(#[case] old: &str, #[case] new: &str, #[case] claim: &str, #[case] warns: bool) {
+fn the_tags_warn_only_of_files_that_would_be_refused(
+    #[case] old: &str,
+    #[case] new: &str,
+    #[case] claim: &str,
+    #[case] warns: bool,
+) {
     let [old, new] = [("redis:8", old, "data"), ("valkey/valkey:9", new, claim)].map(|(image, args, claim)| {
         let container = format!("{{name: redis, image: '{image}', args: [{args}], volumeMounts: [{{name: data, mountPath: /data}}]}}");
         let spec = format!("{{containers: [{container}], volumes: [{{name: data, persistentVolumeClaim: {{claimName: {claim}}}}}]}}");
@@ -346,21 +401,29 @@ fn the_tags_warn_only_of_files_that_would_be_refused(#[case] old: &str, #[case] 
     let index = Index::of(&new);
     let usage = Usage::default();
     let facts = Facts::new(&index, &roles, &roles.redis[0], &usage);
-    assert_eq!(ids(&of_tags(&facts, Roles::of(&old).redis.first())) == ["data-format-unreadable"], warns);
+    assert_eq!(
+        ids(&of_tags(&facts, Roles::of(&old).redis.first())) == ["data-format-unreadable"],
+        warns
+    );
 }
 
 #[test]
 fn consequences_fold_into_their_cause_with_the_worst_severity() {
-    let kinds = [Kind::NoMaster, Kind::Crash, Kind::Crash, Kind::SentinelWithoutMaster].map(problem);
+    let kinds =
+        [Kind::NoMaster, Kind::Crash, Kind::Crash, Kind::SentinelWithoutMaster].map(problem);
     let found = findings(PASSWORD, &json!({"REDIS/state": {"crashing": "exit 1"}}), &kinds);
-    assert_eq!((ids(&found), found[0].severity), (vec!["container-does-not-start"], Severity::Error));
+    assert_eq!(
+        (ids(&found), found[0].severity),
+        (vec!["container-does-not-start"], Severity::Error)
+    );
 }
 
 #[rstest]
 #[case("rollout", "Recreate")]
 #[case("pod-deleted", "Use a StatefulSet")]
 fn the_fix_for_overlapping_pods_depends_on_the_event(#[case] event: &str, #[case] fix: &str) {
-    let found = findings(PASSWORD, &json!({"/event": event, "/logs/0/lines": saved_at(6)}), &[LOST]);
+    let found =
+        findings(PASSWORD, &json!({"/event": event, "/logs/0/lines": saved_at(6)}), &[LOST]);
     assert!(found[0].fix.as_ref().unwrap().text.contains(fix), "{found:?}");
 }
 
@@ -400,26 +463,55 @@ spec:
           fi
           exec redis-server --replicaof redis-0.redis 6379
 ";
-    let finding = crate::rules::failed_start("StatefulSet default/redis".into(), String::new(), None);
+    let finding =
+        crate::rules::failed_start("StatefulSet default/redis".into(), String::new(), None);
     let edits = super::repairs::edits(
         &ManifestSet::parse(text, "a.yaml").unwrap(),
         &Usage::default(),
         &Finding { id: "second-master".into(), ..finding },
     );
     let fixed = crate::manifest::Edit::apply(text, &edits.unwrap()).unwrap();
-    assert_eq!((fixed.matches("get-master-addr-by-name m").count(), fixed.matches(" ${role:-}\n").count()), (2, 2), "{fixed}");
+    assert_eq!(
+        (fixed.matches("get-master-addr-by-name m").count(), fixed.matches(" ${role:-}\n").count()),
+        (2, 2),
+        "{fixed}"
+    );
 }
 
 #[rstest]
 #[case::immutable(Some("spec.serviceName"), "spec: Forbidden", "kubectl delete --cascade=orphan")]
-#[case::selector(Some("spec.selector.matchLabels.app"), "spec: Forbidden", "give the running pods the new labels")]
-#[case::label_of_a_claim(Some("spec.volumeClaimTemplates[0].metadata.labels.chart"), "spec: Forbidden", "--cascade=orphan")]
-#[case::other_claims(Some("spec.volumeClaimTemplates[0].metadata.name"), "spec: Forbidden", "move the data")]
+#[case::selector(
+    Some("spec.selector.matchLabels.app"),
+    "spec: Forbidden",
+    "give the running pods the new labels"
+)]
+#[case::label_of_a_claim(
+    Some("spec.volumeClaimTemplates[0].metadata.labels.chart"),
+    "spec: Forbidden",
+    "--cascade=orphan"
+)]
+#[case::other_claims(
+    Some("spec.volumeClaimTemplates[0].metadata.name"),
+    "spec: Forbidden",
+    "move the data"
+)]
 #[case::invalid(None, "volumeMounts[0].name: Not found", "Correct what")]
-#[case::default_in_the_way(None, "spec.updateStrategy.rollingUpdate: Invalid value", "rollingUpdate: null")]
-fn only_an_immutable_field_is_a_reason_to_delete(#[case] field: Option<&str>, #[case] reason: &str, #[case] advice: &str) {
+#[case::default_in_the_way(
+    None,
+    "spec.updateStrategy.rollingUpdate: Invalid value",
+    "rollingUpdate: null"
+)]
+fn only_an_immutable_field_is_a_reason_to_delete(
+    #[case] field: Option<&str>,
+    #[case] reason: &str,
+    #[case] advice: &str,
+) {
     let refused = json!({"/upgrade": {"refused": [{"object": "StatefulSet default/redis", "field": field, "reason": reason}]}});
     let found = findings(PASSWORD, &refused, &[SymptomKind::Refused { update: 0 }]);
     let text = &found[0].fix.as_ref().unwrap().text;
-    assert!(text.contains(advice) && text.contains("delete") == field.is_some_and(|field| !field.ends_with(".name")), "{text}");
+    assert!(
+        text.contains(advice)
+            && text.contains("delete") == field.is_some_and(|field| !field.ends_with(".name")),
+        "{text}"
+    );
 }

@@ -24,28 +24,59 @@ impl Config {
 
     fn named_paths(&self, system: &str, of_step: fn(&Step, &Path) -> Vec<PathBuf>) -> Vec<PathBuf> {
         let Some(system) = self.systems.own.get(system) else { return Vec::new() };
-        let (documents, _) = Document::read_all_with_remarks(&system.features, &self.root_of_paths).unwrap_or_default();
+        let (documents, _) = Document::read_all_with_remarks(&system.features, &self.root_of_paths)
+            .unwrap_or_default();
         let root = self.root();
-        let scenarios = documents.iter().flat_map(|document| &document.guarantees).flat_map(|guarantee| &guarantee.scenarios);
-        scenarios.flat_map(|scenario| &scenario.steps).flat_map(|step| of_step(step, &root)).collect()
+        let scenarios = documents
+            .iter()
+            .flat_map(|document| &document.guarantees)
+            .flat_map(|guarantee| &guarantee.scenarios);
+        scenarios
+            .flat_map(|scenario| &scenario.steps)
+            .flat_map(|step| of_step(step, &root))
+            .collect()
     }
 }
 
 fn of_step(step: &Step, root: &Path) -> Vec<PathBuf> {
-    let mut files: Vec<PathBuf> = files_read_by(step).into_iter().map(|name| root.join(name)).collect();
-    files.extend(step.docstring.iter().chain([&step.value]).flat_map(|text| paths_from_root(text)).map(|path| root.join(path)));
+    let mut files: Vec<PathBuf> =
+        files_read_by(step).into_iter().map(|name| root.join(name)).collect();
+    files.extend(
+        step.docstring
+            .iter()
+            .chain([&step.value])
+            .flat_map(|text| paths_from_root(text))
+            .map(|path| root.join(path)),
+    );
     // A team's step in Rust declares nothing. Like a command, it may read any file that it names.
-    let command = if has_function(step) { Property::RunsLocalCommand.first_argument(step) } else { Some(step.value.as_str()) };
-    files.extend(command.into_iter().flat_map(paths_of_command).map(|path| root.join(path)).filter(|path| path.is_file()));
+    let command = if has_function(step) {
+        Property::RunsLocalCommand.first_argument(step)
+    } else {
+        Some(step.value.as_str())
+    };
+    files.extend(
+        command
+            .into_iter()
+            .flat_map(paths_of_command)
+            .map(|path| root.join(path))
+            .filter(|path| path.is_file()),
+    );
     files
 }
 
 /// The folders that it names, by themselves or in a pattern.
 fn folders_of_step(step: &Step, root: &Path) -> Vec<PathBuf> {
-    let mut paths: Vec<PathBuf> =
-        step.docstring.iter().chain([&step.value]).flat_map(|text| paths_from_root(text)).map(PathBuf::from).collect();
+    let mut paths: Vec<PathBuf> = step
+        .docstring
+        .iter()
+        .chain([&step.value])
+        .flat_map(|text| paths_from_root(text))
+        .map(PathBuf::from)
+        .collect();
     let quoted = step.value.split('"').skip(1).step_by(2).filter(|_| !has_function(step));
-    paths.extend(quoted.chain(Property::RunsLocalCommand.first_argument(step)).flat_map(paths_of_command));
+    paths.extend(
+        quoted.chain(Property::RunsLocalCommand.first_argument(step)).flat_map(paths_of_command),
+    );
     let folders = paths.iter().map(|path| root.join(before_wildcard(path)));
     folders.filter(|folder| folder != root && folder.is_dir()).collect()
 }
@@ -57,18 +88,28 @@ fn before_wildcard(pattern: &Path) -> PathBuf {
 /// What may be a path in a command. Each begins behind its last `..`, `.` or variable.
 pub(crate) fn paths_of_command(command: &str) -> BTreeSet<PathBuf> {
     let quoted = command.split(['"', '\'', '\\']);
-    let words = quoted.clone().flat_map(|text| text.split(|letter: char| letter.is_whitespace() || ":=,;|&<>()`@".contains(letter)));
+    let words = quoted.clone().flat_map(|text| {
+        text.split(|letter: char| letter.is_whitespace() || ":=,;|&<>()`@".contains(letter))
+    });
     let path = |word: &str| -> PathBuf {
-        let parts: Vec<&str> =
-            word.trim_end_matches('/').rsplit('/').take_while(|part| !matches!(*part, "" | "." | "..") && !part.contains('$')).collect();
+        let parts: Vec<&str> = word
+            .trim_end_matches('/')
+            .rsplit('/')
+            .take_while(|part| !matches!(*part, "" | "." | "..") && !part.contains('$'))
+            .collect();
         parts.into_iter().rev().collect()
     };
     quoted.chain(words).map(path).filter(|path| path.file_name().is_some()).collect()
 }
 
 fn paths_from_root(text: &str) -> impl Iterator<Item = &str> {
-    let of_shell = text.split("REPOSITORY_ROOT").skip(1).filter_map(|rest| rest.trim_start_matches(['}', '"']).strip_prefix('/'));
-    of_shell.filter_map(|rest| rest.split(|letter: char| letter.is_whitespace() || "\"';|&)<>".contains(letter)).next())
+    let of_shell = text
+        .split("REPOSITORY_ROOT")
+        .skip(1)
+        .filter_map(|rest| rest.trim_start_matches(['}', '"']).strip_prefix('/'));
+    of_shell.filter_map(|rest| {
+        rest.split(|letter: char| letter.is_whitespace() || "\"';|&)<>".contains(letter)).next()
+    })
 }
 
 #[cfg(test)]
@@ -80,9 +121,15 @@ mod tests {
     #[case("Then the field '/a' of the file 'Cargo.toml' is 1", true)]
     #[case::in_rust("Then our linter accepts \"Cargo.toml\"", true)]
     #[case::words_in_an_argument("Then the answer is 'the file \"Cargo.toml\"'", false)]
-    fn a_file_is_found_by_the_parameter_and_not_by_words(#[case] step: &str, #[case] is_named: bool) {
+    fn a_file_is_found_by_the_parameter_and_not_by_words(
+        #[case] step: &str,
+        #[case] is_named: bool,
+    ) {
         let case = crate::scenario::case::Case::sample("a", &[]).with_steps(&[step]);
-        assert_eq!(of_step(&case.scenario.steps[0], Path::new("")), Vec::from_iter(is_named.then(|| PathBuf::from("Cargo.toml"))));
+        assert_eq!(
+            of_step(&case.scenario.steps[0], Path::new("")),
+            Vec::from_iter(is_named.then(|| PathBuf::from("Cargo.toml")))
+        );
     }
 
     #[rstest::rstest]

@@ -30,7 +30,12 @@ pub(crate) enum Applications<'a> {
 
 impl Asked<'_> {
     /// The first reason why something was not measured. `cases` are those of all shards: one is enough to try a thing.
-    pub(crate) async fn why_unmeasured(&self, subjects: &Subjects, cases: &[Case], verdict: &Verdict) -> Option<String> {
+    pub(crate) async fn why_unmeasured(
+        &self,
+        subjects: &Subjects,
+        cases: &[Case],
+        verdict: &Verdict,
+    ) -> Option<String> {
         // The filter may have left out all that a limit applies to.
         if self.has_skipped_events {
             return None;
@@ -39,7 +44,9 @@ impl Asked<'_> {
             return Some(subjects.without_redis.join("; "));
         }
         if let Some(flag) = self.limit.filter(|_| !has_events(verdict)) {
-            return Some(format!("{flag}: nothing was measured; it applies to the events of `verify PATH`"));
+            return Some(format!(
+                "{flag}: nothing was measured; it applies to the events of `verify PATH`"
+            ));
         }
         if self.upgrade && !cases.iter().flat_map(Case::injected).any(Event::changes_manifests) {
             return Some("--from: no upgrade was tried; it needs a Redis in both paths".into());
@@ -57,14 +64,17 @@ impl Asked<'_> {
             Applications::None => None,
             Applications::OfFlag(names) => Some(names),
             // The config file also holds for runs of other events, and of systems.
-            Applications::OfConfigFile(names) => (!self.is_narrowed && cases.iter().any(Case::is_generic)).then_some(names),
+            Applications::OfConfigFile(names) => {
+                (!self.is_narrowed && cases.iter().any(Case::is_generic)).then_some(names)
+            }
         }
     }
 }
 
 /// Whether this shard or another one has an event.
 fn has_events(verdict: &Verdict) -> bool {
-    verdict.events().next().is_some() || verdict.shard.as_ref().is_some_and(|shard| !shard.elsewhere.is_empty())
+    verdict.events().next().is_some()
+        || verdict.shard.as_ref().is_some_and(|shard| !shard.elsewhere.is_empty())
 }
 
 async fn why_not_started(names: &[String], subjects: &Subjects, cases: &[Case]) -> Option<String> {
@@ -78,7 +88,12 @@ async fn why_not_started(names: &[String], subjects: &Subjects, cases: &[Case]) 
     match unknown.first() {
         Some(name) => Some(format!("the manifests have no application {name}")),
         None if cases.iter().any(Case::runs_applications) => None,
-        None if has_workers => Some("it applies to pod-deleted, container-killed, failover and node-lost of a path".into()),
-        None => Some("no workload has the address of a Redis; name one, such as --run-applications=worker".into()),
+        None if has_workers => Some(
+            "it applies to pod-deleted, container-killed, failover and node-lost of a path".into(),
+        ),
+        None => Some(
+            "no workload has the address of a Redis; name one, such as --run-applications=worker"
+                .into(),
+        ),
     }
 }

@@ -103,7 +103,10 @@ impl Capacity {
 
     /// The probe that may restart a Redis that is loading. A startup probe that has not passed keeps the liveness probe off.
     pub(crate) fn probe_against_loading(&self) -> Option<&Probe> {
-        ["startup", "liveness"].into_iter().filter_map(|kind| self.probe(kind)).find(|probe| probe.passes != Some(true))
+        ["startup", "liveness"]
+            .into_iter()
+            .filter_map(|kind| self.probe(kind))
+            .find(|probe| probe.passes != Some(true))
     }
 
     /// The size of the data set that the results are about.

@@ -32,7 +32,13 @@ impl EffectWatch {
     }
 
     /// `is_held` selects the members whose end belongs to a lasting fault.
-    pub(super) fn record(&mut self, view: &View, at: Instant, is_healthy: bool, is_held: impl Fn(&Member) -> bool) {
+    pub(super) fn record(
+        &mut self,
+        view: &View,
+        at: Instant,
+        is_healthy: bool,
+        is_held: impl Fn(&Member) -> bool,
+    ) {
         for old in self.before.members.iter().filter(|old| !is_held(old)) {
             let was_up = old.answers() && !old.terminating;
             let is_demoted = self.was_healthy && loses_master_role(old, view);
@@ -69,8 +75,13 @@ fn loses_master_role(old: &Member, view: &View) -> bool {
     if old.redis().is_none_or(|redis| redis.follows.is_some()) {
         return false;
     }
-    let follows = same_container(old, view).and_then(Member::redis).is_some_and(|redis| redis.follows.is_some());
-    follows || view.monitors().any(|(_, monitor)| monitor.names(old) && monitor.flags.contains("failover_in_progress"))
+    let follows = same_container(old, view)
+        .and_then(Member::redis)
+        .is_some_and(|redis| redis.follows.is_some());
+    follows
+        || view.monitors().any(|(_, monitor)| {
+            monitor.names(old) && monitor.flags.contains("failover_in_progress")
+        })
 }
 
 /// When a condition came to hold. The true moment lies between two polls.
@@ -117,7 +128,10 @@ mod tests {
 
     fn master_with(changes: &Value) -> View {
         let mut member = json!({"pod": "redis-0", "uid": "a", "run_id": "1", "ready": true, "state": {"redis": {}}});
-        member.as_object_mut().expect("an object").extend(changes.as_object().expect("an object").clone());
+        member
+            .as_object_mut()
+            .expect("an object")
+            .extend(changes.as_object().expect("an object").clone());
         serde_json::from_value(json!({"at_ms": 0, "members": [member]})).expect("a view")
     }
 
@@ -130,11 +144,18 @@ mod tests {
     #[case::a_pod_that_still_answers(json!({"terminating": true}), true, true)]
     #[case::a_demotion(json!({"state": {"redis": {"follows": "redis-1"}}}), true, true)]
     #[case::a_demotion_by_an_earlier_fault(json!({"state": {"redis": {"follows": "redis-1"}}}), false, false)]
-    fn an_effect_is_an_end_or_a_new_role(#[case] changes: Value, #[case] was_healthy: bool, #[case] has_effect: bool) {
+    fn an_effect_is_an_end_or_a_new_role(
+        #[case] changes: Value,
+        #[case] was_healthy: bool,
+        #[case] has_effect: bool,
+    ) {
         let now = Instant::now();
         let mut watch = EffectWatch::new(master_with(&json!({})), was_healthy, now);
         watch.record(&master_with(&changes), now, was_healthy, |_| false);
-        assert_eq!((watch.effect.began.is_some(), watch.effect.pods.len()), (has_effect, usize::from(has_effect)));
+        assert_eq!(
+            (watch.effect.began.is_some(), watch.effect.pods.len()),
+            (has_effect, usize::from(has_effect))
+        );
     }
 
     #[test]
@@ -145,7 +166,10 @@ mod tests {
         for (second, is_healthy) in (1..).zip([true, true, false, true, false]) {
             watch.record(&view, start + Duration::from_secs(second), is_healthy, |_| false);
         }
-        assert_eq!(watch.effect, Effect { began: Some(start + Duration::from_secs(2)), pods: BTreeSet::new() });
+        assert_eq!(
+            watch.effect,
+            Effect { began: Some(start + Duration::from_secs(2)), pods: BTreeSet::new() }
+        );
     }
 
     #[test]
@@ -161,11 +185,21 @@ mod tests {
 
             let missed = polls.iter().rposition(|holds| !holds);
             let held_since = polls[9].then(|| at(missed.map_or(0, |poll| poll + 1)));
-            let missed_for = Duration::from_secs(polls.windows(2).filter(|pair| !pair.contains(&true)).count() as u64);
-            let missed_at_most = Duration::from_secs(polls.windows(2).filter(|pair| pair.contains(&false)).count() as u64);
+            let missed_for = Duration::from_secs(
+                polls.windows(2).filter(|pair| !pair.contains(&true)).count() as u64,
+            );
+            let missed_at_most = Duration::from_secs(
+                polls.windows(2).filter(|pair| pair.contains(&false)).count() as u64,
+            );
             assert_eq!(
                 recovery,
-                Recovery { missed_at: missed.map(at), held_since, missed_for, missed_at_most, polled_at: Some(at(9)) },
+                Recovery {
+                    missed_at: missed.map(at),
+                    held_since,
+                    missed_for,
+                    missed_at_most,
+                    polled_at: Some(at(9))
+                },
                 "{polls:?}"
             );
         }

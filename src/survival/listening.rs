@@ -8,9 +8,21 @@ use std::{
 };
 
 /// The commands that wait for a job.
-pub(super) const BLOCKING_POPS: [&str; 8] = ["blmove", "blmpop", "blpop", "brpop", "brpoplpush", "bzmpop", "bzpopmax", "bzpopmin"];
+pub(super) const BLOCKING_POPS: [&str; 8] =
+    ["blmove", "blmpop", "blpop", "brpop", "brpoplpush", "bzmpop", "bzpopmax", "bzpopmin"];
 /// The other commands that take one. Those of streams may wait too.
-const OTHER_POPS: [&str; 10] = ["lmove", "lmpop", "lpop", "rpop", "rpoplpush", "xread", "xreadgroup", "zmpop", "zpopmax", "zpopmin"];
+const OTHER_POPS: [&str; 10] = [
+    "lmove",
+    "lmpop",
+    "lpop",
+    "rpop",
+    "rpoplpush",
+    "xread",
+    "xreadgroup",
+    "zmpop",
+    "zpopmax",
+    "zpopmin",
+];
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
@@ -29,9 +41,12 @@ pub(crate) struct Listening {
 impl Listening {
     /// The errors that may be this workload's. Redis does not count them by client.
     pub(crate) fn errors_of(&self, listener: &Listener) -> BTreeMap<String, u64> {
-        let reads_group = |one: &Listener| one.commands.iter().any(|command| command == "XREADGROUP");
+        let reads_group =
+            |one: &Listener| one.commands.iter().any(|command| command == "XREADGROUP");
         let mut errors = self.errors.clone();
-        errors.retain(|code, _| code != "NOGROUP" || reads_group(listener) || !self.workloads.iter().any(reads_group));
+        errors.retain(|code, _| {
+            code != "NOGROUP" || reads_group(listener) || !self.workloads.iter().any(reads_group)
+        });
         errors
     }
 }
@@ -125,7 +140,12 @@ impl Level {
 impl fmt::Display for Level {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let counted = |count, noun| format!("{count} {noun}{}", if count == 1 { "" } else { "s" });
-        write!(f, "{} and {}", counted(self.blocked, "blocked connection"), counted(self.subscriptions, "subscription"))
+        write!(
+            f,
+            "{} and {}",
+            counted(self.blocked, "blocked connection"),
+            counted(self.subscriptions, "subscription")
+        )
     }
 }
 
@@ -145,14 +165,33 @@ impl<'l> Connection<'l> {
     }
 
     pub(super) fn parse(line: &'l str) -> Option<Self> {
-        let field = |name: &str| line.split(' ').find_map(|pair| pair.strip_prefix(name)?.strip_prefix('='));
-        let number = |name| field(name).and_then(|value| value.parse::<u32>().ok()).map_or(0, u64::from);
-        let (ip, command) = (field("addr")?.rsplit_once(':')?.0.trim_matches(['[', ']']).trim_start_matches("::ffff:"), field("cmd")?);
+        let field = |name: &str| {
+            line.split(' ').find_map(|pair| pair.strip_prefix(name)?.strip_prefix('='))
+        };
+        let number =
+            |name| field(name).and_then(|value| value.parse::<u32>().ok()).map_or(0, u64::from);
+        let (ip, command) = (
+            field("addr")?
+                .rsplit_once(':')?
+                .0
+                .trim_matches(['[', ']'])
+                .trim_start_matches("::ffff:"),
+            field("cmd")?,
+        );
         // `WAIT` and a paused write have the flag too.
         let pops = BLOCKING_POPS.contains(&command) || OTHER_POPS.contains(&command);
         let is_blocked = pops && field("flags")?.contains('b');
-        let level = Level { blocked: is_blocked.into(), subscriptions: number("sub") + number("psub") + number("ssub") };
-        Some(Self { ip, command, database: number("db"), level, popped_s: (pops && !is_blocked).then(|| number("idle")) })
+        let level = Level {
+            blocked: is_blocked.into(),
+            subscriptions: number("sub") + number("psub") + number("ssub"),
+        };
+        Some(Self {
+            ip,
+            command,
+            database: number("db"),
+            level,
+            popped_s: (pops && !is_blocked).then(|| number("idle")),
+        })
     }
 }
 

@@ -176,7 +176,13 @@ impl From<ClientRoute> for String {
 impl From<String> for ClientRoute {
     fn from(text: String) -> Self {
         let name = text.rsplit(' ').next().unwrap_or_default();
-        let all = [Self::Service(name.into()), Self::Proxy(name.into()), Self::Sentinels, Self::Cluster, Self::Pods];
+        let all = [
+            Self::Service(name.into()),
+            Self::Proxy(name.into()),
+            Self::Sentinels,
+            Self::Cluster,
+            Self::Pods,
+        ];
         all.into_iter().find(|route| route.to_string() == text).unwrap_or_default()
     }
 }
@@ -321,8 +327,14 @@ impl Shard {
 
     /// The names of the snapshot, of the folder of append-only files, and of the append-only file before Redis 7.
     pub(super) fn data_files(&self) -> [&str; 3] {
-        [("dbfilename", "dump.rdb"), ("appenddirname", "appendonlydir"), ("appendfilename", "appendonly.aof")]
-            .map(|(name, default)| self.config.get(name).filter(|value| !value.is_empty()).map_or(default, String::as_str))
+        [
+            ("dbfilename", "dump.rdb"),
+            ("appenddirname", "appendonlydir"),
+            ("appendfilename", "appendonly.aof"),
+        ]
+        .map(|(name, default)| {
+            self.config.get(name).filter(|value| !value.is_empty()).map_or(default, String::as_str)
+        })
     }
 }
 
@@ -435,15 +447,22 @@ pub(crate) struct Log {
 impl Log {
     /// The last error of `redis-cli` or a shell.
     pub(crate) fn last_error(&self) -> Option<&str> {
-        let is_error = |line: &&str| ["ERR", "Could not", "Invalid", "NOAUTH", "not found"].iter().any(|word| line.contains(word));
+        let is_error = |line: &&str| {
+            ["ERR", "Could not", "Invalid", "NOAUTH", "not found"]
+                .iter()
+                .any(|word| line.contains(word))
+        };
         self.lines.iter().map(String::as_str).rfind(is_error)
     }
 
     /// Whether a shell did not find a program. An address or an option after a line break is none.
     pub(crate) fn lacks_program(&self) -> bool {
         let missing = self.lines.iter().filter_map(|line| line.strip_suffix("not found"));
-        let missing = missing.map(|start| start.trim_end_matches("command ").trim_end_matches([' ', ':']));
-        missing.filter_map(|start| start.rsplit(' ').next()).any(|name| !name.contains(':') && !name.starts_with('-'))
+        let missing =
+            missing.map(|start| start.trim_end_matches("command ").trim_end_matches([' ', ':']));
+        missing
+            .filter_map(|start| start.rsplit(' ').next())
+            .any(|name| !name.contains(':') && !name.starts_with('-'))
     }
 }
 
@@ -472,7 +491,9 @@ pub(crate) struct Warning {
 impl Warning {
     /// `liveness` or `startup`, if the kubelet restarts this container because of that probe.
     pub(crate) fn killing_probe(&self, container: &str) -> Option<&'static str> {
-        ["liveness", "startup"].into_iter().find(|probe| self.message.contains(&format!(" {container} failed {probe} probe")))
+        ["liveness", "startup"]
+            .into_iter()
+            .find(|probe| self.message.contains(&format!(" {container} failed {probe} probe")))
     }
 }
 
@@ -491,12 +512,17 @@ impl Observation {
     /// The deployment when this fault began.
     pub(crate) fn view_before(&self, fault: &Fault) -> Option<&View> {
         // A poll that begins in the millisecond of the fault may already see its effect.
-        self.views.iter().rfind(|view| view.at_ms < fault.at_ms).or_else(|| self.views.iter().find(|view| view.at_ms == fault.at_ms))
+        self.views
+            .iter()
+            .rfind(|view| view.at_ms < fault.at_ms)
+            .or_else(|| self.views.iter().find(|view| view.at_ms == fault.at_ms))
     }
 
     /// After several events, a loss is judged by one that the manifests do not promise to survive, if there is one.
     pub(super) fn set_event(&mut self, event: Event) {
-        let is_unpromised = |earlier: &Event| self.shards.iter().any(|shard| shard.persistence.promise(*earlier).is_none());
+        let is_unpromised = |earlier: &Event| {
+            self.shards.iter().any(|shard| shard.persistence.promise(*earlier).is_none())
+        };
         self.event = self.event.filter(is_unpromised).or(Some(event));
     }
 }
@@ -509,31 +535,51 @@ mod tests {
     /// The paths of the values of `old` that `new` lacks.
     fn lost(path: &str, old: &Value, new: &Value) -> Vec<String> {
         match old {
-            Value::Object(fields) => fields.iter().flat_map(|(name, old)| lost(&format!("{path}/{name}"), old, new)).collect(),
-            Value::Array(items) if !items.is_empty() => {
-                items.iter().enumerate().flat_map(|(at, old)| lost(&format!("{path}/{at}"), old, new)).collect()
-            }
+            Value::Object(fields) => fields
+                .iter()
+                .flat_map(|(name, old)| lost(&format!("{path}/{name}"), old, new))
+                .collect(),
+            Value::Array(items) if !items.is_empty() => items
+                .iter()
+                .enumerate()
+                .flat_map(|(at, old)| lost(&format!("{path}/{at}"), old, new))
+                .collect(),
             _ => Vec::from_iter((new.pointer(path) != Some(old)).then(|| path.to_owned())),
         }
     }
 
     #[test]
     fn a_released_file_without_a_version_opens_and_keeps_every_field() {
-        let released: Value = serde_json::from_str(include_str!("../../tests/released/observation.json")).expect("JSON");
-        let observation: Observation = serde_json::from_value(released.clone()).expect("an observation");
-        assert_eq!((released.get("schema"), lost("", &released, &json!(observation))), (None, Vec::new()));
+        let released: Value =
+            serde_json::from_str(include_str!("../../tests/released/observation.json"))
+                .expect("JSON");
+        let observation: Observation =
+            serde_json::from_value(released.clone()).expect("an observation");
+        assert_eq!(
+            (released.get("schema"), lost("", &released, &json!(observation))),
+            (None, Vec::new())
+        );
     }
 
     #[test]
     fn a_file_begins_with_its_version_and_opens_again() {
         let text = serde_json::to_string(&Observation::default()).expect("JSON");
         assert!(text.starts_with(r#"{"schema":1,"#), "{text}");
-        assert_eq!(serde_json::from_str::<Observation>(&text).expect("an observation"), Observation::default());
+        assert_eq!(
+            serde_json::from_str::<Observation>(&text).expect("an observation"),
+            Observation::default()
+        );
     }
 
     #[test]
     fn a_newer_file_is_refused_with_the_remedy() {
-        let error = serde_json::from_str::<Observation>(r#"{"schema": 2, "event": "a-later-event"}"#).expect_err("newer").to_string();
-        assert!(error.contains("up to schema 1: update redis-conformance to read schema 2"), "{error}");
+        let error =
+            serde_json::from_str::<Observation>(r#"{"schema": 2, "event": "a-later-event"}"#)
+                .expect_err("newer")
+                .to_string();
+        assert!(
+            error.contains("up to schema 1: update redis-conformance to read schema 2"),
+            "{error}"
+        );
     }
 }

@@ -49,28 +49,58 @@ impl Persistence {
     /// Reads it from a pod and from the settings of the Redis in `container`.
     pub(super) fn of(pod: &PodSpec, container: &str, setting: impl Fn(&str) -> String) -> Self {
         let directory = setting("dir");
-        let containers = pod.containers.iter().chain(pod.init_containers.iter().flatten()).filter(|candidate| candidate.name == container);
-        let mounts: Vec<&VolumeMount> = containers.flat_map(|container| container.volume_mounts.iter().flatten()).collect();
+        let containers = pod
+            .containers
+            .iter()
+            .chain(pod.init_containers.iter().flatten())
+            .filter(|candidate| candidate.name == container);
+        let mounts: Vec<&VolumeMount> =
+            containers.flat_map(|container| container.volume_mounts.iter().flatten()).collect();
         let storage_of = |mount: &VolumeMount| {
-            pod.volumes.iter().flatten().find(|volume| volume.name == mount.name).map_or(Storage::OtherVolume, storage)
+            pod.volumes
+                .iter()
+                .flatten()
+                .find(|volume| volume.name == mount.name)
+                .map_or(Storage::OtherVolume, storage)
         };
-        let above = mounts.iter().filter(|mount| Path::new(&directory).starts_with(&mount.mount_path));
+        let above =
+            mounts.iter().filter(|mount| Path::new(&directory).starts_with(&mount.mount_path));
         let innermost = above.max_by_key(|mount| Path::new(&mount.mount_path).components().count());
         let storage = match innermost {
             Some(mount) => storage_of(mount),
-            None if mounts.iter().any(|mount| storage_of(mount) == Storage::Claim && mount.read_only != Some(true)) => Storage::BesideClaim,
+            None if mounts.iter().any(|mount| {
+                storage_of(mount) == Storage::Claim && mount.read_only != Some(true)
+            }) =>
+            {
+                Storage::BesideClaim
+            }
             None => Storage::Container,
         };
-        let on_sigterm = |flag: &str| setting("shutdown-on-sigterm").split_whitespace().any(|word| word == flag);
-        let volume = innermost.and_then(|mount| pod.volumes.iter().flatten().find(|volume| volume.name == mount.name));
-        let claim = volume.and_then(|volume| Some(format!("claim {}", volume.persistent_volume_claim.as_ref()?.claim_name)));
+        let on_sigterm =
+            |flag: &str| setting("shutdown-on-sigterm").split_whitespace().any(|word| word == flag);
+        let volume = innermost.and_then(|mount| {
+            pod.volumes.iter().flatten().find(|volume| volume.name == mount.name)
+        });
+        let claim = volume.and_then(|volume| {
+            Some(format!("claim {}", volume.persistent_volume_claim.as_ref()?.claim_name))
+        });
         let within = innermost.map(|mount| {
-            let sub_path = Path::new(mount.sub_path.as_ref().or(mount.sub_path_expr.as_ref()).map_or("", String::as_str));
-            let below = Path::new(&directory).strip_prefix(&mount.mount_path).unwrap_or(Path::new(""));
-            Path::new("/").join(sub_path).join(below).components().collect::<PathBuf>().display().to_string()
+            let sub_path = Path::new(
+                mount.sub_path.as_ref().or(mount.sub_path_expr.as_ref()).map_or("", String::as_str),
+            );
+            let below =
+                Path::new(&directory).strip_prefix(&mount.mount_path).unwrap_or(Path::new(""));
+            Path::new("/")
+                .join(sub_path)
+                .join(below)
+                .components()
+                .collect::<PathBuf>()
+                .display()
+                .to_string()
         });
         Self {
-            source: claim.or_else(|| Some(format!("hostPath {}", volume?.host_path.as_ref()?.path))),
+            source: claim
+                .or_else(|| Some(format!("hostPath {}", volume?.host_path.as_ref()?.path))),
             host_volume: None,
             within: within.unwrap_or_default(),
             volume: innermost.map(|mount| mount.name.clone()),
@@ -100,8 +130,12 @@ impl Persistence {
             Storage::Claim | Storage::BesideClaim => "a claim is mounted",
             _ if self.has_misplaced_volume && !event.changes_manifests() => "a volume is mounted",
             Storage::Container => return None,
-            _ if self.volume.as_deref() == Some(CONTAINER_LAYER) && event.spec().graceful => return None,
-            _ if event.spec().destroys == Destroys::Container => "a volume of the pod holds the data",
+            _ if self.volume.as_deref() == Some(CONTAINER_LAYER) && event.spec().graceful => {
+                return None;
+            }
+            _ if event.spec().destroys == Destroys::Container => {
+                "a volume of the pod holds the data"
+            }
             _ => return None,
         };
         let file = match (self.append_only, self.snapshots) {
@@ -154,7 +188,11 @@ mod tests {
     #[case("3600 1", "", true)]
     #[case("", "default", false)]
     #[case("", "save", true)]
-    fn a_snapshot_at_the_end_is_a_matter_of_two_settings(#[case] save: &str, #[case] at_the_end: &str, #[case] saves: bool) {
+    fn a_snapshot_at_the_end_is_a_matter_of_two_settings(
+        #[case] save: &str,
+        #[case] at_the_end: &str,
+        #[case] saves: bool,
+    ) {
         let setting = |name: &str| if name == "save" { save } else { at_the_end }.to_owned();
         assert_eq!(Persistence::of(&PodSpec::default(), "redis", setting).snapshots, saves);
     }
@@ -165,10 +203,17 @@ mod tests {
     #[case::the_innermost_mount("/data/redis", &[("/data", true), ("/data/redis", false)], Storage::EmptyDir)]
     #[case::the_claim_itself("/data/redis", &[("/data", true), ("/etc/redis", false)], Storage::Claim)]
     #[case::none("/data", &[("/etc/redis", false)], Storage::Container)]
-    fn data_lies_where_the_innermost_mount_puts_it(#[case] directory: &str, #[case] mounts: &[(&str, bool)], #[case] expected: Storage) {
+    fn data_lies_where_the_innermost_mount_puts_it(
+        #[case] directory: &str,
+        #[case] mounts: &[(&str, bool)],
+        #[case] expected: Storage,
+    ) {
         let names = mounts.iter().map(|(path, is_claim)| {
-            let volume =
-                if *is_claim { json!({ "name": path, "persistentVolumeClaim": {} }) } else { json!({ "name": path, "emptyDir": {} }) };
+            let volume = if *is_claim {
+                json!({ "name": path, "persistentVolumeClaim": {} })
+            } else {
+                json!({ "name": path, "emptyDir": {} })
+            };
             (json!({ "name": path, "mountPath": path }), volume)
         });
         let (mounts, volumes): (Vec<Value>, Vec<Value>) = names.unzip();

@@ -42,8 +42,17 @@ pub(super) fn replication(info: &str) -> Redis {
 pub(super) fn role(role: &[Value]) -> Redis {
     let text = |index: usize| role.get(index).and_then(Value::text);
     let is_replica = text(0).as_deref() == Some("slave");
-    let offset = role.get(if is_replica { 4 } else { 1 }).and_then(Value::int).and_then(|offset| offset.try_into().ok()).unwrap_or(0);
-    Redis { follows: text(1).filter(|_| is_replica), link_up: text(3).as_deref() == Some("connected"), offset, ..Redis::default() }
+    let offset = role
+        .get(if is_replica { 4 } else { 1 })
+        .and_then(Value::int)
+        .and_then(|offset| offset.try_into().ok())
+        .unwrap_or(0);
+    Redis {
+        follows: text(1).filter(|_| is_replica),
+        link_up: text(3).as_deref() == Some("connected"),
+        offset,
+        ..Redis::default()
+    }
 }
 
 /// Parses `CLUSTER NODES`. A link that is down becomes the flag `disconnected`.
@@ -54,7 +63,9 @@ pub(super) fn cluster_nodes(text: &str) -> Vec<ClusterNode> {
     };
     let node = |line: &str| {
         let words: Vec<&str> = line.split_whitespace().collect();
-        let [id, address, flags, _, _, _, epoch, link, slots @ ..] = &words[..] else { return None };
+        let [id, address, flags, _, _, _, epoch, link, slots @ ..] = &words[..] else {
+            return None;
+        };
         Some(ClusterNode {
             id: (*id).into(),
             ip: address.split('@').next()?.rsplit_once(':')?.0.into(),
@@ -75,16 +86,27 @@ fn is_reachable(entry: &BTreeMap<String, String>) -> bool {
     let age = |name: &str| entry.get(name).and_then(|ms| ms.parse::<u64>().ok()).unwrap_or(0);
     let (ping, reply) = (age("last-ping-sent"), age("last-ok-ping-reply"));
     let has_replied = ping == 0 || reply > ping + SAME_MOMENT_MS;
-    has_replied && entry.get("flags").is_some_and(|flags| !flags.contains("s_down") && !flags.contains("disconnected"))
+    has_replied
+        && entry
+            .get("flags")
+            .is_some_and(|flags| !flags.contains("s_down") && !flags.contains("disconnected"))
 }
 
 /// Combines an entry of `SENTINEL MASTERS` with that master's replicas and Sentinels.
-pub(super) fn monitor(master: &BTreeMap<String, String>, replicas: &Reply, sentinels: &Reply) -> Monitor {
+pub(super) fn monitor(
+    master: &BTreeMap<String, String>,
+    replicas: &Reply,
+    sentinels: &Reply,
+) -> Monitor {
     let text = |name: &str| master.get(name).cloned().unwrap_or_default();
     let number = |name| text(name).parse().unwrap_or(0);
-    let reachable = |reply| entries(reply).filter(is_reachable).filter_map(|mut entry| entry.remove("runid")).collect();
+    let reachable = |reply| {
+        entries(reply).filter(is_reachable).filter_map(|mut entry| entry.remove("runid")).collect()
+    };
     let peers = entries(replicas).chain(entries(sentinels)).filter(is_reachable);
-    let silence = |entry: &BTreeMap<String, String>| entry.get("last-ok-ping-reply").and_then(|ms| ms.parse().ok()).unwrap_or(u64::MAX);
+    let silence = |entry: &BTreeMap<String, String>| {
+        entry.get("last-ok-ping-reply").and_then(|ms| ms.parse().ok()).unwrap_or(u64::MAX)
+    };
     Monitor {
         longest_silence_ms: peers.map(|peer| silence(&peer)).fold(silence(master), u64::max),
         name: text("name"),
@@ -112,8 +134,17 @@ mod tests {
     #[case::has_replied_and_is_pinged_again("sentinel", 3, 1040, true)]
     #[case::has_never_replied("sentinel", 1800, 1800, false)]
     #[case::is_down("s_down,sentinel", 6000, 7000, false)]
-    fn a_peer_is_reachable_once_it_has_replied(#[case] flags: &str, #[case] ping: u64, #[case] reply: u64, #[case] expected: bool) {
-        let entry = [("flags", flags.into()), ("last-ping-sent", ping.to_string()), ("last-ok-ping-reply", reply.to_string())];
+    fn a_peer_is_reachable_once_it_has_replied(
+        #[case] flags: &str,
+        #[case] ping: u64,
+        #[case] reply: u64,
+        #[case] expected: bool,
+    ) {
+        let entry = [
+            ("flags", flags.into()),
+            ("last-ping-sent", ping.to_string()),
+            ("last-ok-ping-reply", reply.to_string()),
+        ];
         assert_eq!(is_reachable(&entry.map(|(name, value)| (name.into(), value)).into()), expected);
     }
 

@@ -209,7 +209,9 @@ impl View {
 
     /// Each Redis that calls itself master. A cluster node counts only with slots.
     pub(crate) fn masters(&self) -> impl Iterator<Item = (&Member, &Redis)> {
-        self.redis().filter(|(_, redis)| redis.follows.is_none() && redis.myself().is_none_or(|node| !node.slots.is_empty()))
+        self.redis().filter(|(_, redis)| {
+            redis.follows.is_none() && redis.myself().is_none_or(|node| !node.slots.is_empty())
+        })
     }
 
     pub(crate) fn replicas(&self) -> impl Iterator<Item = (&Member, &Redis)> {
@@ -218,7 +220,8 @@ impl View {
 
     /// A replica that the Service for the master selects, or the master if it is left out.
     pub(crate) fn misselected(&self) -> Option<&Member> {
-        let replica = self.replicas().find(|(member, _)| member.ready && member.is_selected == Some(true));
+        let replica =
+            self.replicas().find(|(member, _)| member.ready && member.is_selected == Some(true));
         let is_left_out = self.masters().all(|(member, _)| member.is_selected == Some(false));
         replica.or(self.masters().next().filter(|_| is_left_out)).map(|(member, _)| member)
     }
@@ -233,7 +236,9 @@ impl View {
 
     /// What each Sentinel reports about each master.
     pub(crate) fn monitors(&self) -> impl Iterator<Item = (&Member, &Monitor)> {
-        self.sentinels().flat_map(|(member, sentinel)| sentinel.monitors.iter().map(move |monitor| (member, monitor)))
+        self.sentinels().flat_map(|(member, sentinel)| {
+            sentinel.monitors.iter().map(move |monitor| (member, monitor))
+        })
     }
 
     /// Whether the master that a Sentinel reports is a replica.
@@ -258,7 +263,15 @@ impl Member {
 
     /// What the Service does with a member of [`View::misselected`].
     pub(crate) fn selection(&self) -> String {
-        format!("{} {}", if self.is_selected == Some(true) { "selects the replica" } else { "does not select the master" }, self.pod)
+        format!(
+            "{} {}",
+            if self.is_selected == Some(true) {
+                "selects the replica"
+            } else {
+                "does not select the master"
+            },
+            self.pod
+        )
     }
 
     /// Whether it is the container of `old` after a restart.
@@ -279,14 +292,17 @@ impl Redis {
     }
 
     pub(crate) fn owns(&self, slot: u16) -> bool {
-        self.myself().is_some_and(|node| node.slots.iter().any(|(first, last)| (*first..=*last).contains(&slot)))
+        self.myself().is_some_and(|node| {
+            node.slots.iter().any(|(first, last)| (*first..=*last).contains(&slot))
+        })
     }
 }
 
 impl Monitor {
     /// Whether this is the Redis that the Sentinel takes for the master.
     pub(crate) fn names(&self, member: &Member) -> bool {
-        !member.is_sentinel && (member.is_at(&self.host) || member.run_id.as_ref() == Some(&self.run_id))
+        !member.is_sentinel
+            && (member.is_at(&self.host) || member.run_id.as_ref() == Some(&self.run_id))
     }
 
     /// Whether the address is another server in every pod.
@@ -310,13 +326,25 @@ impl fmt::Display for Member {
             State::Unschedulable(why) => write!(f, "has no node to run on: {why}"),
             State::Crashing(why) | State::Broken(why) => write!(f, "does not start: {why}"),
             State::Protected => f.write_str("is in protected mode"),
-            State::Redis(Redis { follows: Some(host), link_up: true, .. }) => write!(f, "follows {host}"),
-            State::Redis(Redis { follows: Some(host), .. }) => write!(f, "does not reach its master {host}"),
-            State::Redis(Redis { refuses: Some(error), .. }) => write!(f, "is master and refuses writes: {error}"),
+            State::Redis(Redis { follows: Some(host), link_up: true, .. }) => {
+                write!(f, "follows {host}")
+            }
+            State::Redis(Redis { follows: Some(host), .. }) => {
+                write!(f, "does not reach its master {host}")
+            }
+            State::Redis(Redis { refuses: Some(error), .. }) => {
+                write!(f, "is master and refuses writes: {error}")
+            }
             State::Redis(_) => f.write_str("is master"),
-            State::Sentinel(sentinel) if sentinel.monitors.is_empty() => f.write_str("monitors no master"),
+            State::Sentinel(sentinel) if sentinel.monitors.is_empty() => {
+                f.write_str("monitors no master")
+            }
             State::Sentinel(sentinel) => {
-                let named: Vec<String> = sentinel.monitors.iter().map(|monitor| format!("{} ({})", monitor.host, monitor.flags)).collect();
+                let named: Vec<String> = sentinel
+                    .monitors
+                    .iter()
+                    .map(|monitor| format!("{} ({})", monitor.host, monitor.flags))
+                    .collect();
                 write!(f, "names {}", named.join(", "))
             }
         }

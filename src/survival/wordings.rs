@@ -96,7 +96,12 @@ impl Log {
 
     /// Whether the master has refused this replica at its latest attempt, which takes about ten lines.
     pub(super) fn ends_with_refused_login(&self) -> bool {
-        let mut latest = self.lines.iter().rev().take(12).take_while(|line| !Logged::FullResync.is_in(line) && !Logged::InSync.is_in(line));
+        let mut latest = self
+            .lines
+            .iter()
+            .rev()
+            .take(12)
+            .take_while(|line| !Logged::FullResync.is_in(line) && !Logged::InSync.is_in(line));
         latest.any(|line| Logged::LoginRefused.is_in(line))
     }
 }
@@ -121,10 +126,17 @@ mod tests {
     ];
 
     #[rstest::rstest]
-    fn each_meaning_is_recognised_in_the_logs_of(#[values("redis-7.0.15", "redis-8.2.3", "redis-8.8.0", "valkey-9.1.0")] server: &str) {
-        let recording = std::fs::read_to_string(format!("fixtures/logs/{server}.txt")).expect("a recording");
-        let log =
-            |situation: &str| recording.split("== ").find_map(|part| part.strip_prefix(situation)?.strip_prefix('\n')).expect(situation);
+    fn each_meaning_is_recognised_in_the_logs_of(
+        #[values("redis-7.0.15", "redis-8.2.3", "redis-8.8.0", "valkey-9.1.0")] server: &str,
+    ) {
+        let recording =
+            std::fs::read_to_string(format!("fixtures/logs/{server}.txt")).expect("a recording");
+        let log = |situation: &str| {
+            recording
+                .split("== ")
+                .find_map(|part| part.strip_prefix(situation)?.strip_prefix('\n'))
+                .expect(situation)
+        };
         for (meaning, situations) in Logged::RECORDED {
             for situation in *situations {
                 assert!(meaning.is_in(log(situation)), "{meaning:?} is not in {situation}");

@@ -7,4 +7,5 @@ pub(crate) mod mcp;
 use crate::plan::built_in::BuiltIns;
 
 /// In the order of reports and of the tour.
-pub(crate) const BUILT_INS: BuiltIns = BuiltIns(&[mcp::SYSTEM, agentsmith::SYSTEM, aikernel::SYSTEM]);
+pub(crate) const BUILT_INS: BuiltIns =
+    BuiltIns(&[mcp::SYSTEM, agentsmith::SYSTEM, aikernel::SYSTEM]);

@@ -11,11 +11,16 @@ pub(crate) struct Refusal {
     pub(crate) reason: String,
 }
 
-pub(crate) async fn apply_accepted(target: &dyn Target, mut objects: Vec<Object>) -> Result<(Applied, Vec<Refusal>), TargetError> {
+pub(crate) async fn apply_accepted(
+    target: &dyn Target,
+    mut objects: Vec<Object>,
+) -> Result<(Applied, Vec<Refusal>), TargetError> {
     let mut refusals = Vec::new();
     loop {
         match target.apply(&objects).await {
-            Err(TargetError::Refused { key, place, reason }) if objects.iter().any(|object| object.key() == key) => {
+            Err(TargetError::Refused { key, place, reason })
+                if objects.iter().any(|object| object.key() == key) =>
+            {
                 objects.retain(|object| object.key() != key);
                 refusals.push(Refusal { key, place, reason });
             }

@@ -46,7 +46,9 @@ pub(super) fn no_volume_size() -> TargetError {
 }
 
 pub(super) fn no_room() -> TargetError {
-    let reason = "filling Redis could fill a node that others use; use --target local, docker or kind".into();
+    let reason =
+        "filling Redis could fill a node that others use; use --target local, docker or kind"
+            .into();
     Unsupported { capability: Capability::Field("fill".into()), reason }.into()
 }
 
@@ -54,15 +56,27 @@ pub(super) fn no_room() -> TargetError {
 pub(super) fn free_bytes(folder: &Path) -> Result<u64, TargetError> {
     /// What Docker Desktop has at least, where there is no `/proc`.
     const ASSUMED_MEMORY: u64 = 2 << 30;
-    let disk = nix::sys::statvfs::statvfs(folder).map_err(|error| TargetError::broken("measuring free space", io::Error::from(error)))?;
-    let available = fs::read_to_string("/proc/meminfo").ok().and_then(|text| kibibytes(&text, "MemAvailable:"));
+    let disk = nix::sys::statvfs::statvfs(folder)
+        .map_err(|error| TargetError::broken("measuring free space", io::Error::from(error)))?;
+    let available =
+        fs::read_to_string("/proc/meminfo").ok().and_then(|text| kibibytes(&text, "MemAvailable:"));
     let files = ["/sys/fs/cgroup/memory.max", "/sys/fs/cgroup/memory/memory.limit_in_bytes"];
     let limits = files.iter().filter_map(|file| fs::read_to_string(file).ok()?.trim().parse().ok());
-    let disk = u64::try_from(u128::from(disk.blocks_available()) * u128::from(disk.fragment_size())).unwrap_or(u64::MAX);
+    let disk =
+        u64::try_from(u128::from(disk.blocks_available()) * u128::from(disk.fragment_size()))
+            .unwrap_or(u64::MAX);
     Ok(limits.fold(available.unwrap_or(ASSUMED_MEMORY).min(disk), u64::min))
 }
 
 /// The bytes of a line such as `MemAvailable: 1024 kB`.
 pub(super) fn kibibytes(text: &str, name: &str) -> Option<u64> {
-    Some(text.lines().find_map(|line| line.strip_prefix(name))?.split_whitespace().next()?.parse::<u64>().ok()? * 1024)
+    Some(
+        text.lines()
+            .find_map(|line| line.strip_prefix(name))?
+            .split_whitespace()
+            .next()?
+            .parse::<u64>()
+            .ok()?
+            * 1024,
+    )
 }

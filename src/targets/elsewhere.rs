@@ -49,7 +49,9 @@ pub mod node {
 
     /// There can be no node.
     #[derive(Debug, thiserror::Error)]
-    #[error("pods run on Linux only; add --target docker, which needs Docker on this machine or on the one that DOCKER_HOST names")]
+    #[error(
+        "pods run on Linux only; add --target docker, which needs Docker on this machine or on the one that DOCKER_HOST names"
+    )]
     pub struct EnterError;
 
     /// No process is one.

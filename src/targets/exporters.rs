@@ -20,11 +20,21 @@ impl Applied {
         {
             return;
         }
-        let exporters = Roles::of(&ManifestSet { objects: vec![object.clone()], remarks: Vec::new() }).exporters;
-        let is_removed = |container: &Value| exporters.iter().any(|it| container["name"] == it.id.name && is_missing(&it.id.name));
-        let removed: Vec<&Value> = workload.containers().map(|container| container.json).filter(|json| is_removed(json)).collect();
+        let exporters =
+            Roles::of(&ManifestSet { objects: vec![object.clone()], remarks: Vec::new() })
+                .exporters;
+        let is_removed = |container: &Value| {
+            exporters.iter().any(|it| container["name"] == it.id.name && is_missing(&it.id.name))
+        };
+        let removed: Vec<&Value> = workload
+            .containers()
+            .map(|container| container.json)
+            .filter(|json| is_removed(json))
+            .collect();
         let Some(template) = outgoing.pointer_mut(workload.template) else { return };
-        if removed.is_empty() || crate::manifest::json::list(template, "/spec/containers").iter().all(is_removed) {
+        if removed.is_empty()
+            || crate::manifest::json::list(template, "/spec/containers").iter().all(is_removed)
+        {
             return;
         }
         for list in ["/spec/containers", "/spec/initContainers"] {
@@ -45,27 +55,47 @@ mod tests {
 
     /// The pod as it is applied, if the container `side` has no image.
     fn outgoing(spec: &str) -> Value {
-        let text = format!("{{apiVersion: v1, kind: Pod, metadata: {{name: a}}, spec: {{{spec}}}}}");
+        let text =
+            format!("{{apiVersion: v1, kind: Pod, metadata: {{name: a}}, spec: {{{spec}}}}}");
         let pod = ManifestSet::parse(&text, "a.yaml").unwrap().objects.remove(0);
-        let missing = WithoutProgram { owner: pod.key(), container: "side".into(), image: String::new(), reason: None };
+        let missing = WithoutProgram {
+            owner: pod.key(),
+            container: "side".into(),
+            image: String::new(),
+            reason: None,
+        };
         let mut json = pod.json.clone();
-        Applied { without_program: vec![missing], ..Applied::default() }.remove_missing_exporters(&pod, &mut json);
+        Applied { without_program: vec![missing], ..Applied::default() }
+            .remove_missing_exporters(&pod, &mut json);
         json
     }
 
     #[rstest::rstest]
     #[case("containers: [{name: r, image: redis}, {name: side, image: redis_exporter}]", false)]
-    #[case("containers: [{name: r, image: redis}], initContainers: [{name: side, image: redis_exporter, restartPolicy: Always}]", false)]
+    #[case(
+        "containers: [{name: r, image: redis}], initContainers: [{name: side, image: redis_exporter, restartPolicy: Always}]",
+        false
+    )]
     #[case("containers: [{name: r, image: redis}, {name: side, image: labels-the-master}]", true)]
-    #[case("containers: [{name: r, image: redis}, {name: side, image: redis_exporter, imagePullPolicy: Often}]", true)]
+    #[case(
+        "containers: [{name: r, image: redis}, {name: side, image: redis_exporter, imagePullPolicy: Often}]",
+        true
+    )]
     #[case("containers: [{name: side, image: redis_exporter}]", true)]
-    fn only_a_valid_exporter_beside_another_container_is_removed(#[case] spec: &str, #[case] stays: bool) {
+    fn only_a_valid_exporter_beside_another_container_is_removed(
+        #[case] spec: &str,
+        #[case] stays: bool,
+    ) {
         assert_eq!(outgoing(spec).to_string().contains("side"), stays);
     }
 
     #[test]
     fn a_new_version_of_it_still_changes_the_pod() {
-        let with = |tag| outgoing(&format!("containers: [{{name: r, image: redis}}, {{name: side, image: 'redis_exporter:{tag}'}}]"));
+        let with = |tag| {
+            outgoing(&format!(
+                "containers: [{{name: r, image: redis}}, {{name: side, image: 'redis_exporter:{tag}'}}]"
+            ))
+        };
         assert_eq!(with(1), with(1));
         assert_ne!(with(1), with(2));
     }

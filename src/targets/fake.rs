@@ -1,6 +1,8 @@
 //! A target for tests of what stands above targets.
 
-use super::{Applied, Attached, Capability, ContainerRef, ExecOutput, Kill, Process, Target, TargetError};
+use super::{
+    Applied, Attached, Capability, ContainerRef, ExecOutput, Kill, Process, Target, TargetError,
+};
 use crate::manifest::{Object, ObjectKey};
 use async_trait::async_trait;
 use serde_json::{Value, json};
@@ -52,7 +54,12 @@ impl Target for Fake {
     async fn patch(&self, _: &ObjectKey, _: &Value) -> Result<Value, TargetError> {
         no()
     }
-    async fn exec(&self, _: &ContainerRef, _: &[&str], _: &[u8]) -> Result<ExecOutput, TargetError> {
+    async fn exec(
+        &self,
+        _: &ContainerRef,
+        _: &[&str],
+        _: &[u8],
+    ) -> Result<ExecOutput, TargetError> {
         Ok(ExecOutput { code: 0, stdout: b"hunter22".to_vec(), stderr: Vec::new() })
     }
     async fn attach(&self, _: &ContainerRef, _: &[&str]) -> Result<Attached, TargetError> {

@@ -30,7 +30,9 @@ impl Link {
     #[must_use]
     pub fn among(pods: &BTreeSet<ObjectKey>) -> Vec<Self> {
         let others = |one| pods.iter().filter(move |other| *other != one);
-        pods.iter().flat_map(|from| others(from).map(|to| Self { from: from.clone(), to: to.clone() })).collect()
+        pods.iter()
+            .flat_map(|from| others(from).map(|to| Self { from: from.clone(), to: to.clone() }))
+            .collect()
     }
 
     /// Whether the pod sends or gets its packets.
@@ -80,15 +82,28 @@ struct Cut {
 
 impl Cuts {
     /// These and others, whose pods must run.
-    pub(super) async fn with(&self, links: &[Link], lost: Loss, target: &dyn Target) -> Result<Self, TargetError> {
+    pub(super) async fn with(
+        &self,
+        links: &[Link],
+        lost: Loss,
+        target: &dyn Target,
+    ) -> Result<Self, TargetError> {
         let mut all = self.clone();
         for link in links {
-            let live = async |key: &ObjectKey| target.get(key).await?.ok_or_else(|| TargetError::Missing(key.to_string()));
+            let live = async |key: &ObjectKey| {
+                target.get(key).await?.ok_or_else(|| TargetError::Missing(key.to_string()))
+            };
             let (from, to) = (live(&link.from).await?, live(&link.to).await?);
             let (senders, receivers) = (addresses(&link.from, &from)?, addresses(&link.to, &to)?);
             let ways = senders.iter().flat_map(|from| receivers.iter().map(|to| (*from, *to)));
-            let ways = ways.filter(|(from, to)| from.is_ipv4() == to.is_ipv4()).map(|way| (way, lost)).collect();
-            all.0.insert(link.clone(), Cut { ways, node: json::text(&to, "/spec/nodeName").to_owned() });
+            let ways = ways
+                .filter(|(from, to)| from.is_ipv4() == to.is_ipv4())
+                .map(|way| (way, lost))
+                .collect();
+            all.0.insert(
+                link.clone(),
+                Cut { ways, node: json::text(&to, "/spec/nodeName").to_owned() },
+            );
         }
         Ok(all)
     }
@@ -121,9 +136,15 @@ fn addresses(key: &ObjectKey, pod: &Value) -> Result<Vec<IpAddr>, TargetError> {
         let reason = format!("{key} has the address of its node, from which probes come");
         return Err(Unsupported { capability: Capability::Partition, reason }.into());
     }
-    let listed = json::list(pod, "/status/podIPs").iter().filter_map(|address| address["ip"].as_str()?.parse().ok());
+    let listed = json::list(pod, "/status/podIPs")
+        .iter()
+        .filter_map(|address| address["ip"].as_str()?.parse().ok());
     let addresses: Vec<IpAddr> = if has_ended(pod) { Vec::new() } else { listed.collect() };
-    if addresses.is_empty() { Err(TargetError::Missing(format!("address of {key}"))) } else { Ok(addresses) }
+    if addresses.is_empty() {
+        Err(TargetError::Missing(format!("address of {key}")))
+    } else {
+        Ok(addresses)
+    }
 }
 
 fn has_ended(pod: &Value) -> bool {
@@ -134,7 +155,10 @@ fn has_ended(pod: &Value) -> bool {
 /// pods' own addresses, whatever Service they were sent to, and what the node itself sends is not forwarded.
 pub(super) fn rules(table: &str, ways: &Ways) -> String {
     let mut rules = no_rules(table);
-    let _ = writeln!(rules, "table inet {table} {{\n chain forward {{\n  type filter hook forward priority 0");
+    let _ = writeln!(
+        rules,
+        "table inet {table} {{\n chain forward {{\n  type filter hook forward priority 0"
+    );
     for ((from, to), lost) in ways {
         let family = if from.is_ipv4() { "ip" } else { "ip6" };
         let which = match lost {
@@ -169,14 +193,25 @@ mod tests {
     #[test]
     fn only_what_is_lost_on_its_way_is_dropped() {
         let some = Loss::OneIn(NonZeroU16::new(10).expect("not 0"));
-        let ways = way("10.0.0.1", "10.0.0.2", Loss::Every).into_iter().chain(way("fd00::1", "fd00::2", some)).collect();
+        let ways = way("10.0.0.1", "10.0.0.2", Loss::Every)
+            .into_iter()
+            .chain(way("fd00::1", "fd00::2", some))
+            .collect();
         let rules = rules("cuts", &ways);
-        let dropped: Vec<&str> = rules.lines().filter(|line| line.ends_with("drop")).map(str::trim).collect();
+        let dropped: Vec<&str> =
+            rules.lines().filter(|line| line.ends_with("drop")).map(str::trim).collect();
         assert_eq!(
             dropped,
-            ["ip saddr 10.0.0.1 ip daddr 10.0.0.2 drop", "ip6 saddr fd00::1 ip6 daddr fd00::2 numgen random mod 10 0 drop"]
+            [
+                "ip saddr 10.0.0.1 ip daddr 10.0.0.2 drop",
+                "ip6 saddr fd00::1 ip6 daddr fd00::2 numgen random mod 10 0 drop"
+            ]
         );
-        assert!(rules.starts_with(&no_rules("cuts")) && rules.matches('{').count() == rules.matches('}').count(), "{rules}");
+        assert!(
+            rules.starts_with(&no_rules("cuts"))
+                && rules.matches('{').count() == rules.matches('}').count(),
+            "{rules}"
+        );
     }
 
     #[test]
@@ -189,21 +224,36 @@ mod tests {
             pod
         };
         assert_eq!(addresses(&pod("x"), &live(json!({}))).expect("two").len(), 2);
-        let of_node = addresses(&pod("x"), &live(json!({ "spec": { "hostNetwork": true } }))).expect_err("its node's");
+        let of_node = addresses(&pod("x"), &live(json!({ "spec": { "hostNetwork": true } })))
+            .expect_err("its node's");
         assert!(matches!(of_node, TargetError::Unsupported(_)), "{of_node}");
         let ended = json!({ "status": { "phase": "Succeeded", "podIPs": [{ "ip": "10.0.0.1" }] } });
-        assert!(matches!(addresses(&pod("x"), &live(ended)), Err(TargetError::Missing(_))), "another may have it");
-        assert!(matches!(addresses(&pod("x"), &live(json!({ "status": {} }))), Err(TargetError::Missing(_))));
+        assert!(
+            matches!(addresses(&pod("x"), &live(ended)), Err(TargetError::Missing(_))),
+            "another may have it"
+        );
+        assert!(matches!(
+            addresses(&pod("x"), &live(json!({ "status": {} }))),
+            Err(TargetError::Missing(_))
+        ));
     }
 
     #[tokio::test]
     async fn a_link_is_healed_by_the_addresses_that_it_was_cut_by() {
         let links = Link::both(&pod("x"), &pod("y"));
-        let (there, back) = (way("10.0.0.1", "10.0.0.2", Loss::Every), way("10.0.0.2", "10.0.0.1", Loss::Every));
+        let (there, back) =
+            (way("10.0.0.1", "10.0.0.2", Loss::Every), way("10.0.0.2", "10.0.0.1", Loss::Every));
         let cut = |node: &str, ways: &Ways| Cut { ways: ways.clone(), node: node.into() };
-        let cuts = Cuts(links.iter().cloned().zip([cut("of-y", &there), cut("of-x", &back)]).collect());
-        assert_eq!(cuts.by_node(), BTreeMap::from([("of-x".into(), back.clone()), ("of-y".into(), there)]));
+        let cuts =
+            Cuts(links.iter().cloned().zip([cut("of-y", &there), cut("of-x", &back)]).collect());
+        assert_eq!(
+            cuts.by_node(),
+            BTreeMap::from([("of-x".into(), back.clone()), ("of-y".into(), there)])
+        );
         assert_eq!(cuts.without(&links[..1]).ways(), back);
-        assert!(cuts.with(&links, Loss::Every, &Fake::default()).await.is_err(), "its pods have no addresses");
+        assert!(
+            cuts.with(&links, Loss::Every, &Fake::default()).await.is_err(),
+            "its pods have no addresses"
+        );
     }
 }

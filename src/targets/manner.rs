@@ -23,7 +23,9 @@ impl Manner {
             (Self::Looks, Self::Changes | Self::Disturbs) => {
                 "scenarios tagged @shared look at one deployment together and change nothing of it; take the tag away"
             }
-            (Self::Changes, Self::Disturbs) => "it disturbs everything on the cluster; tag the scenario @disruptive, and it runs alone",
+            (Self::Changes, Self::Disturbs) => {
+                "it disturbs everything on the cluster; tag the scenario @disruptive, and it runs alone"
+            }
             _ => return Ok(()),
         };
         Err(TargetError::broken(format!("{verb} is refused"), anyhow::anyhow!(remedy)))
@@ -41,7 +43,15 @@ mod tests {
             let may = all.into_iter().filter(|needed| own.may("verb", *needed).is_ok()).count();
             assert_eq!(may, allowed, "{own:?}");
         }
-        let message = format!("{:#}", anyhow::Error::from(Manner::Changes.may("stop_node", Manner::Disturbs).expect_err("refused")));
-        assert!(message.starts_with("stop_node is refused") && message.contains("@disruptive"), "{message}");
+        let message = format!(
+            "{:#}",
+            anyhow::Error::from(
+                Manner::Changes.may("stop_node", Manner::Disturbs).expect_err("refused")
+            )
+        );
+        assert!(
+            message.starts_with("stop_node is refused") && message.contains("@disruptive"),
+            "{message}"
+        );
     }
 }

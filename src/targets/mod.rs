@@ -2,7 +2,10 @@
 
 mod accepted;
 mod capability;
-#[cfg_attr(not(target_os = "linux"), allow(dead_code, reason = "only targets on Linux need all of it"))]
+#[cfg_attr(
+    not(target_os = "linux"),
+    allow(dead_code, reason = "only targets on Linux need all of it")
+)]
 mod capacity;
 #[cfg(feature = "docker")]
 pub mod docker;
@@ -13,7 +16,10 @@ pub mod image;
 pub(crate) mod image_store;
 #[cfg(feature = "kube")]
 pub mod kube;
-#[cfg_attr(not(target_os = "linux"), allow(dead_code, reason = "only targets on Linux need all of it"))]
+#[cfg_attr(
+    not(target_os = "linux"),
+    allow(dead_code, reason = "only targets on Linux need all of it")
+)]
 mod links;
 #[cfg(target_os = "linux")]
 pub mod local;
@@ -23,7 +29,10 @@ pub mod local;
 mod manner;
 mod obstacle;
 mod owner;
-#[cfg_attr(not(target_os = "linux"), allow(dead_code, reason = "only targets on Linux need all of it"))]
+#[cfg_attr(
+    not(target_os = "linux"),
+    allow(dead_code, reason = "only targets on Linux need all of it")
+)]
 mod schedulable;
 pub(crate) mod status;
 
@@ -128,7 +137,11 @@ impl ContainerRef {
     /// The client pod's container in a namespace.
     #[must_use]
     pub fn of_client(namespace: &str) -> Self {
-        Self { namespace: namespace.to_owned(), pod: "redis-conformance-client".to_owned(), container: "client".to_owned() }
+        Self {
+            namespace: namespace.to_owned(),
+            pod: "redis-conformance-client".to_owned(),
+            container: "client".to_owned(),
+        }
     }
 }
 
@@ -204,7 +217,8 @@ pub struct Skip {
 }
 
 impl Skip {
-    pub(crate) const ALL: Self = Self { probe_delays: true, back_offs: true, repeated_probes: true };
+    pub(crate) const ALL: Self =
+        Self { probe_delays: true, back_offs: true, repeated_probes: true };
 }
 
 /// What `apply` came to.
@@ -233,7 +247,10 @@ impl Applied {
 
     /// The text of the record that another version of Redis runs for this image.
     pub(crate) fn other_version(&self, image: &str) -> Option<&String> {
-        self.assumed.iter().find(|record| record.kind == Kind::OtherVersion && record.subject == image).map(|record| &record.text)
+        self.assumed
+            .iter()
+            .find(|record| record.kind == Kind::OtherVersion && record.subject == image)
+            .map(|record| &record.text)
     }
 
     /// Whether the stand-in may be newer than the image. A tag such as `7` means the latest 7.x, unless a digest pins it.
@@ -244,7 +261,9 @@ impl Applied {
     /// The container, if it is not started.
     #[must_use]
     pub fn left_out(&self, owner: &ObjectKey, container: &str) -> Option<&WithoutProgram> {
-        self.without_program.iter().find(|without| without.owner == *owner && without.container == container)
+        self.without_program
+            .iter()
+            .find(|without| without.owner == *owner && without.container == container)
     }
 }
 
@@ -306,17 +325,29 @@ pub trait Target: Send + Sync {
     async fn patch(&self, key: &ObjectKey, patch: &Value) -> Result<Value, TargetError>;
 
     /// Runs a command in a container and waits for its end.
-    async fn exec(&self, container: &ContainerRef, command: &[&str], stdin: &[u8]) -> Result<ExecOutput, TargetError>;
+    async fn exec(
+        &self,
+        container: &ContainerRef,
+        command: &[&str],
+        stdin: &[u8],
+    ) -> Result<ExecOutput, TargetError>;
 
     /// Starts a command in a container and keeps its input and output.
-    async fn attach(&self, container: &ContainerRef, command: &[&str]) -> Result<Attached, TargetError>;
+    async fn attach(
+        &self,
+        container: &ContainerRef,
+        command: &[&str],
+    ) -> Result<Attached, TargetError>;
 
     /// What the container wrote to standard output and error, of the running or of the previous instance.
     async fn logs(&self, container: &ContainerRef, previous: bool) -> Result<Vec<u8>, TargetError>;
 
     /// The log of the running instance from its start, as `kubectl logs -f` streams it. It ends with the instance's last line, even if
     /// the pod is deleted meanwhile. [`TargetError::Missing`] if the container is not running.
-    async fn follow_logs(&self, container: &ContainerRef) -> Result<Pin<Box<dyn AsyncRead + Send>>, TargetError> {
+    async fn follow_logs(
+        &self,
+        container: &ContainerRef,
+    ) -> Result<Pin<Box<dyn AsyncRead + Send>>, TargetError> {
         let reason = format!("it cannot stream the log of {container}");
         Err(Unsupported { capability: Capability::Field("follow-logs".into()), reason }.into())
     }
@@ -329,8 +360,10 @@ pub trait Target: Send + Sync {
 
     /// Decides whether a container starts again, in place of its restart policy. It sends no signal.
     async fn order(&self, _container: &ContainerRef, _order: Order) -> Result<(), TargetError> {
-        let reason = "a kubelet restarts every container that ends; use the target local or docker".into();
-        Err(Unsupported { capability: Capability::Field("stopped containers".into()), reason }.into())
+        let reason =
+            "a kubelet restarts every container that ends; use the target local or docker".into();
+        Err(Unsupported { capability: Capability::Field("stopped containers".into()), reason }
+            .into())
     }
 
     /// Stops every process of the container (SIGSTOP); its sockets stay open.
@@ -370,8 +403,16 @@ pub trait Target: Send + Sync {
     async fn client(&self, namespace: &str) -> Result<ContainerRef, TargetError>;
 
     /// Another client pod, with this name and only these labels, so that network policies take it for an application. The caller deletes it.
-    async fn client_with_labels(&self, container: &ContainerRef, _labels: &Value) -> Result<(), TargetError> {
-        Err(Unsupported { capability: Capability::NetworkPolicies, reason: format!("it cannot start {container}") }.into())
+    async fn client_with_labels(
+        &self,
+        container: &ContainerRef,
+        _labels: &Value,
+    ) -> Result<(), TargetError> {
+        Err(Unsupported {
+            capability: Capability::NetworkPolicies,
+            reason: format!("it cannot start {container}"),
+        }
+        .into())
     }
 
     /// The name under which a client pod here reaches what the manifests call by that host: namespaces may have other names.
@@ -427,13 +468,25 @@ pub trait Target: Send + Sync {
     }
 
     /// The resizable volume that holds this directory of a running container.
-    async fn volume(&self, _container: &ContainerRef, _directory: &str) -> Result<Box<dyn Volume>, TargetError> {
+    async fn volume(
+        &self,
+        _container: &ContainerRef,
+        _directory: &str,
+    ) -> Result<Box<dyn Volume>, TargetError> {
         Err(capacity::no_volume_size())
     }
 
     /// Watches the volume that holds this directory. When the pod's processes have ended, what they did not sync is dropped.
-    async fn watch_disk(&self, _container: &ContainerRef, _directory: &str) -> Result<watch::Receiver<Disk>, TargetError> {
-        Err(Unsupported { capability: Capability::PowerLoss, reason: "a killed process keeps its node's page cache".into() }.into())
+    async fn watch_disk(
+        &self,
+        _container: &ContainerRef,
+        _directory: &str,
+    ) -> Result<watch::Receiver<Disk>, TargetError> {
+        Err(Unsupported {
+            capability: Capability::PowerLoss,
+            reason: "a killed process keeps its node's page cache".into(),
+        }
+        .into())
     }
 
     /// The command line with which a person opens a shell in the running container, from a terminal outside of this program.
@@ -448,9 +501,15 @@ pub trait Target: Send + Sync {
 
 fn no_partition(links: &[Link]) -> Unsupported {
     let links: Vec<String> = links.iter().map(ToString::to_string).collect();
-    Unsupported { capability: Capability::Partition, reason: format!("it has no power over the way from {}", links.join(", ")) }
+    Unsupported {
+        capability: Capability::Partition,
+        reason: format!("it has no power over the way from {}", links.join(", ")),
+    }
 }
 
 fn no_node_faults(node: &str) -> Unsupported {
-    Unsupported { capability: Capability::NodeFaults, reason: format!("it has no power over node {node}") }
+    Unsupported {
+        capability: Capability::NodeFaults,
+        reason: format!("it has no power over node {node}"),
+    }
 }

@@ -68,10 +68,18 @@ impl<'p> ContainerStatus<'p> {
     /// Those of all containers, in the order in which they start.
     pub(crate) fn all(pod: &'p Value) -> impl Iterator<Item = Self> + Clone {
         let init = list(pod, "/status/initContainerStatuses").iter().map(move |status| {
-            let is_sidecar = container_spec(pod, text(status, "/name")).is_some_and(|spec| spec["restartPolicy"] == "Always");
-            Self::read(status, if is_sidecar { ContainerKind::Sidecar } else { ContainerKind::Init })
+            let is_sidecar = container_spec(pod, text(status, "/name"))
+                .is_some_and(|spec| spec["restartPolicy"] == "Always");
+            Self::read(
+                status,
+                if is_sidecar { ContainerKind::Sidecar } else { ContainerKind::Init },
+            )
         });
-        init.chain(list(pod, "/status/containerStatuses").iter().map(|status| Self::read(status, ContainerKind::Main)))
+        init.chain(
+            list(pod, "/status/containerStatuses")
+                .iter()
+                .map(|status| Self::read(status, ContainerKind::Main)),
+        )
     }
 
     /// Those of the containers that run as long as the pod.
@@ -92,10 +100,12 @@ impl<'p> ContainerStatus<'p> {
     pub(crate) fn awaited_by(pod: &'p Value, container: &str) -> impl Iterator<Item = Self> {
         let own = Self::of(pod, container);
         let has_run = own.restarts > 0 || !matches!(own.state, ContainerState::Waiting { .. });
-        Self::all(pod).take_while(move |status| status.name != container).filter(move |status| match status.kind {
-            ContainerKind::Init => !status.ready,
-            ContainerKind::Sidecar => !status.started && !has_run,
-            ContainerKind::Main => false,
+        Self::all(pod).take_while(move |status| status.name != container).filter(move |status| {
+            match status.kind {
+                ContainerKind::Init => !status.ready,
+                ContainerKind::Sidecar => !status.started && !has_run,
+                ContainerKind::Main => false,
+            }
         })
     }
 
@@ -104,7 +114,11 @@ impl<'p> ContainerStatus<'p> {
     }
 
     pub(crate) fn running_since(&self) -> Option<std::time::SystemTime> {
-        if let ContainerState::Running { since } = self.state { crate::base::time::read(since) } else { None }
+        if let ContainerState::Running { since } = self.state {
+            crate::base::time::read(since)
+        } else {
+            None
+        }
     }
 
     /// How it ended, unless it runs or waits to run again.
@@ -119,13 +133,25 @@ impl<'p> ContainerStatus<'p> {
 
     /// Whether it waits for an image that the kubelet cannot get.
     pub(crate) fn lacks_image(&self) -> bool {
-        matches!(self.state, ContainerState::Waiting { reason: "ErrImagePull" | "ImagePullBackOff" | "ErrImageNeverPull", .. })
+        matches!(
+            self.state,
+            ContainerState::Waiting {
+                reason: "ErrImagePull" | "ImagePullBackOff" | "ErrImageNeverPull",
+                ..
+            }
+        )
     }
 
     /// Whether that is for want of a network, or because the registry limits pulls. The kubelet passes on its runtime's error as text.
     pub(crate) fn lacks_registry(&self) -> bool {
-        const ERRORS: [&str; 6] =
-            ["failed to do request", "dial tcp", "i/o timeout", "TLS handshake timeout", "context deadline exceeded", "Too Many Requests"];
+        const ERRORS: [&str; 6] = [
+            "failed to do request",
+            "dial tcp",
+            "i/o timeout",
+            "TLS handshake timeout",
+            "context deadline exceeded",
+            "Too Many Requests",
+        ];
         let ContainerState::Waiting { message, .. } = self.state else { return false };
         self.lacks_image() && ERRORS.iter().any(|error| message.contains(error))
     }
@@ -134,8 +160,13 @@ impl<'p> ContainerStatus<'p> {
         let state = &status["state"];
         let state = match Exit::read(state) {
             Some(exit) => ContainerState::Terminated(exit),
-            None if state["running"].is_object() => ContainerState::Running { since: text(state, "/running/startedAt") },
-            None => ContainerState::Waiting { reason: text(state, "/waiting/reason"), message: text(state, "/waiting/message") },
+            None if state["running"].is_object() => {
+                ContainerState::Running { since: text(state, "/running/startedAt") }
+            }
+            None => ContainerState::Waiting {
+                reason: text(state, "/waiting/reason"),
+                message: text(state, "/waiting/message"),
+            },
         };
         Self {
             name: text(status, "/name"),
@@ -156,7 +187,13 @@ impl<'p> Exit<'p> {
         let code = end["exitCode"].as_i64().and_then(|code| code.try_into().ok()).unwrap_or(0);
         let is_retried = end["message"] == RETRIED;
         let message = if is_retried { "" } else { text(end, "/message") };
-        Some(Self { reason: text(end, "/reason"), code, message, finished_at: text(end, "/finishedAt"), is_retried })
+        Some(Self {
+            reason: text(end, "/reason"),
+            code,
+            message,
+            finished_at: text(end, "/finishedAt"),
+            is_retried,
+        })
     }
 }
 
@@ -166,7 +203,9 @@ impl fmt::Display for ContainerState<'_> {
         let text = match self {
             Self::Waiting { reason, message } => format!("waiting {reason} {message}"),
             Self::Running { .. } => "running".to_owned(),
-            Self::Terminated(Exit { reason, code, message, .. }) => format!("terminated {reason} with exit code {code} {message}"),
+            Self::Terminated(Exit { reason, code, message, .. }) => {
+                format!("terminated {reason} with exit code {code} {message}")
+            }
         };
         f.write_str(text.trim_end())
     }
@@ -174,7 +213,10 @@ impl fmt::Display for ContainerState<'_> {
 
 /// A container in the spec of a pod, of whatever kind.
 pub(crate) fn container_spec<'p>(pod: &'p Value, name: &str) -> Option<&'p Value> {
-    list(pod, "/spec/initContainers").iter().chain(list(pod, "/spec/containers")).find(|spec| spec["name"] == name)
+    list(pod, "/spec/initContainers")
+        .iter()
+        .chain(list(pod, "/spec/containers"))
+        .find(|spec| spec["name"] == name)
 }
 
 #[cfg(test)]
@@ -200,8 +242,14 @@ mod tests {
     fn a_native_sidecar_has_a_status_like_any_container() {
         let pod = pod(&json!({}));
         let redis = ContainerStatus::of(&pod, "redis");
-        assert_eq!((redis.is_running(), redis.restarts, redis.last_exit.map(|exit| exit.code)), (true, 2, Some(137)));
-        assert_eq!(ContainerStatus::lasting(&pod).map(|status| status.name).collect::<Vec<_>>(), ["redis", "app"]);
+        assert_eq!(
+            (redis.is_running(), redis.restarts, redis.last_exit.map(|exit| exit.code)),
+            (true, 2, Some(137))
+        );
+        assert_eq!(
+            ContainerStatus::lasting(&pod).map(|status| status.name).collect::<Vec<_>>(),
+            ["redis", "app"]
+        );
         assert_eq!(ContainerStatus::only(&pod).name, "app");
     }
 
@@ -209,7 +257,16 @@ mod tests {
     #[case("redis", json!({}), &[])]
     #[case("app", json!({}), &["redis", "migrate"])]
     #[case::a_sidecar_that_restarts_stops_no_other("app", json!({"running": {}}), &["migrate"])]
-    fn a_container_waits_only_for_those_before_it(#[case] name: &str, #[case] app: Value, #[case] awaited: &[&str]) {
-        assert_eq!(ContainerStatus::awaited_by(&pod(&app), name).map(|status| status.name).collect::<Vec<_>>(), awaited);
+    fn a_container_waits_only_for_those_before_it(
+        #[case] name: &str,
+        #[case] app: Value,
+        #[case] awaited: &[&str],
+    ) {
+        assert_eq!(
+            ContainerStatus::awaited_by(&pod(&app), name)
+                .map(|status| status.name)
+                .collect::<Vec<_>>(),
+            awaited
+        );
     }
 }

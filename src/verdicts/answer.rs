@@ -59,7 +59,11 @@ impl ScenarioResult {
 
     /// The lines to edit.
     pub(crate) fn lines(&self) -> impl Iterator<Item = &Place> {
-        self.manifests.iter().chain(self.errors().filter_map(|error| error.place.as_ref()).filter(|_| self.manifests.is_empty()))
+        self.manifests.iter().chain(
+            self.errors()
+                .filter_map(|error| error.place.as_ref())
+                .filter(|_| self.manifests.is_empty()),
+        )
     }
 }
 
@@ -81,15 +85,29 @@ impl Verdict {
 
     /// Gives each citation its lines in the documents, and warns of the sections that are not found.
     pub(crate) fn cite(&mut self, coverage: &Coverage) {
-        for scenario in self.scenarios.iter_mut().filter(|scenario| scenario.system == coverage.system) {
-            for finding in scenario.findings.iter_mut().filter(|finding| finding.citation.is_some()) {
-                let added_by_us = finding.citation.as_ref().is_some_and(|citation| citation.added_by_us);
+        for scenario in
+            self.scenarios.iter_mut().filter(|scenario| scenario.system == coverage.system)
+        {
+            for finding in scenario.findings.iter_mut().filter(|finding| finding.citation.is_some())
+            {
+                let added_by_us =
+                    finding.citation.as_ref().is_some_and(|citation| citation.added_by_us);
                 let located = coverage.citations.get(&scenario.guarantee).cloned();
-                finding.citation = located.map(|citation| Box::new(Citation { added_by_us, ..citation }));
+                finding.citation =
+                    located.map(|citation| Box::new(Citation { added_by_us, ..citation }));
             }
-            for Mismatch { id, text, place, fix } in coverage.mismatches.get(&scenario.guarantee).into_iter().flatten() {
-                let warning = Finding::warning(id, scenario.guarantee.clone(), text.clone(), Some(place.clone()));
-                scenario.findings.push(Finding { fix: Some(Fix::advice(fix.clone(), true)), ..warning });
+            for Mismatch { id, text, place, fix } in
+                coverage.mismatches.get(&scenario.guarantee).into_iter().flatten()
+            {
+                let warning = Finding::warning(
+                    id,
+                    scenario.guarantee.clone(),
+                    text.clone(),
+                    Some(place.clone()),
+                );
+                scenario
+                    .findings
+                    .push(Finding { fix: Some(Fix::advice(fix.clone(), true)), ..warning });
             }
         }
     }

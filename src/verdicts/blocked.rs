@@ -26,21 +26,35 @@ impl ScenarioResult {
 
     /// Why it did not pass.
     pub(super) fn first_line(&self) -> &str {
-        self.cause.as_ref().map_or(step_and_message(&self.outcome).1, |cause| &cause.text).lines().next().unwrap_or_default()
+        self.cause
+            .as_ref()
+            .map_or(step_and_message(&self.outcome).1, |cause| &cause.text)
+            .lines()
+            .next()
+            .unwrap_or_default()
     }
 }
 
 impl Finding {
     /// A fault that blocks guarantees, as `gate` lists it.
     pub(super) fn blocker(text: &str, place: Option<Place>) -> Self {
-        Self { severity: Severity::Error, gap: Some(Gap::Blocked), ..Self::warning("blocked", String::new(), text.to_owned(), place) }
+        Self {
+            severity: Severity::Error,
+            gap: Some(Gap::Blocked),
+            ..Self::warning("blocked", String::new(), text.to_owned(), place)
+        }
     }
 }
 
 impl<'v> Guarantee<'v> {
     /// Its first failed scenario, if all that failed are blocked.
     pub(crate) fn blocked_by(&self) -> Option<&'v ScenarioResult> {
-        let failed = || self.scenarios.iter().copied().filter(|scenario| matches!(scenario.outcome, Outcome::Failed { .. }));
+        let failed = || {
+            self.scenarios
+                .iter()
+                .copied()
+                .filter(|scenario| matches!(scenario.outcome, Outcome::Failed { .. }))
+        };
         failed().next().filter(|_| failed().all(ScenarioResult::is_blocked))
     }
 
@@ -58,9 +72,14 @@ impl Verdict {
 
     /// A scenario that passed only without a crashing container, if no scenario failed by that crash. The run fails all the same.
     pub(crate) fn bypassed_fault(&self) -> Option<(&ScenarioResult, &Cause)> {
-        let caused = || self.scenarios.iter().filter_map(|scenario| Some((scenario, scenario.cause.as_ref()?)));
-        let is_reported = |cause: &Cause| caused().any(|(other, its)| other.outcome != Outcome::Passed && its.text == cause.text);
-        caused().find(|(scenario, cause)| scenario.outcome == Outcome::Passed && !is_reported(cause))
+        let caused = || {
+            self.scenarios.iter().filter_map(|scenario| Some((scenario, scenario.cause.as_ref()?)))
+        };
+        let is_reported = |cause: &Cause| {
+            caused().any(|(other, its)| other.outcome != Outcome::Passed && its.text == cause.text)
+        };
+        caused()
+            .find(|(scenario, cause)| scenario.outcome == Outcome::Passed && !is_reported(cause))
     }
 }
 
@@ -75,20 +94,30 @@ mod tests {
 
     #[test]
     fn no_message_blocks_a_scenario_and_the_mark_survives_json() {
-        let mut scenario = ScenarioResult::sample("A-1", Outcome::Failed { step: String::new(), message: "blocked: by a proxy".into() });
+        let mut scenario = ScenarioResult::sample(
+            "A-1",
+            Outcome::Failed { step: String::new(), message: "blocked: by a proxy".into() },
+        );
         assert!(!scenario.is_blocked());
         scenario.block();
-        let read: ScenarioResult = serde_json::from_value(serde_json::json!(scenario)).expect("a scenario");
+        let read: ScenarioResult =
+            serde_json::from_value(serde_json::json!(scenario)).expect("a scenario");
         assert!(read.is_blocked() && verdict(&[&read]).findings().is_empty());
     }
 
     #[test]
     fn a_blocked_guarantee_and_a_bypassed_crash_fail_the_run_and_the_gate() {
         let passed = ScenarioResult::sample("A-1", Outcome::Passed);
-        let failed = ScenarioResult::sample("A-1", Outcome::Failed { step: String::new(), message: "no pod".into() });
+        let failed = ScenarioResult::sample(
+            "A-1",
+            Outcome::Failed { step: String::new(), message: "no pod".into() },
+        );
         let mut blocked = failed.clone();
         blocked.block();
-        let bypassed = ScenarioResult { cause: Some(Cause { text: "it crashes".into(), ..Cause::default() }), ..passed.clone() };
+        let bypassed = ScenarioResult {
+            cause: Some(Cause { text: "it crashes".into(), ..Cause::default() }),
+            ..passed.clone()
+        };
         for (after, reason) in [
             (verdict(&[&blocked]), "1 guarantee is blocked by another fault: A-1"),
             (verdict(&[&blocked, &failed]), "A-1 is violated"),

@@ -29,7 +29,8 @@ impl ScenarioResult {
     /// Whether it was not tried since the manifests do not contain what it is about.
     #[must_use]
     pub fn is_absent(&self) -> bool {
-        matches!(self.outcome, Outcome::Skipped { .. }) && self.cause.as_ref().is_some_and(|cause| cause.absent)
+        matches!(self.outcome, Outcome::Skipped { .. })
+            && self.cause.as_ref().is_some_and(|cause| cause.absent)
     }
 }
 
@@ -51,7 +52,9 @@ impl Key {
             (None, Outcome::Failed { .. }) if scenario.causes().next().is_some() => {
                 scenario.causes().map(|error| error.id.as_str()).collect()
             }
-            (None, Outcome::Unsupported { capability, reason }) => format!("{capability}: {reason}"),
+            (None, Outcome::Unsupported { capability, reason }) => {
+                format!("{capability}: {reason}")
+            }
             // Lines for the config file differ even if only a number does.
             (None, Outcome::Skipped { reason }) if reason.contains('\n') => reason.clone(),
             (None, outcome) => without_names(step_and_message(outcome).1),
@@ -63,14 +66,22 @@ impl Key {
 /// A text without what differs from one try to the next: pods, times, addresses and ports have digits. Lines of the manifests have some as
 /// well, and are compared by themselves.
 pub(crate) fn without_names(text: &str) -> String {
-    let word = |word: &str| if word.contains(|letter: char| letter.is_ascii_digit()) { "#".to_owned() } else { word.to_owned() };
+    let word = |word: &str| {
+        if word.contains(|letter: char| letter.is_ascii_digit()) {
+            "#".to_owned()
+        } else {
+            word.to_owned()
+        }
+    };
     text.split_whitespace().map(word).collect::<Vec<_>>().join(" ")
 }
 
 /// The step that did not hold, and what it saw.
 pub(crate) fn step_and_message(outcome: &Outcome) -> (&str, &str) {
     match outcome {
-        Outcome::Failed { step, message } | Outcome::Broken { step, message } => (step, message.strip_prefix(BLOCKED).unwrap_or(message)),
+        Outcome::Failed { step, message } | Outcome::Broken { step, message } => {
+            (step, message.strip_prefix(BLOCKED).unwrap_or(message))
+        }
         Outcome::Skipped { reason } | Outcome::Unsupported { reason, .. } => ("", reason),
         Outcome::Passed => ("", ""),
     }

@@ -118,13 +118,27 @@ impl Verdict {
     pub fn exit(&self, strict: bool) -> Ending {
         let counts = self.counts();
         if self.interrupted {
-            let tried = self.scenarios.iter().filter(|scenario| !matches!(scenario.outcome, Outcome::Skipped { .. })).count();
+            let tried = self
+                .scenarios
+                .iter()
+                .filter(|scenario| !matches!(scenario.outcome, Outcome::Skipped { .. }))
+                .count();
             let violated = self.named(Standing::Violated);
-            let also = if violated.is_empty() { violated } else { format!("; already violated: {violated}") };
-            return Ending::new(Exit::Interrupted, format!("interrupted after {}{also}", plural(tried, "scenario")));
+            let also = if violated.is_empty() {
+                violated
+            } else {
+                format!("; already violated: {violated}")
+            };
+            return Ending::new(
+                Exit::Interrupted,
+                format!("interrupted after {}{also}", plural(tried, "scenario")),
+            );
         }
         if self.scenarios.is_empty() && self.shard.as_ref().is_some_and(|shard| shard.is_empty) {
-            return Ending::new(Exit::Conformant, "nothing ran here: there are more shards than tests");
+            return Ending::new(
+                Exit::Conformant,
+                "nothing ran here: there are more shards than tests",
+            );
         }
         if self.scenarios.is_empty() {
             return Ending::new(Exit::Undecided, "nothing was selected, so nothing ran");
@@ -136,7 +150,10 @@ impl Verdict {
             return Ending::new(Exit::Violated, reason);
         }
         if counts.broken > 0 {
-            return Ending::new(Exit::Unusable, format!("no verdict: the test itself failed for {}", self.named(Standing::Broken)));
+            return Ending::new(
+                Exit::Unusable,
+                format!("no verdict: the test itself failed for {}", self.named(Standing::Broken)),
+            );
         }
         if counts.undecided > 0 || self.scenarios.iter().any(has_stand_in_that_does_not_start) {
             return Ending::new(Exit::Undecided, format!("not tested: {}", self.gaps()));
@@ -145,40 +162,69 @@ impl Verdict {
             return Ending::new(Exit::Undecided, reason);
         }
         // Only the checks of the manifests have run, which is too little to pass.
-        let lacks_users =
-            |outcome: &Outcome| matches!(outcome, Outcome::Unsupported { capability: crate::targets::Capability::RunAsUser, .. });
+        let lacks_users = |outcome: &Outcome| {
+            matches!(
+                outcome,
+                Outcome::Unsupported { capability: crate::targets::Capability::RunAsUser, .. }
+            )
+        };
         if self.scenarios.iter().any(|scenario| lacks_users(&scenario.outcome)) {
-            return Ending::new(Exit::Undecided, format!("pods cannot run as the users that they need here; not tested: {}", self.gaps()));
+            return Ending::new(
+                Exit::Undecided,
+                format!(
+                    "pods cannot run as the users that they need here; not tested: {}",
+                    self.gaps()
+                ),
+            );
         }
         if counts.holds == 0 {
-            return Ending::new(Exit::Undecided, format!("not tested: {}", self.named(Standing::NotProven)));
+            return Ending::new(
+                Exit::Undecided,
+                format!("not tested: {}", self.named(Standing::NotProven)),
+            );
         }
         let whole = counts.holds - counts.in_part;
         let verb = if whole == 1 { "holds" } else { "hold" };
         if counts.gaps() == 0 {
-            let all = if counts.holds == 1 { "the one guarantee".into() } else { format!("all {} guarantees", counts.holds) };
+            let all = if counts.holds == 1 {
+                "the one guarantee".into()
+            } else {
+                format!("all {} guarantees", counts.holds)
+            };
             return Ending::new(Exit::Conformant, format!("{all} {verb}"));
         }
         if strict {
-            return Ending::new(Exit::Undecided, format!("not tested: {}; --strict requires all", self.gaps()));
+            return Ending::new(
+                Exit::Undecided,
+                format!("not tested: {}; --strict requires all", self.gaps()),
+            );
         }
         let mut parts = vec![match whole {
             0 => "nothing is violated".to_owned(),
             _ => format!("{whole} of {} guarantees {verb}", counts.guarantees),
         }];
-        parts.extend((counts.in_part > 0).then(|| format!("tested in part: {}", self.named(Standing::HoldsInPart))));
-        parts.extend((counts.not_proven > 0).then(|| format!("not tested: {}", self.named(Standing::NotProven))));
+        parts.extend(
+            (counts.in_part > 0)
+                .then(|| format!("tested in part: {}", self.named(Standing::HoldsInPart))),
+        );
+        parts.extend(
+            (counts.not_proven > 0)
+                .then(|| format!("not tested: {}", self.named(Standing::NotProven))),
+        );
         Ending::new(Exit::Conformant, parts.join("; "))
     }
 
     /// What is violated and what is blocked, in one sentence; `None` if the run found no fault.
     fn faults(&self) -> Option<String> {
-        let (counts, blocked, named) = (self.counts(), self.blocked(), self.named(Standing::Violated));
+        let (counts, blocked, named) =
+            (self.counts(), self.blocked(), self.named(Standing::Violated));
         let violated = match (counts.violated - blocked, counts.guarantees) {
             (0, _) => None,
             (1, 1) => Some(format!("{named} is violated")),
             (1, all) => Some(format!("1 of {all} guarantees is violated: {named}")),
-            (violated, all) => Some(format!("{violated} of {all} guarantees are violated: {named}")),
+            (violated, all) => {
+                Some(format!("{violated} of {all} guarantees are violated: {named}"))
+            }
         };
         let verb = if blocked == 1 { "is" } else { "are" };
         let blocked = (blocked > 0).then(|| match violated {
@@ -189,53 +235,105 @@ impl Verdict {
             }
         });
         let bypassed = self.bypassed_fault().map(|(_, cause)| cause.text.clone());
-        let repaired = (!self.build_errors().is_empty()).then(|| "the manifests do not deploy, so a repaired copy was tested".to_owned());
-        let others: BTreeSet<&str> = self.other_errors().map(|reported| reported.finding.id.as_str()).collect();
-        let others = (!others.is_empty()).then(|| format!("the manifests have errors: {}", Vec::from_iter(others).join(", ")));
-        [repaired, violated, blocked, bypassed, others].into_iter().flatten().reduce(|first, next| format!("{first}; {next}"))
+        let repaired = (!self.build_errors().is_empty())
+            .then(|| "the manifests do not deploy, so a repaired copy was tested".to_owned());
+        let others: BTreeSet<&str> =
+            self.other_errors().map(|reported| reported.finding.id.as_str()).collect();
+        let others = (!others.is_empty())
+            .then(|| format!("the manifests have errors: {}", Vec::from_iter(others).join(", ")));
+        [repaired, violated, blocked, bypassed, others]
+            .into_iter()
+            .flatten()
+            .reduce(|first, next| format!("{first}; {next}"))
     }
 
     /// What the first `untested` finding is about. The finding itself says why.
     fn untested(&self) -> Option<String> {
-        let first = self.findings().into_iter().find(|reported| reported.finding.severity == Severity::Untested)?;
-        Some(first.finding.text.split(": ").next()?.chars().take_while(|letter| !letter.is_control()).collect())
+        let first = self
+            .findings()
+            .into_iter()
+            .find(|reported| reported.finding.severity == Severity::Untested)?;
+        Some(
+            first
+                .finding
+                .text
+                .split(": ")
+                .next()?
+                .chars()
+                .take_while(|letter| !letter.is_control())
+                .collect(),
+        )
     }
 
     /// `words` followed by the names of the matching events; `None` if there are none.
     fn naming(&self, words: &str, wanted: impl Fn(Standing, &Survival) -> bool) -> Option<String> {
-        let matching = self.rows().filter(|(scenario, survival)| wanted(scenario.outcome.standing(), survival));
+        let matching = self
+            .rows()
+            .filter(|(scenario, survival)| wanted(scenario.outcome.standing(), survival));
         let events: BTreeSet<_> = matching.map(|(_, survival)| survival.event).collect();
-        (!events.is_empty()).then(|| format!("{words} {}", events.iter().map(|event| event.name()).collect::<Vec<_>>().join(", ")))
+        (!events.is_empty()).then(|| {
+            format!(
+                "{words} {}",
+                events.iter().map(|event| event.name()).collect::<Vec<_>>().join(", ")
+            )
+        })
     }
 
     /// The first doubt, with the events that have it.
     fn unproven(&self) -> Option<String> {
         let doubt = self.events().find_map(|(_, survival)| survival.doubt())?;
-        let kept = self.naming("this run kept the writes at", |_, survival| survival.doubt() == Some(doubt))?;
+        let kept = self
+            .naming("this run kept the writes at", |_, survival| survival.doubt() == Some(doubt))?;
         Some(format!("{kept}, but {doubt}"))
     }
 
     /// The exit code where every scenario is about an event.
     fn exit_of_survival(&self, strict: bool) -> Ending {
         use survival::Fate;
-        let every = |fate| self.events().next().is_some() && self.events().all(|(_, survival)| survival.fate == fate);
-        let errors: Vec<_> = self.findings().into_iter().filter(|reported| reported.finding.severity == Severity::Error).collect();
+        let every = |fate| {
+            self.events().next().is_some()
+                && self.events().all(|(_, survival)| survival.fate == fate)
+        };
+        let errors: Vec<_> = self
+            .findings()
+            .into_iter()
+            .filter(|reported| reported.finding.severity == Severity::Error)
+            .collect();
         if !errors.is_empty() {
-            if every(Fate::NeverStarts) && self.events().all(|(_, survival)| survival.acknowledged == 0) {
+            if every(Fate::NeverStarts)
+                && self.events().all(|(_, survival)| survival.acknowledged == 0)
+            {
                 return Ending::new(Exit::Violated, "Redis does not start");
             }
-            let ids: BTreeSet<&str> = errors.iter().map(|reported| reported.finding.id.as_str()).collect();
-            let at = self.naming(" at", |standing, survival| standing == Standing::Violated && survival.fate != Fate::NotTried);
-            let reason = format!("{} ({}){}", plural(errors.len(), "error"), Vec::from_iter(ids).join(", "), at.unwrap_or_default());
+            let ids: BTreeSet<&str> =
+                errors.iter().map(|reported| reported.finding.id.as_str()).collect();
+            let at = self.naming(" at", |standing, survival| {
+                standing == Standing::Violated && survival.fate != Fate::NotTried
+            });
+            let reason = format!(
+                "{} ({}){}",
+                plural(errors.len(), "error"),
+                Vec::from_iter(ids).join(", "),
+                at.unwrap_or_default()
+            );
             return Ending::new(Exit::Violated, reason);
         }
-        if let Some(reason) = self.naming("no verdict: the test itself failed for", |standing, _| standing == Standing::Broken) {
+        if let Some(reason) = self
+            .naming("no verdict: the test itself failed for", |standing, _| {
+                standing == Standing::Broken
+            })
+        {
             return Ending::new(Exit::Unusable, reason);
         }
         if let Some(reason) = self.untested() {
-            return Ending::new(Exit::Undecided, if every(Fate::NotTried) { format!("no event ran; {reason}") } else { reason });
+            return Ending::new(
+                Exit::Undecided,
+                if every(Fate::NotTried) { format!("no event ran; {reason}") } else { reason },
+            );
         }
-        if let Some(reason) = self.naming("not tested: --strict requires", |standing, _| strict && standing == Standing::NotProven) {
+        if let Some(reason) = self.naming("not tested: --strict requires", |standing, _| {
+            strict && standing == Standing::NotProven
+        }) {
             return Ending::new(Exit::Undecided, reason);
         }
         let unproven = self.unproven();
@@ -243,7 +341,10 @@ impl Verdict {
             return Ending::new(Exit::Undecided, format!("--strict: {unproven}"));
         }
         let down = self.naming("Redis does not recover from", |_, survival| survival.stays_down());
-        let losing = self.events().map(|(_, survival)| survival).filter(|survival| survival.loses_earlier_writes());
+        let losing = self
+            .events()
+            .map(|(_, survival)| survival)
+            .filter(|survival| survival.loses_earlier_writes());
         let lost = match losing.clone().map(|survival| survival.event).min() {
             Some(_) if losing.clone().all(|survival| survival.details.for_development) => {
                 Some("writes are lost, which passes because Redis is for development or tests".to_owned())
@@ -259,12 +360,30 @@ impl Verdict {
                 .map(|lost| format!("{lost}, which passes because the settings allow it (--max-loss sets a limit)")),
         };
         let is_clean = [&lost, &down, &unproven].iter().all(|reason| reason.is_none());
-        let kept = (is_clean && self.events().next().is_some()).then(|| "no acknowledged write is lost".to_owned());
+        let kept = (is_clean && self.events().next().is_some())
+            .then(|| "no acknowledged write is lost".to_owned());
         let untried = self.naming("not tested:", |_, survival| survival.is_untested());
-        let workers = self.rows().flat_map(|(_, row)| &row.details.workers).filter_map(|result| result.listens.verdict()).min();
-        let workers =
-            workers.map(|all| if all { "the tested workers listen again" } else { "a worker depends on the data of Redis" }.to_owned());
-        Ending::new(Exit::Conformant, [kept, lost, unproven, down, workers, untried].into_iter().flatten().collect::<Vec<_>>().join("; "))
+        let workers = self
+            .rows()
+            .flat_map(|(_, row)| &row.details.workers)
+            .filter_map(|result| result.listens.verdict())
+            .min();
+        let workers = workers.map(|all| {
+            if all {
+                "the tested workers listen again"
+            } else {
+                "a worker depends on the data of Redis"
+            }
+            .to_owned()
+        });
+        Ending::new(
+            Exit::Conformant,
+            [kept, lost, unproven, down, workers, untried]
+                .into_iter()
+                .flatten()
+                .collect::<Vec<_>>()
+                .join("; "),
+        )
     }
 
     /// The exit code that these events ask for: a loss fails, and so does an event that was not tried.
@@ -277,14 +396,26 @@ impl Verdict {
             "" => event.to_string(),
             redis => format!("{event} ({redis})"),
         };
-        let of = |wanted: &[Fate]| all.iter().filter(|(_, fate, _)| wanted.contains(fate)).map(described).collect::<Vec<_>>().join(", ");
+        let of = |wanted: &[Fate]| {
+            all.iter()
+                .filter(|(_, fate, _)| wanted.contains(fate))
+                .map(described)
+                .collect::<Vec<_>>()
+                .join(", ")
+        };
         let (lost, open) = (of(&[Fate::Loses, Fate::NeverStarts]), of(&[Fate::NotTried]));
         match ending.exit {
-            Exit::Conformant | Exit::Undecided | Exit::Violated | Exit::Unusable if !lost.is_empty() => {
-                Ending::new(Exit::Violated, format!("--require: acknowledged writes do not survive {lost}"))
+            Exit::Conformant | Exit::Undecided | Exit::Violated | Exit::Unusable
+                if !lost.is_empty() =>
+            {
+                Ending::new(
+                    Exit::Violated,
+                    format!("--require: acknowledged writes do not survive {lost}"),
+                )
             }
             Exit::Conformant if !open.is_empty() => {
-                let why = self.unproven().map(|unproven| format!("; {unproven}")).unwrap_or_default();
+                let why =
+                    self.unproven().map(|unproven| format!("; {unproven}")).unwrap_or_default();
                 Ending::new(Exit::Undecided, format!("--require: not tested: {open}{why}"))
             }
             _ => ending,
@@ -292,7 +423,10 @@ impl Verdict {
     }
 
     fn named(&self, standing: Standing) -> String {
-        ids(self.guarantees().into_iter().filter(|guarantee| guarantee.standing == standing && !guarantee.is_blocked()))
+        ids(self
+            .guarantees()
+            .into_iter()
+            .filter(|guarantee| guarantee.standing == standing && !guarantee.is_blocked()))
     }
 
     /// Ids of the guarantees of which at least one scenario is not proven here.
@@ -310,7 +444,11 @@ impl Verdict {
 
 /// Unlike a fault that the target cannot inject, this leaves the deployment itself untested.
 fn has_stand_in_that_does_not_start(scenario: &super::ScenarioResult) -> bool {
-    let Outcome::Unsupported { capability: crate::targets::Capability::Program(image), .. } = &scenario.outcome else { return false };
+    let Outcome::Unsupported { capability: crate::targets::Capability::Program(image), .. } =
+        &scenario.outcome
+    else {
+        return false;
+    };
     scenario.assumed.iter().any(|record| record.subject == *image && record.explains_failure())
 }
 
@@ -324,11 +462,17 @@ impl Mutation {
     #[must_use]
     pub fn exit(&self) -> Ending {
         if self.interrupted {
-            return Ending::new(Exit::Interrupted, format!("interrupted after {}", plural(self.mutants.len(), "mutant")));
+            return Ending::new(
+                Exit::Interrupted,
+                format!("interrupted after {}", plural(self.mutants.len(), "mutant")),
+            );
         }
         if !self.has_green_baseline() {
             let baseline = self.baseline.exit(false);
-            return Ending::new(baseline.exit, format!("the baseline must be green first: {}", baseline.reason));
+            return Ending::new(
+                baseline.exit,
+                format!("the baseline must be green first: {}", baseline.reason),
+            );
         }
         if self.mutants.is_empty() {
             return Ending::new(Exit::Undecided, "no mutant was selected, so nothing ran");
@@ -342,10 +486,14 @@ impl Mutation {
         };
         let broken = named(|fate| matches!(fate, Fate::Broken { .. }));
         if !broken.is_empty() {
-            return Ending::new(Exit::Unusable, format!("no verdict: the test itself failed for {}", broken.join(", ")));
+            return Ending::new(
+                Exit::Unusable,
+                format!("no verdict: the test itself failed for {}", broken.join(", ")),
+            );
         }
         let undecided = named(|fate| matches!(fate, Fate::Undecided { .. }));
-        let survivors = named(|fate| matches!(fate, Fate::Survived { .. } | Fate::Stillborn { .. }));
+        let survivors =
+            named(|fate| matches!(fate, Fate::Survived { .. } | Fate::Stillborn { .. }));
         if !survivors.is_empty() {
             return Ending::new(Exit::Survived, format!("survived: {}", survivors.join(", ")));
         }
@@ -353,7 +501,11 @@ impl Mutation {
         if killed == 0 {
             return Ending::new(Exit::Undecided, format!("not tested: {}", undecided.join(", ")));
         }
-        let others = if undecided.is_empty() { ", none survived".to_owned() } else { format!("; not tested: {}", undecided.join(", ")) };
+        let others = if undecided.is_empty() {
+            ", none survived".to_owned()
+        } else {
+            format!("; not tested: {}", undecided.join(", "))
+        };
         Ending::new(Exit::Conformant, format!("{} killed{others}", plural(killed, "mutant")))
     }
 }
@@ -396,7 +548,10 @@ mod tests {
     }
 
     fn verdict(outcomes: &[(&str, Outcome)]) -> Verdict {
-        let scenarios = outcomes.iter().map(|(id, outcome)| ScenarioResult::sample(id, outcome.clone())).collect();
+        let scenarios = outcomes
+            .iter()
+            .map(|(id, outcome)| ScenarioResult::sample(id, outcome.clone()))
+            .collect();
         Verdict { scenarios, ..Verdict::default() }
     }
 
@@ -413,7 +568,11 @@ mod tests {
     #[case::part_of_a_guarantee(&[("A-1", PASSED), ("A-1", unsupported())], false, Exit::Conformant)]
     #[case::part_of_a_guarantee_strict(&[("A-1", PASSED), ("A-1", unsupported())], true, Exit::Undecided)]
     #[case::nothing_proven_at_all(&[("A-1", unsupported())], false, Exit::Undecided)]
-    fn a_verdict_makes_an_exit_code(#[case] outcomes: &[(&str, Outcome)], #[case] strict: bool, #[case] expected: Exit) {
+    fn a_verdict_makes_an_exit_code(
+        #[case] outcomes: &[(&str, Outcome)],
+        #[case] strict: bool,
+        #[case] expected: Exit,
+    ) {
         let ending = verdict(outcomes).exit(strict);
         assert_eq!(ending.exit, expected, "{}", ending.reason);
     }
@@ -431,9 +590,11 @@ mod tests {
     fn the_reason_names_the_guarantees() {
         let ending = verdict(&[("A-1", PASSED), ("A-2", failed()), ("A-3", failed())]).exit(false);
         assert_eq!(ending.reason, "2 of 3 guarantees are violated: A-2, A-3");
-        let ending = verdict(&[("A-1", PASSED), ("A-1", unsupported()), ("A-2", unsupported())]).exit(false);
+        let ending =
+            verdict(&[("A-1", PASSED), ("A-1", unsupported()), ("A-2", unsupported())]).exit(false);
         assert_eq!(ending.reason, "nothing is violated; tested in part: A-1; not tested: A-2");
-        let ending = verdict(&[("A-10", unsupported()), ("A-9", unsupported()), ("A-1", PASSED)]).exit(false);
+        let ending = verdict(&[("A-10", unsupported()), ("A-9", unsupported()), ("A-1", PASSED)])
+            .exit(false);
         assert_eq!(ending.reason, "1 of 3 guarantees holds; not tested: A-9, A-10");
     }
 
@@ -455,14 +616,18 @@ mod tests {
     #[case::nothing_proven(vec![undecided()], Exit::Undecided)]
     fn mutants_make_an_exit_code(#[case] fates: Vec<Fate>, #[case] expected: Exit) {
         let mutants = fates.into_iter().map(MutantResult::sample).collect();
-        let mutation = Mutation { baseline: verdict(&[("A-1", PASSED)]), mutants, interrupted: false };
+        let mutation =
+            Mutation { baseline: verdict(&[("A-1", PASSED)]), mutants, interrupted: false };
         assert_eq!(mutation.exit().exit, expected);
     }
 
     #[test]
     fn a_red_baseline_proves_nothing_about_mutants() {
-        let mutation =
-            Mutation { baseline: verdict(&[("A-1", failed())]), mutants: vec![MutantResult::sample(killed())], interrupted: false };
+        let mutation = Mutation {
+            baseline: verdict(&[("A-1", failed())]),
+            mutants: vec![MutantResult::sample(killed())],
+            interrupted: false,
+        };
         assert_eq!(mutation.exit().exit, Exit::Violated);
     }
 
@@ -479,16 +644,43 @@ mod tests {
         let kept = || Survival::sample(Event::PodDeleted, Fate::Keeps, None);
         let untried = || Survival::sample(Event::Failover, Fate::NotTried, None);
         for (events, exit, reason) in [
-            (vec![kept(), untried()], Exit::Conformant, "no acknowledged write is lost; not tested: failover"),
-            (vec![kept().losing_in_flight(Some("replication"))], Exit::Conformant, "the last writes are lost at pod-deleted"),
-            (vec![untried()], Exit::Undecided, "no event ran; StatefulSet shop/redis was not tested"),
-            (vec![kept(), Survival { redis: "Pod a/b".into(), ..untried() }], Exit::Undecided, "Pod a/b was not tested"),
-            (vec![untried().with("crash", Severity::Error, "It crashes.")], Exit::Violated, "1 error (crash)"),
+            (
+                vec![kept(), untried()],
+                Exit::Conformant,
+                "no acknowledged write is lost; not tested: failover",
+            ),
+            (
+                vec![kept().losing_in_flight(Some("replication"))],
+                Exit::Conformant,
+                "the last writes are lost at pod-deleted",
+            ),
+            (
+                vec![untried()],
+                Exit::Undecided,
+                "no event ran; StatefulSet shop/redis was not tested",
+            ),
+            (
+                vec![kept(), Survival { redis: "Pod a/b".into(), ..untried() }],
+                Exit::Undecided,
+                "Pod a/b was not tested",
+            ),
+            (
+                vec![untried().with("crash", Severity::Error, "It crashes.")],
+                Exit::Violated,
+                "1 error (crash)",
+            ),
         ] {
             let ending = Verdict::of_events(events).exit(false);
             assert!(ending.exit == exit && ending.reason.contains(reason), "{ending:?}");
         }
-        let required = |allowed_by| Verdict::of_events([kept().losing_in_flight(allowed_by)]).exit_with(false, &[Event::PodDeleted]).exit;
-        assert_eq!((required(None), required(Some("replication"))), (Exit::Violated, Exit::Conformant));
+        let required = |allowed_by| {
+            Verdict::of_events([kept().losing_in_flight(allowed_by)])
+                .exit_with(false, &[Event::PodDeleted])
+                .exit
+        };
+        assert_eq!(
+            (required(None), required(Some("replication"))),
+            (Exit::Violated, Exit::Conformant)
+        );
     }
 }

@@ -43,22 +43,38 @@ fn with_title<S: serde::Serializer>(finding: &Finding, serializer: S) -> Result<
 
 impl Reported {
     pub(crate) fn new(finding: Finding, system: &str, excerpt: Option<String>) -> Self {
-        Self { finding, system: system.into(), excerpt, of_compose: false, names: Names::default(), scaled_services: Vec::new() }
+        Self {
+            finding,
+            system: system.into(),
+            excerpt,
+            of_compose: false,
+            names: Names::default(),
+            scaled_services: Vec::new(),
+        }
     }
 
     /// Its subject in the words of its input.
     pub(crate) fn subject(&self) -> String {
-        if self.of_compose { in_compose_words(&self.names.restore(&self.finding.subject)) } else { self.finding.subject.clone() }
+        if self.of_compose {
+            in_compose_words(&self.names.restore(&self.finding.subject))
+        } else {
+            self.finding.subject.clone()
+        }
     }
 
     /// One of its texts for people. For Compose it names services in place of pods.
     pub(crate) fn for_people(&self, text: &str) -> String {
-        if self.of_compose { self.names.without_pods(text, &self.scaled_services) } else { text.to_owned() }
+        if self.of_compose {
+            self.names.without_pods(text, &self.scaled_services)
+        } else {
+            text.to_owned()
+        }
     }
 
     pub(super) fn is(&self, system: &str, other: &Finding) -> bool {
         let own = &self.finding;
-        self.system == system && (&own.id, &own.subject, &own.place) == (&other.id, &other.subject, &other.place)
+        self.system == system
+            && (&own.id, &own.subject, &own.place) == (&other.id, &other.subject, &other.place)
     }
 }
 
@@ -103,12 +119,16 @@ impl Finding {
     fn explains(&self, unknown: &Self) -> bool {
         let shape = |line: &String| line.replace(char::is_numeric, "");
         let symptom = unknown.evidence.last().map(shape);
-        self.id != CAUSE_UNKNOWN && self.basis == Basis::Observed && self.evidence.iter().any(|line| Some(shape(line)) == symptom)
+        self.id != CAUSE_UNKNOWN
+            && self.basis == Basis::Observed
+            && self.evidence.iter().any(|line| Some(shape(line)) == symptom)
     }
 
     pub(super) fn merge(&mut self, mut other: Self) {
         // Severity, basis and text stay together: an observed warning does not prove a predicted error.
-        if (other.severity, !other.is_hint, other.basis) > (self.severity, !self.is_hint, self.basis) {
+        if (other.severity, !other.is_hint, other.basis)
+            > (self.severity, !self.is_hint, self.basis)
+        {
             std::mem::swap(self, &mut other);
         }
         self.events.extend(other.events);
@@ -136,7 +156,10 @@ impl Finding {
     }
 
     /// The files by which `accept` can name it. `path` counts if it has no line.
-    pub(crate) fn files<'f>(&'f self, path: &'f std::path::Path) -> impl Iterator<Item = &'f std::path::Path> {
+    pub(crate) fn files<'f>(
+        &'f self,
+        path: &'f std::path::Path,
+    ) -> impl Iterator<Item = &'f std::path::Path> {
         let own = self.place.as_ref().map_or(path, |place| place.file.as_path());
         [own].into_iter().chain(self.related.iter().map(|place| place.file.as_path()))
     }
@@ -150,8 +173,14 @@ impl Finding {
             .map(|line| ("evidence", line.as_str()))
             .chain(fix)
             .chain(caution)
-            .chain(self.fix.iter().flat_map(|fix| &fix.steps).map(|step| ("caution", step.as_str())))
-            .chain(self.fix.iter().filter_map(|fix| Some(("values", fix.values.as_deref()?.trim_end()))))
+            .chain(
+                self.fix.iter().flat_map(|fix| &fix.steps).map(|step| ("caution", step.as_str())),
+            )
+            .chain(
+                self.fix
+                    .iter()
+                    .filter_map(|fix| Some(("values", fix.values.as_deref()?.trim_end()))),
+            )
             .chain(self.accepted.iter().map(|reason| ("accepted", reason.as_str())))
     }
 }
@@ -160,7 +189,8 @@ impl Fix {
     /// For a change that is unsafe, unless its text or its steps say what to do about that.
     pub(crate) fn general_caution(&self) -> Option<&'static str> {
         let is_said = !self.steps.is_empty() || self.text.contains("Copy the data first");
-        (!self.safe_for_existing_data && !is_said).then_some("Rolling this out can lose existing data. Back it up first.")
+        (!self.safe_for_existing_data && !is_said)
+            .then_some("Rolling this out can lose existing data. Back it up first.")
     }
 }
 
@@ -177,14 +207,20 @@ impl fmt::Display for Finding {
 impl Survival {
     /// An observed finding about this Redis and event.
     pub(crate) fn finding(&self, id: &str, severity: Severity, text: String) -> Finding {
-        Finding { severity, events: vec![self.event], ..Finding::warning(id, self.redis.clone(), text, None) }
+        Finding {
+            severity,
+            events: vec![self.event],
+            ..Finding::warning(id, self.redis.clone(), text, None)
+        }
     }
 }
 
 impl ScenarioResult {
     /// Why it failed.
     pub(crate) fn errors(&self) -> impl Iterator<Item = &Finding> {
-        self.findings.iter().filter(|finding| finding.severity == Severity::Error && !finding.repaired_in_copy)
+        self.findings
+            .iter()
+            .filter(|finding| finding.severity == Severity::Error && !finding.repaired_in_copy)
     }
 
     /// Its findings. Without any, its causes stand in. A failed event always has an error.
@@ -192,12 +228,18 @@ impl ScenarioResult {
         let Some(survival) = &self.survival else { return self.findings.clone() };
         let failed = self.outcome.standing() == Standing::Violated;
         let severity = if failed { Severity::Error } else { Severity::Warning };
-        let derived = |text: &str, place| Finding { place, ..survival.finding(SURVIVAL, severity, text.into()) };
+        let derived = |text: &str, place| Finding {
+            place,
+            ..survival.finding(SURVIVAL, severity, text.into())
+        };
         let mut all = survival.details.findings.clone();
         if self.outcome.standing() == Standing::Broken {
             all.retain(|finding| finding.severity == Severity::Warning);
-        } else if all.is_empty() && (failed || survival.loses() && !survival.details.may_lose_data) {
-            all.extend(survival.causes.iter().map(|cause| derived(&cause.text, cause.place.clone())));
+        } else if all.is_empty() && (failed || survival.loses() && !survival.details.may_lose_data)
+        {
+            all.extend(
+                survival.causes.iter().map(|cause| derived(&cause.text, cause.place.clone())),
+            );
         }
         if failed && all.iter().all(|finding| finding.severity != Severity::Error) {
             all.push(derived(step_and_message(&self.outcome).1, self.manifests.first().cloned()));
@@ -220,9 +262,16 @@ impl Verdict {
 
     /// Each finding as it was made, with the name of its system.
     pub(crate) fn findings_mut(&mut self) -> Vec<(&str, &mut Finding)> {
-        let mut all: Vec<_> = self.other_findings.iter_mut().map(|reported| (reported.system.as_str(), &mut reported.finding)).collect();
+        let mut all: Vec<_> = self
+            .other_findings
+            .iter_mut()
+            .map(|reported| (reported.system.as_str(), &mut reported.finding))
+            .collect();
         for ScenarioResult { system, findings, survival, .. } in &mut self.scenarios {
-            let (system, of_event) = (system.as_str(), survival.iter_mut().flat_map(|survival| &mut survival.details.findings));
+            let (system, of_event) = (
+                system.as_str(),
+                survival.iter_mut().flat_map(|survival| &mut survival.details.findings),
+            );
             all.extend(findings.iter_mut().chain(of_event).map(|finding| (system, finding)));
         }
         all
@@ -232,11 +281,17 @@ impl Verdict {
         let mut all: Vec<Reported> = Vec::new();
         for (scenario, survival) in self.rows() {
             for finding in self.findings_of(scenario) {
-                if let Some(known) = all.iter_mut().find(|known| known.is(&scenario.system, &finding)) {
+                if let Some(known) =
+                    all.iter_mut().find(|known| known.is(&scenario.system, &finding))
+                {
                     known.finding.merge(finding);
                     continue;
                 }
-                let excerpt = finding.place.as_ref().and_then(|place| survival.details.excerpts.get(&place.to_string())).cloned();
+                let excerpt = finding
+                    .place
+                    .as_ref()
+                    .and_then(|place| survival.details.excerpts.get(&place.to_string()))
+                    .cloned();
                 all.push(Reported {
                     finding,
                     system: scenario.system.clone(),
@@ -250,22 +305,32 @@ impl Verdict {
         for scenario in &self.scenarios {
             for finding in &scenario.findings {
                 // The warnings about a guarantee have the same id and subject. A rule finds one cause in many scenarios.
-                let is_about_guarantee = finding.id == scenario.guarantee || finding.subject == scenario.guarantee;
+                let is_about_guarantee =
+                    finding.id == scenario.guarantee || finding.subject == scenario.guarantee;
                 let is_same = |known: &Reported| match finding.severity {
                     Severity::Warning if is_about_guarantee => {
                         let own = &known.finding;
-                        known.system == scenario.system && (&own.id, &own.text, &own.place) == (&finding.id, &finding.text, &finding.place)
+                        known.system == scenario.system
+                            && (&own.id, &own.text, &own.place)
+                                == (&finding.id, &finding.text, &finding.place)
                     }
                     _ => known.is(&scenario.system, finding),
                 };
                 match all.iter_mut().find(|known| is_same(known)) {
                     Some(known) => known.finding.merge(finding.clone()),
-                    None => all.push(Reported::new(finding.clone(), &scenario.system, finding.excerpt.clone())),
+                    None => all.push(Reported::new(
+                        finding.clone(),
+                        &scenario.system,
+                        finding.excerpt.clone(),
+                    )),
                 }
             }
         }
         for other in &self.other_findings {
-            all.retain(|known| !(known.is(&other.system, &other.finding) && known.finding.severity < other.finding.severity));
+            all.retain(|known| {
+                !(known.is(&other.system, &other.finding)
+                    && known.finding.severity < other.finding.severity)
+            });
             all.push(other.clone());
         }
         all.sort_by_key(|reported| Reverse(reported.finding.severity));
@@ -274,11 +339,20 @@ impl Verdict {
 
     /// Makes warnings of the findings that `reason` accepts by their id. An event with no other fault passes.
     pub(crate) fn accept(&mut self, reason: impl Fn(&str) -> Option<String>) {
-        for scenario in self.scenarios.iter_mut().filter(|scenario| scenario.outcome.standing() != Standing::Broken) {
-            let Some(findings) = scenario.survival.as_mut().map(|survival| &mut survival.details.findings) else { continue };
+        for scenario in self
+            .scenarios
+            .iter_mut()
+            .filter(|scenario| scenario.outcome.standing() != Standing::Broken)
+        {
+            let Some(findings) =
+                scenario.survival.as_mut().map(|survival| &mut survival.details.findings)
+            else {
+                continue;
+            };
             for finding in findings.iter_mut() {
                 finding.accepted = reason(&finding.id);
-                finding.severity = if finding.accepted.is_some() { Severity::Warning } else { finding.severity };
+                finding.severity =
+                    if finding.accepted.is_some() { Severity::Warning } else { finding.severity };
             }
             if findings.iter().any(|finding| finding.accepted.is_some())
                 && findings.iter().all(|finding| finding.severity == Severity::Warning)
@@ -291,27 +365,54 @@ impl Verdict {
     /// The findings of a scenario, and `not-tested` if it was skipped or nothing could be tried on its Redis.
     pub(crate) fn findings_of(&self, scenario: &ScenarioResult) -> Vec<Finding> {
         let mut all = scenario.findings();
-        let Some(survival) = scenario.survival.as_ref().filter(|_| !self.interrupted) else { return all };
-        let mut events = self.events().filter(|(other, its)| other.system == scenario.system && its.redis == survival.redis);
-        for unknown in all.iter_mut().filter(|finding| finding.id == CAUSE_UNKNOWN && survival.lost == 0) {
+        let Some(survival) = scenario.survival.as_ref().filter(|_| !self.interrupted) else {
+            return all;
+        };
+        let mut events = self
+            .events()
+            .filter(|(other, its)| other.system == scenario.system && its.redis == survival.redis);
+        for unknown in
+            all.iter_mut().filter(|finding| finding.id == CAUSE_UNKNOWN && survival.lost == 0)
+        {
             let mut others = events.clone().flat_map(|(_, its)| &its.details.findings);
             if let Some(known) = others.find(|known| known.explains(unknown)) {
-                *unknown =
-                    Finding { severity: unknown.severity, is_hint: unknown.is_hint, events: unknown.events.clone(), ..known.clone() };
+                *unknown = Finding {
+                    severity: unknown.severity,
+                    is_hint: unknown.is_hint,
+                    events: unknown.events.clone(),
+                    ..known.clone()
+                };
             }
         }
         // An event that has run replaces what was predicted for it.
-        let has_run = |event| event != survival.event && events.clone().any(|(_, its)| its.event == event && its.fate != Fate::NotTried);
+        let has_run = |event| {
+            event != survival.event
+                && events.clone().any(|(_, its)| its.event == event && its.fate != Fate::NotTried)
+        };
         all.retain(|finding| !matches!(finding.events[..], [event] if event.is_on_request() && finding.basis == Basis::Predicted && has_run(event)));
         let untested = matches!(scenario.outcome, Outcome::Skipped { .. })
             || !survival.details.only_workers
-                && events.all(|(other, its)| its.fate == Fate::NotTried && other.outcome.standing() < Standing::Broken);
-        if untested && all.iter().all(|finding| finding.severity == Severity::Warning && finding.accepted.is_none()) {
-            let reason = survival.reason.as_deref().unwrap_or(step_and_message(&scenario.outcome).1);
+                && events.all(|(other, its)| {
+                    its.fate == Fate::NotTried && other.outcome.standing() < Standing::Broken
+                });
+        if untested
+            && all
+                .iter()
+                .all(|finding| finding.severity == Severity::Warning && finding.accepted.is_none())
+        {
+            let reason =
+                survival.reason.as_deref().unwrap_or(step_and_message(&scenario.outcome).1);
             let with = if survival.details.only_workers { " with its applications" } else { "" };
             let text = format!("{} was not tested{with}: {reason}", survival.name());
-            let text = if survival.details.of_compose { in_compose_words(&survival.details.compose_names.restore(&text)) } else { text };
-            all.push(Finding { place: scenario.manifests.first().cloned(), ..survival.finding("not-tested", Severity::Untested, text) });
+            let text = if survival.details.of_compose {
+                in_compose_words(&survival.details.compose_names.restore(&text))
+            } else {
+                text
+            };
+            all.push(Finding {
+                place: scenario.manifests.first().cloned(),
+                ..survival.finding("not-tested", Severity::Untested, text)
+            });
         }
         all
     }
@@ -325,21 +426,32 @@ mod tests {
     #[rstest::rstest]
     #[case("after 31 s: redis-2 is not in sync", &["replica-cannot-log-in"])]
     #[case("after 31 s: redis-2 is not ready", &["replica-cannot-log-in", CAUSE_UNKNOWN])]
-    fn a_cause_that_one_event_shows_explains_the_same_symptom_at_another(#[case] symptom: &str, #[case] ids: &[&str]) {
+    fn a_cause_that_one_event_shows_explains_the_same_symptom_at_another(
+        #[case] symptom: &str,
+        #[case] ids: &[&str],
+    ) {
         let seen = |event, id, line: &str| {
-            let mut survival = Survival::sample(event, Fate::Keeps, None).with(id, Severity::Error, "why");
+            let mut survival =
+                Survival::sample(event, Fate::Keeps, None).with(id, Severity::Error, "why");
             survival.details.findings[0].evidence.push(line.into());
             survival
         };
         let known = seen(Event::PodDeleted, ids[0], "after 9 s: redis-1 is not in sync");
-        let findings = Verdict::of_events([known, seen(Event::NodeLost, CAUSE_UNKNOWN, symptom)]).findings();
-        assert_eq!(findings.iter().map(|reported| reported.finding.id.as_str()).collect::<Vec<_>>(), ids);
+        let findings =
+            Verdict::of_events([known, seen(Event::NodeLost, CAUSE_UNKNOWN, symptom)]).findings();
+        assert_eq!(
+            findings.iter().map(|reported| reported.finding.id.as_str()).collect::<Vec<_>>(),
+            ids
+        );
     }
 
     #[test]
     fn a_cause_that_several_guarantees_saw_is_reported_once() {
         let saw = |id, severity, text: &str| ScenarioResult {
-            findings: vec![Finding { severity, ..Finding::warning("replica-cannot-log-in", "redis".into(), text.into(), None) }],
+            findings: vec![Finding {
+                severity,
+                ..Finding::warning("replica-cannot-log-in", "redis".into(), text.into(), None)
+            }],
             ..ScenarioResult::sample(id, Outcome::Passed)
         };
         let scenarios = vec![
@@ -348,18 +460,28 @@ mod tests {
             saw("A-3", Severity::Warning, "redis-2"),
         ];
         let findings = Verdict { scenarios, ..Verdict::default() }.findings();
-        assert_eq!(findings.iter().map(|reported| reported.finding.text.as_str()).collect::<Vec<_>>(), ["redis-0"]);
+        assert_eq!(
+            findings.iter().map(|reported| reported.finding.text.as_str()).collect::<Vec<_>>(),
+            ["redis-0"]
+        );
     }
 
     #[test]
     fn a_cause_is_reported_once_with_its_worst_severity() {
         let lost = |event| Survival::sample(event, Fate::Loses, None);
         let verdict = Verdict::of_events([
-            lost(Event::NodeLost).with("a", Severity::Warning, "other").with("b", Severity::Warning, "mild"),
+            lost(Event::NodeLost).with("a", Severity::Warning, "other").with(
+                "b",
+                Severity::Warning,
+                "mild",
+            ),
             lost(Event::PodDeleted).with("b", Severity::Error, "bad"),
         ]);
         let findings = verdict.findings();
-        assert_eq!(findings.iter().map(|reported| reported.finding.text.as_str()).collect::<Vec<_>>(), ["bad", "other"]);
+        assert_eq!(
+            findings.iter().map(|reported| reported.finding.text.as_str()).collect::<Vec<_>>(),
+            ["bad", "other"]
+        );
         assert_eq!(findings[0].finding.events, [Event::PodDeleted, Event::NodeLost]);
         assert_eq!(verdict.survivals()[0].results[&Event::NodeLost].findings, [0, 1]);
     }

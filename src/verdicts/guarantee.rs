@@ -66,14 +66,21 @@ impl Guarantee<'_> {
 
     /// Whether it holds, wholly or in part, with a warning.
     pub(crate) fn warns(&self) -> bool {
-        self.standing <= Standing::HoldsInPart && self.scenarios.iter().any(|scenario| !scenario.findings.is_empty())
+        self.standing <= Standing::HoldsInPart
+            && self.scenarios.iter().any(|scenario| !scenario.findings.is_empty())
     }
 
     /// Whether all that was not tried of it is about something that the manifests do not contain.
     #[must_use]
     pub fn is_absent(&self) -> bool {
-        let mut skipped = self.scenarios.iter().filter(|scenario| matches!(scenario.outcome, Outcome::Skipped { .. })).peekable();
-        self.standing == Standing::Undecided && skipped.peek().is_some() && skipped.all(|scenario| scenario.is_absent())
+        let mut skipped = self
+            .scenarios
+            .iter()
+            .filter(|scenario| matches!(scenario.outcome, Outcome::Skipped { .. }))
+            .peekable();
+        self.standing == Standing::Undecided
+            && skipped.peek().is_some()
+            && skipped.all(|scenario| scenario.is_absent())
     }
 }
 
@@ -118,7 +125,11 @@ impl Verdict {
     pub fn guarantees(&self) -> Vec<Guarantee<'_>> {
         let mut guarantees: Vec<Guarantee<'_>> = Vec::new();
         for result in &self.scenarios {
-            match guarantees.iter_mut().rev().find(|known| known.is_about(&result.system, &result.feature, &result.guarantee)) {
+            match guarantees
+                .iter_mut()
+                .rev()
+                .find(|known| known.is_about(&result.system, &result.feature, &result.guarantee))
+            {
                 Some(known) => known.scenarios.push(result),
                 None => guarantees.push(Guarantee {
                     system: &result.system,
@@ -131,12 +142,18 @@ impl Verdict {
             }
         }
         for guarantee in &mut guarantees {
-            let standings = || guarantee.scenarios.iter().map(|scenario| scenario.outcome.standing());
+            let standings =
+                || guarantee.scenarios.iter().map(|scenario| scenario.outcome.standing());
             let worst = standings().max().unwrap_or(Standing::Undecided);
             let some_held = standings().any(|standing| standing == Standing::Holds)
-                && !guarantee.scenarios.iter().any(|scenario| scenario.gap == Some(Gap::OnlySideChecks));
+                && !guarantee
+                    .scenarios
+                    .iter()
+                    .any(|scenario| scenario.gap == Some(Gap::OnlySideChecks));
             let is_in_part = match worst {
-                Standing::Holds => guarantee.scenarios.iter().any(|scenario| scenario.gap == Some(Gap::InPart)),
+                Standing::Holds => {
+                    guarantee.scenarios.iter().any(|scenario| scenario.gap == Some(Gap::InPart))
+                }
                 Standing::NotProven => some_held,
                 _ => false,
             };
@@ -211,7 +228,8 @@ mod tests {
 
     #[test]
     fn the_worst_scenario_speaks_for_its_guarantee() {
-        let unsupported = || Outcome::Unsupported { capability: Capability::PowerLoss, reason: String::new() };
+        let unsupported =
+            || Outcome::Unsupported { capability: Capability::PowerLoss, reason: String::new() };
         let failed = || Outcome::Failed { step: String::new(), message: String::new() };
         let verdict = Verdict {
             scenarios: vec![
@@ -223,12 +241,25 @@ mod tests {
             ],
             ..Verdict::default()
         };
-        let standings: Vec<(String, Standing)> = verdict.guarantees().into_iter().map(|known| (known.id, known.standing)).collect();
-        let expected = [("A-1", Standing::HoldsInPart), ("A-2", Standing::NotProven), ("A-3", Standing::Violated)];
+        let standings: Vec<(String, Standing)> =
+            verdict.guarantees().into_iter().map(|known| (known.id, known.standing)).collect();
+        let expected = [
+            ("A-1", Standing::HoldsInPart),
+            ("A-2", Standing::NotProven),
+            ("A-3", Standing::Violated),
+        ];
         assert_eq!(standings, expected.map(|(id, standing)| (id.to_owned(), standing)));
         assert_eq!(
             verdict.counts(),
-            Counts { guarantees: 3, holds: 1, in_part: 1, not_proven: 1, violated: 1, scenarios: 5, ..Counts::default() }
+            Counts {
+                guarantees: 3,
+                holds: 1,
+                in_part: 1,
+                not_proven: 1,
+                violated: 1,
+                scenarios: 5,
+                ..Counts::default()
+            }
         );
     }
 }

@@ -55,7 +55,10 @@ impl History {
     /// When the first fault happened, from which times count.
     #[must_use]
     pub fn fault(&self) -> Duration {
-        self.events.iter().find(|event| event.kind == EventKind::Fault).map_or(self.span.from, |event| event.at)
+        self.events
+            .iter()
+            .find(|event| event.kind == EventKind::Fault)
+            .map_or(self.span.from, |event| event.at)
     }
 }
 

@@ -64,7 +64,9 @@ pub(crate) struct Challenged {
 
 impl Challenged {
     pub(crate) fn proof(&self) -> Proof {
-        let any = |wanted: fn(&Reaction) -> bool| self.mistakes.iter().any(|attempt| wanted(&attempt.reaction));
+        let any = |wanted: fn(&Reaction) -> bool| {
+            self.mistakes.iter().any(|attempt| wanted(&attempt.reaction))
+        };
         if !self.misses_lost_data && any(|reaction| matches!(reaction, Reaction::Violated { .. })) {
             Proof::TurnsRed
         } else if any(|reaction| matches!(reaction, Reaction::Broken { .. })) {
@@ -167,24 +169,43 @@ impl MutationRun {
         if mutation.mutants.is_empty() {
             return own;
         }
-        let worst = [Exit::Unusable, Exit::Survived, Exit::Undecided].into_iter().find(|exit| [own.exit, others.exit].contains(exit));
-        Ending { exit: worst.unwrap_or(Exit::Conformant), reason: format!("{}; {}", others.reason, own.reason) }
+        let worst = [Exit::Unusable, Exit::Survived, Exit::Undecided]
+            .into_iter()
+            .find(|exit| [own.exit, others.exit].contains(exit));
+        Ending {
+            exit: worst.unwrap_or(Exit::Conformant),
+            reason: format!("{}; {}", others.reason, own.reason),
+        }
     }
 }
 
 impl Mistakes {
     /// How many mistakes were noticed or survived.
     pub(crate) fn counted(&self) -> usize {
-        self.results.iter().filter(|result| matches!(result.fate, MistakeFate::Killed { .. } | MistakeFate::Survived)).count()
+        self.results
+            .iter()
+            .filter(|result| {
+                matches!(result.fate, MistakeFate::Killed { .. } | MistakeFate::Survived)
+            })
+            .count()
     }
 
     fn exit(&self) -> Ending {
-        let broken = [self.guarantees_with(Proof::Broken), self.mistakes_with(|fate| matches!(fate, MistakeFate::Broken { .. }))].concat();
-        let (never_red, untested) = (self.guarantees_with(Proof::NeverRed), self.guarantees_with(Proof::NotTested));
+        let broken = [
+            self.guarantees_with(Proof::Broken),
+            self.mistakes_with(|fate| matches!(fate, MistakeFate::Broken { .. })),
+        ]
+        .concat();
+        let (never_red, untested) =
+            (self.guarantees_with(Proof::NeverRed), self.guarantees_with(Proof::NotTested));
         let untried = self.guarantees_with(Proof::NotTried);
         let survivors = self.mistakes_with(|fate| *fate == MistakeFate::Survived);
         let undecided = self.mistakes_with(|fate| matches!(fate, MistakeFate::Undecided { .. }));
-        let killed = self.results.iter().filter(|result| matches!(result.fate, MistakeFate::Killed { .. })).count();
+        let killed = self
+            .results
+            .iter()
+            .filter(|result| matches!(result.fate, MistakeFate::Killed { .. }))
+            .count();
         let exit = if !broken.is_empty() {
             Exit::Unusable
         } else if !never_red.is_empty() || !survivors.is_empty() {
@@ -198,19 +219,40 @@ impl Mistakes {
             (Exit::Conformant, Scope::Both) if !undecided.is_empty() => {
                 Some("every guarantee turns red, and no tested mistake goes unnoticed")
             }
-            (Exit::Conformant, Scope::Both) => Some("every guarantee turns red, and no mistake goes unnoticed"),
-            (Exit::Conformant, Scope::Guarantees | Scope::Selected) => Some("every selected guarantee turns red"),
+            (Exit::Conformant, Scope::Both) => {
+                Some("every guarantee turns red, and no mistake goes unnoticed")
+            }
+            (Exit::Conformant, Scope::Guarantees | Scope::Selected) => {
+                Some("every selected guarantee turns red")
+            }
             (Exit::Conformant, Scope::Mistakes) => Some("no selected mistake goes unnoticed"),
             (Exit::Undecided, _) if killed == 0 => Some("no mistake proves anything here"),
             _ => None,
         };
-        let named =
-            |before: &str, names: &[&str], after: &str| (!names.is_empty()).then(|| format!("{before} {}{after}", names.join(", ")));
+        let named = |before: &str, names: &[&str], after: &str| {
+            (!names.is_empty()).then(|| format!("{before} {}{after}", names.join(", ")))
+        };
         let parts = [
             success.map(str::to_owned),
             named("the test itself failed for", &broken, ""),
-            named(if self.scope == Scope::Selected { "no selected mistake turns" } else { "nothing turns" }, &never_red, " red"),
-            named(if self.scope == Scope::Selected { "no selected guarantee notices" } else { "no guarantee notices" }, &survivors, ""),
+            named(
+                if self.scope == Scope::Selected {
+                    "no selected mistake turns"
+                } else {
+                    "nothing turns"
+                },
+                &never_red,
+                " red",
+            ),
+            named(
+                if self.scope == Scope::Selected {
+                    "no selected guarantee notices"
+                } else {
+                    "no guarantee notices"
+                },
+                &survivors,
+                "",
+            ),
             named("not tried:", &untried, ""),
             named("not tested:", &[untested, undecided].concat(), ""),
         ];
@@ -219,7 +261,10 @@ impl Mistakes {
 
     fn guarantees_with(&self, proof: Proof) -> Vec<&str> {
         let judged = self.guarantees.iter().filter(|_| self.scope != Scope::Mistakes);
-        judged.filter(|guarantee| guarantee.proof() == proof).map(|guarantee| guarantee.id.as_str()).collect()
+        judged
+            .filter(|guarantee| guarantee.proof() == proof)
+            .map(|guarantee| guarantee.id.as_str())
+            .collect()
     }
 
     fn mistakes_with(&self, wanted: fn(&MistakeFate) -> bool) -> Vec<&str> {
@@ -253,9 +298,18 @@ mod tests {
             is_touched: true,
             misses_lost_data: false,
         });
-        let results =
-            fates.into_iter().zip(["a", "b"]).map(|(fate, mutant)| MistakeResult { system: "shop".into(), mutant, change: "", fate });
-        Mistakes { systems: vec!["shop".into()], guarantees: guarantees.collect(), results: results.collect(), scope }
+        let results = fates.into_iter().zip(["a", "b"]).map(|(fate, mutant)| MistakeResult {
+            system: "shop".into(),
+            mutant,
+            change: "",
+            fate,
+        });
+        Mistakes {
+            systems: vec!["shop".into()],
+            guarantees: guarantees.collect(),
+            results: results.collect(),
+            scope,
+        }
     }
 
     #[rstest]
@@ -277,7 +331,9 @@ mod tests {
         #[case] code: u8,
         #[case] reason: &str,
     ) {
-        let ending = MutationRun { mistakes: mistakes(reactions, fates, scope), ..MutationRun::default() }.exit();
+        let ending =
+            MutationRun { mistakes: mistakes(reactions, fates, scope), ..MutationRun::default() }
+                .exit();
         assert!(ending.exit.code() == code && ending.reason.contains(reason), "{ending:?}");
     }
 
@@ -287,13 +343,22 @@ mod tests {
         mutation.baseline.interrupted = true;
         mutation.baseline.scenarios.push(ScenarioResult::sample("A-1", Outcome::Passed));
         let ending = MutationRun::from(&mutation).exit();
-        assert!(ending.exit == Exit::Interrupted && !ending.reason.contains("baseline"), "{ending:?}");
+        assert!(
+            ending.exit == Exit::Interrupted && !ending.reason.contains("baseline"),
+            "{ending:?}"
+        );
     }
 
     #[test]
     fn a_survivor_of_a_built_in_system_counts_in_the_same_run() {
-        let mutation = Mutation { mutants: vec![MutantResult::sample(Fate::Survived { reason: String::new() })], ..Mutation::default() };
-        let run = MutationRun { mistakes: mistakes(vec![red()], vec![killed()], Scope::Both), ..MutationRun::from(&mutation) };
+        let mutation = Mutation {
+            mutants: vec![MutantResult::sample(Fate::Survived { reason: String::new() })],
+            ..Mutation::default()
+        };
+        let run = MutationRun {
+            mistakes: mistakes(vec![red()], vec![killed()], Scope::Both),
+            ..MutationRun::from(&mutation)
+        };
         assert_eq!(run.exit().exit, Exit::Survived);
     }
 }

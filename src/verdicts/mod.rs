@@ -23,7 +23,10 @@ pub(crate) mod title;
 mod untested;
 pub(crate) mod workers;
 
-use crate::{base::assumption::Assumption, config_file::Exemption, manifest::Place, plan::spec::Line, targets::Capability};
+use crate::{
+    base::assumption::Assumption, config_file::Exemption, manifest::Place, plan::spec::Line,
+    targets::Capability,
+};
 use cause::BLOCKED;
 pub use cause::Cause;
 pub(crate) use cause::{Key, step_and_message, without_names};
@@ -209,17 +212,29 @@ pub(crate) fn is_generic(guarantee: &str) -> bool {
 impl Verdict {
     /// Whether every selected scenario and every fault of its event ran. Only then is a heading green.
     pub(crate) fn is_fully_tested(&self) -> bool {
-        self.scenarios.iter().all(|scenario| matches!(scenario.outcome, Outcome::Passed | Outcome::Failed { .. }) && scenario.gap.is_none())
-            && self.events().all(|(_, event)| event.fate != survival::Fate::NotTried && event.details.faults_left_out.is_none())
+        self.scenarios.iter().all(|scenario| {
+            matches!(scenario.outcome, Outcome::Passed | Outcome::Failed { .. })
+                && scenario.gap.is_none()
+        }) && self.events().all(|(_, event)| {
+            event.fate != survival::Fate::NotTried && event.details.faults_left_out.is_none()
+        })
     }
 
     /// The most scenarios that went on beside one while its outage was measured, whose load is part of that time.
     #[must_use]
     pub fn beside_outages(&self) -> usize {
-        let outages = self.scenarios.iter().filter_map(|scenario| Some((scenario, scenario.history.as_ref()?.outage.as_ref()?.span)));
+        let outages = self.scenarios.iter().filter_map(|scenario| {
+            Some((scenario, scenario.history.as_ref()?.outage.as_ref()?.span))
+        });
         let beside = |(measured, outage): (&ScenarioResult, Span)| {
             let others = self.scenarios.iter().filter(|other| !std::ptr::eq(*other, measured));
-            others.filter(|other| Span { from: other.started, until: other.started + other.took }.within(outage).is_some()).count()
+            others
+                .filter(|other| {
+                    Span { from: other.started, until: other.started + other.took }
+                        .within(outage)
+                        .is_some()
+                })
+                .count()
         };
         outages.map(beside).max().unwrap_or(0)
     }
@@ -230,11 +245,16 @@ pub(crate) mod milliseconds {
     use serde::{Deserialize as _, Deserializer, Serializer};
     use std::time::Duration;
 
-    pub(crate) fn serialize<S: Serializer>(time: &Duration, serializer: S) -> Result<S::Ok, S::Error> {
+    pub(crate) fn serialize<S: Serializer>(
+        time: &Duration,
+        serializer: S,
+    ) -> Result<S::Ok, S::Error> {
         serializer.serialize_f64((time.as_secs_f64() * 10_000.0).round() / 10.0)
     }
 
-    pub(crate) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Duration, D::Error> {
+    pub(crate) fn deserialize<'de, D: Deserializer<'de>>(
+        deserializer: D,
+    ) -> Result<Duration, D::Error> {
         let milliseconds = f64::deserialize(deserializer)?;
         Duration::try_from_secs_f64(milliseconds / 1000.0).map_err(serde::de::Error::custom)
     }
@@ -252,15 +272,24 @@ mod tests {
             took: seconds(until - from),
             history: outage.map(|(from, until)| {
                 let span = Span { from: seconds(from), until: seconds(until) };
-                Box::new(History { outage: Some(Outage { span, recovered: true }), ..History::default() })
+                Box::new(History {
+                    outage: Some(Outage { span, recovered: true }),
+                    ..History::default()
+                })
             }),
             ..ScenarioResult::sample("A-1", Outcome::Passed)
         };
-        let of = |scenarios: Vec<ScenarioResult>| Verdict { scenarios, ..Verdict::default() }.beside_outages();
+        let of = |scenarios: Vec<ScenarioResult>| {
+            Verdict { scenarios, ..Verdict::default() }.beside_outages()
+        };
         assert_eq!(of(vec![scenario(0, 9, None), scenario(0, 9, None)]), 0, "nothing was measured");
         let before_and_after = [scenario(0, 3, None), scenario(7, 9, None)];
         assert_eq!(of([before_and_after.to_vec(), vec![scenario(0, 9, Some((4, 6)))]].concat()), 0);
         let during = [scenario(0, 5, None), scenario(5, 9, None), scenario(0, 9, Some((1, 2)))];
-        assert_eq!(of([before_and_after.to_vec(), during.to_vec(), vec![scenario(0, 9, Some((4, 6)))]].concat()), 3);
+        assert_eq!(
+            of([before_and_after.to_vec(), during.to_vec(), vec![scenario(0, 9, Some((4, 6)))]]
+                .concat()),
+            3
+        );
     }
 }

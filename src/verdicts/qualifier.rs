@@ -32,7 +32,9 @@ impl Qualifier {
         let subject = record.subject.clone();
         let reason = record.text.clone();
         let phrase = match record.kind {
-            _ if record.effect == Effect::Narrows => return Self::NotAsked { member: subject, reason },
+            _ if record.effect == Effect::Narrows => {
+                return Self::NotAsked { member: subject, reason };
+            }
             Kind::Added => return Self::Added { what: subject },
             Kind::Caveat => subject,
             Kind::WithoutContainer => return Self::WithoutContainer { container: subject },
@@ -107,7 +109,8 @@ impl Guarantee<'_> {
 
 /// One phrase for each kind of qualifier.
 fn phrases<'q>(qualifiers: impl IntoIterator<Item = &'q Qualifier>) -> Vec<String> {
-    let (mut added, mut containers, mut members, mut is_repaired) = (Vec::new(), Vec::new(), Vec::new(), false);
+    let (mut added, mut containers, mut members, mut is_repaired) =
+        (Vec::new(), Vec::new(), Vec::new(), false);
     let mut settings = Vec::new();
     let mut others = Vec::new();
     let mut verb = "added";
@@ -149,7 +152,11 @@ fn listed(names: &[&str]) -> Option<String> {
         return Some(format!("{} and {} more", names[..NAMED].join(", "), names.len() - NAMED));
     }
     let (last, others) = names.split_last()?;
-    Some(if others.is_empty() { (*last).to_owned() } else { format!("{} and {last}", others.join(", ")) })
+    Some(if others.is_empty() {
+        (*last).to_owned()
+    } else {
+        format!("{} and {last}", others.join(", "))
+    })
 }
 
 #[cfg(test)]
@@ -167,34 +174,61 @@ mod tests {
     fn changes_of_the_manifests_keep_the_tick_and_are_named_once() {
         let added = |what: &str| Qualifier::Added { what: what.into() };
         let without = || Qualifier::WithoutContainer { container: "stats".into() };
-        let scenarios = vec![passed(vec![added("password"), without()]), passed(vec![added("TLS"), added("policy"), without()])];
+        let scenarios = vec![
+            passed(vec![added("password"), without()]),
+            passed(vec![added("TLS"), added("policy"), without()]),
+        ];
         let verdict = Verdict { scenarios, ..Verdict::default() };
         let guarantee = &verdict.guarantees()[0];
         assert_eq!(guarantee.standing, Standing::Holds);
         assert_eq!(
             guarantee.qualifiers(),
-            ["in a variant with the password, TLS and policy that the run added", "without the container stats"]
+            [
+                "in a variant with the password, TLS and policy that the run added",
+                "without the container stats"
+            ]
         );
     }
 
     #[test]
     fn additions_and_removals_share_one_phrase() {
-        let changes = [(Kind::Removed, "environment"), (Kind::Added, "environment"), (Kind::Added, "password")];
-        let qualifiers = changes.map(|(kind, what)| Qualifier::of(&Assumption::new(kind, Effect::Helps, what, "")));
-        assert_eq!(phrases(&qualifiers), ["in a variant with the environment and password that the run changed"]);
+        let changes = [
+            (Kind::Removed, "environment"),
+            (Kind::Added, "environment"),
+            (Kind::Added, "password"),
+        ];
+        let qualifiers = changes
+            .map(|(kind, what)| Qualifier::of(&Assumption::new(kind, Effect::Helps, what, "")));
+        assert_eq!(
+            phrases(&qualifiers),
+            ["in a variant with the environment and password that the run changed"]
+        );
     }
 
     #[test]
     fn a_member_that_was_not_asked_leaves_a_part_also_in_json_and_the_released_type() {
-        let scenario =
-            passed(["a", "b", "c", "d", "e"].map(|name| Qualifier::NotAsked { member: name.into(), reason: "why".into() }).into());
-        let read: ScenarioResult = serde_json::from_value(serde_json::json!(scenario)).expect("a scenario");
+        let scenario = passed(
+            ["a", "b", "c", "d", "e"]
+                .map(|name| Qualifier::NotAsked { member: name.into(), reason: "why".into() })
+                .into(),
+        );
+        let read: ScenarioResult =
+            serde_json::from_value(serde_json::json!(scenario)).expect("a scenario");
         assert_eq!(read.qualifier_phrases(), ["not asked: a, b, c and 2 more"]);
-        let without_field = ScenarioResult::from_stored(ScenarioResult { qualifiers: Vec::new(), ..scenario.into_stored() });
+        let without_field = ScenarioResult::from_stored(ScenarioResult {
+            qualifiers: Vec::new(),
+            ..scenario.into_stored()
+        });
         for scenario in [read, without_field] {
             let verdict = Verdict { scenarios: vec![scenario], ..Verdict::default() };
-            assert_eq!((verdict.guarantees()[0].standing, verdict.is_fully_tested()), (Standing::HoldsInPart, false));
-            assert_eq!((verdict.exit(false).exit, verdict.exit(true).exit), (Exit::Conformant, Exit::Undecided));
+            assert_eq!(
+                (verdict.guarantees()[0].standing, verdict.is_fully_tested()),
+                (Standing::HoldsInPart, false)
+            );
+            assert_eq!(
+                (verdict.exit(false).exit, verdict.exit(true).exit),
+                (Exit::Conformant, Exit::Undecided)
+            );
         }
     }
 }

@@ -38,7 +38,12 @@ mod tests {
     #[rstest]
     #[case::tried_elsewhere(Event::PodDeleted, Fate::Keeps, Some(true), Exit::Conformant)]
     #[case::tried_nowhere(Event::PodDeleted, Fate::Keeps, None, Exit::Undecided)]
-    #[case::tried_only_on_another_redis(Event::PodDeleted, Fate::Keeps, Some(false), Exit::Undecided)]
+    #[case::tried_only_on_another_redis(
+        Event::PodDeleted,
+        Fate::Keeps,
+        Some(false),
+        Exit::Undecided
+    )]
     #[case::kept_here(Event::Rollout, Fate::Keeps, Some(false), Exit::Conformant)]
     #[case::lost_here(Event::Rollout, Fate::Loses, Some(false), Exit::Violated)]
     #[case::impossible_here(Event::Rollout, Fate::NotTried, Some(false), Exit::Undecided)]
@@ -50,8 +55,12 @@ mod tests {
     ) {
         let survival = Survival::sample(event, fate, None);
         let mut verdict = Verdict::of_events([survival.clone()]);
-        let redis = is_same_redis.map(|is_same| if is_same { survival.redis } else { "another".into() });
-        let elsewhere = redis.map(|redis| (verdict.scenarios[0].system.clone(), redis, Event::Rollout)).into_iter().collect();
+        let redis =
+            is_same_redis.map(|is_same| if is_same { survival.redis } else { "another".into() });
+        let elsewhere = redis
+            .map(|redis| (verdict.scenarios[0].system.clone(), redis, Event::Rollout))
+            .into_iter()
+            .collect();
         verdict.shard = Some(ShardScope { elsewhere, ..ShardScope::default() });
         assert_eq!(verdict.exit_with(false, &[Event::Rollout]).exit, exit, "by the flag");
         verdict.enforce(|_, _| Limits { require: vec![Event::Rollout], ..Limits::default() });
@@ -62,9 +71,16 @@ mod tests {
     #[case::by_the_split(true, Event::Rollout, Exit::Conformant)]
     #[case::with_an_event_that_no_shard_tries(true, Event::Failover, Exit::Undecided)]
     #[case::for_another_reason(false, Event::Rollout, Exit::Undecided)]
-    fn a_shard_without_scenarios_passes_only_if_others_have_them_all(#[case] is_empty: bool, #[case] required: Event, #[case] exit: Exit) {
+    fn a_shard_without_scenarios_passes_only_if_others_have_them_all(
+        #[case] is_empty: bool,
+        #[case] required: Event,
+        #[case] exit: Exit,
+    ) {
         let elsewhere = [("shop".to_owned(), "redis".to_owned(), Event::Rollout)].into();
-        let verdict = Verdict { shard: Some(ShardScope { is_empty, elsewhere, ..ShardScope::default() }), ..Verdict::default() };
+        let verdict = Verdict {
+            shard: Some(ShardScope { is_empty, elsewhere, ..ShardScope::default() }),
+            ..Verdict::default()
+        };
         assert_eq!(verdict.exit_with(false, &[required]).exit, exit);
     }
 }

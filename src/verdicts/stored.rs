@@ -10,8 +10,13 @@ impl ScenarioResult {
     /// Moves the gap into the findings.
     pub(crate) fn into_stored(mut self) -> Self {
         if let gap @ Some(_) = self.gap.take() {
-            let text = if gap == Some(Gap::InPart) { Vec::from_iter(self.not_asked()).join("; ") } else { self.first_line().to_owned() };
-            let finding = Finding::not_tested(self.guarantee.clone(), text, self.manifests.first().cloned());
+            let text = if gap == Some(Gap::InPart) {
+                Vec::from_iter(self.not_asked()).join("; ")
+            } else {
+                self.first_line().to_owned()
+            };
+            let finding =
+                Finding::not_tested(self.guarantee.clone(), text, self.manifests.first().cloned());
             self.findings.push(Finding { gap, ..finding });
         }
         self
@@ -19,7 +24,11 @@ impl ScenarioResult {
 
     /// Takes the gap out of the findings.
     pub(crate) fn from_stored(mut stored: Self) -> Self {
-        stored.gap = stored.findings.extract_if(.., |finding| finding.gap.is_some()).filter_map(|finding| finding.gap).last();
+        stored.gap = stored
+            .findings
+            .extract_if(.., |finding| finding.gap.is_some())
+            .filter_map(|finding| finding.gap)
+            .last();
         stored
     }
 }
@@ -37,10 +46,13 @@ impl<'de> Deserialize<'de> for ScenarioResult {
 }
 
 /// Reads the scenarios of a verdict. The oldest files mark a blocked one only by the prefix of its message.
-pub(super) fn scenarios<'de, D: Deserializer<'de>>(stored: D) -> Result<Vec<ScenarioResult>, D::Error> {
+pub(super) fn scenarios<'de, D: Deserializer<'de>>(
+    stored: D,
+) -> Result<Vec<ScenarioResult>, D::Error> {
     let mut scenarios = Vec::<ScenarioResult>::deserialize(stored)?;
     for scenario in &mut scenarios {
-        if matches!(&scenario.outcome, Outcome::Failed { message, .. } if message.starts_with(BLOCKED)) {
+        if matches!(&scenario.outcome, Outcome::Failed { message, .. } if message.starts_with(BLOCKED))
+        {
             scenario.gap = Some(Gap::Blocked);
         }
     }

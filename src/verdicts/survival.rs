@@ -180,12 +180,15 @@ impl Survival {
 
     /// Whether writes made before the event are lost. At an event on request, `lost` counts the others too.
     pub(crate) fn loses_earlier_writes(&self) -> bool {
-        self.fate == Fate::Loses && !(self.event.is_on_request() && self.lost_in_flight().is_some_and(|writes| writes.lost == self.lost))
+        self.fate == Fate::Loses
+            && !(self.event.is_on_request()
+                && self.lost_in_flight().is_some_and(|writes| writes.lost == self.lost))
     }
 
     /// Whether it fails `--require`: earlier writes are gone, or more later ones than the settings allow.
     pub(crate) fn loses(&self) -> bool {
-        self.fate >= Fate::Loses || self.lost_in_flight().is_some_and(|writes| writes.allowed_by.is_none())
+        self.fate >= Fate::Loses
+            || self.lost_in_flight().is_some_and(|writes| writes.allowed_by.is_none())
     }
 
     /// Why it does not prove that writes survive, although they did.
@@ -195,7 +198,8 @@ impl Survival {
 
     /// Whether the config file states a use that needs its data at this event.
     pub(super) fn must_keep_data(&self) -> bool {
-        let stated = self.details.purpose.as_ref().filter(|purpose| purpose.origin == Origin::Stated);
+        let stated =
+            self.details.purpose.as_ref().filter(|purpose| purpose.origin == Origin::Stated);
         let applies = !self.details.for_development && !self.event.changes_manifests();
         applies && stated.is_some_and(|purpose| purpose.kind != Use::Cache)
     }
@@ -207,8 +211,12 @@ impl Survival {
 
     /// Whether the outage ended only because the run removed the pod from its lost node. A Deployment does not wait for that.
     pub(crate) fn needed_forced_deletion(&self) -> bool {
-        let failed_over = self.details.failovers.iter().any(|failover| failover.new_master.is_some());
-        self.event == Event::NodeLost && self.redis.starts_with("StatefulSet ") && self.down_ms.is_some() && !failed_over
+        let failed_over =
+            self.details.failovers.iter().any(|failover| failover.new_master.is_some());
+        self.event == Event::NodeLost
+            && self.redis.starts_with("StatefulSet ")
+            && self.down_ms.is_some()
+            && !failed_over
     }
 }
 
@@ -267,7 +275,8 @@ impl Outcome<'_> {
     pub(crate) fn explained_by(&self, all: &[Reported]) -> Vec<usize> {
         let explains = |finding: &Finding| {
             finding.events.contains(&self.worst.event)
-                || finding.events.is_empty() && (finding.severity > Severity::Warning || self.worst.loses())
+                || finding.events.is_empty()
+                    && (finding.severity > Severity::Warning || self.worst.loses())
                 || finding.severity == Severity::Error
         };
         self.findings.iter().copied().filter(|&index| explains(&all[index].finding)).collect()
@@ -288,26 +297,45 @@ impl Verdict {
     /// Each Redis whose survival was tried, in the order of the run.
     #[must_use]
     pub fn survivals(&self) -> Vec<Survivals<'_>> {
-        self.survivals_in(self.scenarios.iter().map(|scenario| (&scenario.system, scenario.survival.as_deref())))
+        self.survivals_in(
+            self.scenarios.iter().map(|scenario| (&scenario.system, scenario.survival.as_deref())),
+        )
     }
 
     /// The same, borrowing the system and the record of each scenario from `records`.
-    pub(crate) fn survivals_in<'v>(&self, records: impl Iterator<Item = (&'v String, Option<&'v Survival>)>) -> Vec<Survivals<'v>> {
-        let rows = self.scenarios.iter().zip(records).filter_map(|(scenario, (system, survival))| Some((scenario, system, survival?)));
-        let (of_workers, of_events): (Vec<_>, Vec<_>) = rows.partition(|(_, _, survival)| survival.details.only_workers);
+    pub(crate) fn survivals_in<'v>(
+        &self,
+        records: impl Iterator<Item = (&'v String, Option<&'v Survival>)>,
+    ) -> Vec<Survivals<'v>> {
+        let rows = self
+            .scenarios
+            .iter()
+            .zip(records)
+            .filter_map(|(scenario, (system, survival))| Some((scenario, system, survival?)));
+        let (of_workers, of_events): (Vec<_>, Vec<_>) =
+            rows.partition(|(_, _, survival)| survival.details.only_workers);
         let mut all: Vec<Survivals<'v>> = Vec::new();
         let findings = self.findings();
         for (scenario, system, survival) in of_events.into_iter().chain(of_workers) {
             let same = |known: &Survivals<'_>| {
-                (known.system, known.redis, known.container) == (system.as_str(), survival.redis.as_str(), survival.container.as_str())
+                (known.system, known.redis, known.container)
+                    == (system.as_str(), survival.redis.as_str(), survival.container.as_str())
             };
             let at = all.iter().position(same).unwrap_or_else(|| {
                 let (redis, container) = (&survival.redis, &survival.container);
-                all.push(Survivals { system, redis, container, results: BTreeMap::new(), causes: Vec::new() });
+                all.push(Survivals {
+                    system,
+                    redis,
+                    container,
+                    results: BTreeMap::new(),
+                    causes: Vec::new(),
+                });
                 all.len() - 1
             });
             let own = self.findings_of(scenario);
-            let indices = own.iter().filter_map(|finding| findings.iter().position(|known| known.is(system, finding)));
+            let indices = own
+                .iter()
+                .filter_map(|finding| findings.iter().position(|known| known.is(system, finding)));
             all[at].take(survival, scenario.outcome.standing(), indices.collect());
         }
         all
@@ -325,10 +353,17 @@ impl Verdict {
         };
         let worst = |&event: &Event| {
             let shard = self.shard.as_ref().filter(|shard| shard.leaves_out_any(event));
-            let own = all.iter().filter(|redis| !shard.is_some_and(|shard| shard.leaves_out(redis.system, redis.redis, event)));
-            let own = own.filter(|redis| !redis.results.values().any(|result| result.worst.leaves_to_its_set(event)));
-            let fates = own.map(|redis| (redis.results.get(&event).map_or(Fate::NotTried, fate), redis.redis));
-            let (fate, redis) = fates.max_by_key(|(fate, _)| *fate).or(shard.is_none().then_some((Fate::NotTried, "")))?;
+            let own = all.iter().filter(|redis| {
+                !shard.is_some_and(|shard| shard.leaves_out(redis.system, redis.redis, event))
+            });
+            let own = own.filter(|redis| {
+                !redis.results.values().any(|result| result.worst.leaves_to_its_set(event))
+            });
+            let fates = own
+                .map(|redis| (redis.results.get(&event).map_or(Fate::NotTried, fate), redis.redis));
+            let (fate, redis) = fates
+                .max_by_key(|(fate, _)| *fate)
+                .or(shard.is_none().then_some((Fate::NotTried, "")))?;
             Some((event, fate, redis.to_owned()))
         };
         events.iter().filter_map(worst).collect()
@@ -358,11 +393,15 @@ impl<'v> Survivals<'v> {
             known.findings = findings;
             return known.details.add_workers(&survival.details.workers);
         }
-        let mut failovers = known.as_ref().map(|known| known.details.failovers.clone()).unwrap_or_default();
+        let mut failovers =
+            known.as_ref().map(|known| known.details.failovers.clone()).unwrap_or_default();
         failovers.extend(survival.details.failovers.iter().cloned());
         let outages = known.as_ref().and_then(|known| known.down_ms).max(survival.down_ms);
-        if let Some(known) = known.filter(|known| rank(known.worst, known.standing) >= rank(survival, standing)) {
-            (known.findings, known.down_ms, known.details.failovers) = (findings, known.down_ms.and(outages), failovers);
+        if let Some(known) =
+            known.filter(|known| rank(known.worst, known.standing) >= rank(survival, standing))
+        {
+            (known.findings, known.down_ms, known.details.failovers) =
+                (findings, known.down_ms.and(outages), failovers);
             return;
         }
         let numbers = survival.causes.iter().map(|cause| {
@@ -375,10 +414,28 @@ impl<'v> Survivals<'v> {
         let Survival { fate, acknowledged, lost, ref pods, .. } = *survival;
         let down_ms = survival.down_ms.and(outages);
         let (compose, reason) = (survival.compose.as_deref(), survival.reason.as_deref());
-        let details = Details { findings: Vec::new(), excerpts: BTreeMap::new(), failovers, ..survival.details.clone() };
+        let details = Details {
+            findings: Vec::new(),
+            excerpts: BTreeMap::new(),
+            failovers,
+            ..survival.details.clone()
+        };
         self.results.insert(
             survival.event,
-            Outcome { compose, fate, reason, acknowledged, lost, down_ms, causes, pods, details, findings, worst: survival, standing },
+            Outcome {
+                compose,
+                fate,
+                reason,
+                acknowledged,
+                lost,
+                down_ms,
+                causes,
+                pods,
+                details,
+                findings,
+                worst: survival,
+                standing,
+            },
         );
     }
 }
@@ -388,10 +445,19 @@ impl Verdict {
     /// A verdict for tests, in which the events with an error failed.
     pub(crate) fn of_events(all: impl IntoIterator<Item = Survival>) -> Self {
         let scenarios = all.into_iter().map(|survival| {
-            let error = survival.details.findings.iter().find(|finding| finding.severity == Severity::Error);
-            let outcome =
-                error.map_or(super::Outcome::Passed, |error| super::Outcome::Failed { step: String::new(), message: error.text.clone() });
-            ScenarioResult { survival: Some(Box::new(survival)), ..ScenarioResult::sample("GEN-1", outcome) }
+            let error = survival
+                .details
+                .findings
+                .iter()
+                .find(|finding| finding.severity == Severity::Error);
+            let outcome = error.map_or(super::Outcome::Passed, |error| super::Outcome::Failed {
+                step: String::new(),
+                message: error.text.clone(),
+            });
+            ScenarioResult {
+                survival: Some(Box::new(survival)),
+                ..ScenarioResult::sample("GEN-1", outcome)
+            }
         });
         Self { scenarios: scenarios.collect(), ..Self::default() }
     }
@@ -406,7 +472,12 @@ impl Survival {
     }
 
     pub(crate) fn losing_in_flight(mut self, allowed_by: Option<&str>) -> Self {
-        self.details.in_flight = Some(InFlight { acknowledged: 90, lost: 3, lost_ms: 12, allowed_by: allowed_by.map(str::to_owned) });
+        self.details.in_flight = Some(InFlight {
+            acknowledged: 90,
+            lost: 3,
+            lost_ms: 12,
+            allowed_by: allowed_by.map(str::to_owned),
+        });
         self
     }
 
@@ -423,7 +494,10 @@ impl Survival {
             acknowledged: 300,
             lost: if fate == Fate::Loses { 300 } else { 0 },
             down_ms: Some(412),
-            causes: cause.map(|text| Cause { text: text.into(), place: Some(place) }).into_iter().collect(),
+            causes: cause
+                .map(|text| Cause { text: text.into(), place: Some(place) })
+                .into_iter()
+                .collect(),
             pods: BTreeMap::from([("redis-0".into(), fate)]),
             details: Details::default(),
         }
@@ -463,7 +537,10 @@ mod tests {
         assert_eq!(json["results"]["node-lost"]["causes"], serde_json::json!([0]));
         assert_eq!(json["causes"][0]["file"], "redis.yaml");
         assert_eq!(json["causes"][0]["line"], 23);
-        assert_eq!(redis.causes[0].to_string(), "the data directory /data is an emptyDir (redis.yaml:23)");
+        assert_eq!(
+            redis.causes[0].to_string(),
+            "the data directory /data is an emptyDir (redis.yaml:23)"
+        );
     }
 
     #[test]

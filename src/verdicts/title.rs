@@ -40,10 +40,16 @@ impl Finding {
         }
         if self.id == "not-tested" {
             let title = format!("{} was not tested", self.subject);
-            return if is_title(&title) && !self.subject.is_empty() { title } else { "A part of the deployment was not tested".into() };
+            return if is_title(&title) && !self.subject.is_empty() {
+                title
+            } else {
+                "A part of the deployment was not tested".into()
+            };
         }
         match (self.severity, self.gap) {
-            (Severity::Error, Some(Gap::Blocked)) => "A fault keeps guarantees from being tested".into(),
+            (Severity::Error, Some(Gap::Blocked)) => {
+                "A fault keeps guarantees from being tested".into()
+            }
             _ if self.id == super::SURVIVAL => "Redis does not survive an event".into(),
             _ => self.id[..1].to_uppercase() + &self.id[1..].replace('-', " "),
         }
@@ -64,7 +70,10 @@ impl ScenarioResult {
         let (title, without_names) = match self.outcome {
             Outcome::Failed { .. } => return not_met(step, &self.promise, &self.guarantee),
             Outcome::Passed => return "A container does not start".into(),
-            Outcome::Broken { .. } => (format!("No verdict on whether {}", without_keyword(step)), "The test itself failed"),
+            Outcome::Broken { .. } => (
+                format!("No verdict on whether {}", without_keyword(step)),
+                "The test itself failed",
+            ),
             Outcome::Skipped { .. } | Outcome::Unsupported { .. } => {
                 (format!("Not tested: {}", self.scenario), "A scenario was not tested")
             }
@@ -76,8 +85,10 @@ impl ScenarioResult {
 
 /// The fallback for a violation. It names the step if that fits, or else the guarantee.
 pub(crate) fn not_met(step: &str, promise: &str, guarantee: &str) -> String {
-    let expectations = [without_keyword(step), promise].into_iter().filter(|expected| !expected.is_empty());
-    let title = expectations.map(|expected| format!("Not met: {expected}")).find(|title| is_title(title));
+    let expectations =
+        [without_keyword(step), promise].into_iter().filter(|expected| !expected.is_empty());
+    let title =
+        expectations.map(|expected| format!("Not met: {expected}")).find(|title| is_title(title));
     title.unwrap_or_else(|| format!("Not met: a step of {guarantee}"))
 }
 
@@ -93,15 +104,20 @@ fn first_title(texts: [Option<&str>; 2]) -> Option<String> {
 
 /// Whether the text can stand as a title.
 pub(crate) fn is_title(text: &str) -> bool {
-    let fits = text.chars().count() <= LONGEST_TITLE && text.split_whitespace().count() >= FEWEST_WORDS;
-    let has_whole_quotes = ['"', '`'].into_iter().all(|quote| text.matches(quote).count().is_multiple_of(2));
+    let fits =
+        text.chars().count() <= LONGEST_TITLE && text.split_whitespace().count() >= FEWEST_WORDS;
+    let has_whole_quotes =
+        ['"', '`'].into_iter().all(|quote| text.matches(quote).count().is_multiple_of(2));
     let is_prose = !has_log(text) && !text.split_whitespace().any(is_path);
     fits && has_whole_quotes && is_prose
 }
 
 fn has_log(text: &str) -> bool {
-    let has_long_quote = text.split('"').skip(1).step_by(2).any(|quote| quote.chars().count() > LONGEST_QUOTE);
-    has_long_quote || text.contains("***") || text.contains(|letter: char| letter.is_control() || matches!(letter, '{' | '…'))
+    let has_long_quote =
+        text.split('"').skip(1).step_by(2).any(|quote| quote.chars().count() > LONGEST_QUOTE);
+    has_long_quote
+        || text.contains("***")
+        || text.contains(|letter: char| letter.is_control() || matches!(letter, '{' | '…'))
 }
 
 /// `shop/redis` is the name of an object, and a URL that of a request.
@@ -112,14 +128,19 @@ fn is_path(word: &str) -> bool {
 
     let word = word.trim_matches(['"', '`', '(', ')', ',']).trim_end_matches('.');
     let name = word.split(':').next().unwrap_or_default();
-    let is_file = name.rsplit_once('.').is_some_and(|(_, extension)| FILE_TYPES.contains(&extension));
+    let is_file =
+        name.rsplit_once('.').is_some_and(|(_, extension)| FILE_TYPES.contains(&extension));
     is_file || word.starts_with(['/', '.']) || word.matches('/').count() > 1
 }
 
 /// The text with a capital letter, unless it may begin with a name.
 pub(crate) fn capitalized(text: &str) -> String {
     let first = text.split(' ').next().unwrap_or_default();
-    if OPENERS.split_whitespace().any(|opener| opener == first) { text[..1].to_uppercase() + &text[1..] } else { text.to_owned() }
+    if OPENERS.split_whitespace().any(|opener| opener == first) {
+        text[..1].to_uppercase() + &text[1..]
+    } else {
+        text.to_owned()
+    }
 }
 
 #[cfg(test)]
@@ -128,34 +149,74 @@ mod tests {
     use rstest::rstest;
 
     fn failed(step: &str, message: &str) -> ScenarioResult {
-        ScenarioResult::sample("A-1", Outcome::Failed { step: step.into(), message: message.into() })
+        ScenarioResult::sample(
+            "A-1",
+            Outcome::Failed { step: step.into(), message: message.into() },
+        )
     }
 
     #[rstest]
-    #[case::stated(Some("the claim has 1Gi, expected 10Gi"), "its size differs", "The claim has 1Gi, expected 10Gi")]
-    #[case::whole(None, "a pod with the label app: web is kept out\nmore", "A pod with the label app: web is kept out")]
-    #[case::never_cut(None, "a pod with the label app: web is kept out, at a.yaml:3", "Not met: the backup is whole")]
-    #[case::a_log(None, "Sentinel does not start: *** FATAL CONFIG", "Not met: the backup is whole")]
-    #[case::stated_with_a_path(Some("the files in /data are empty"), "the files are empty", "The files are empty")]
-    fn a_title_is_stated_or_a_whole_message_or_names_the_step(#[case] stated: Option<&str>, #[case] message: &str, #[case] expected: &str) {
-        let result = ScenarioResult { stated_title: stated.map(Into::into), ..failed("Then the backup is whole", message) };
+    #[case::stated(
+        Some("the claim has 1Gi, expected 10Gi"),
+        "its size differs",
+        "The claim has 1Gi, expected 10Gi"
+    )]
+    #[case::whole(
+        None,
+        "a pod with the label app: web is kept out\nmore",
+        "A pod with the label app: web is kept out"
+    )]
+    #[case::never_cut(
+        None,
+        "a pod with the label app: web is kept out, at a.yaml:3",
+        "Not met: the backup is whole"
+    )]
+    #[case::a_log(
+        None,
+        "Sentinel does not start: *** FATAL CONFIG",
+        "Not met: the backup is whole"
+    )]
+    #[case::stated_with_a_path(
+        Some("the files in /data are empty"),
+        "the files are empty",
+        "The files are empty"
+    )]
+    fn a_title_is_stated_or_a_whole_message_or_names_the_step(
+        #[case] stated: Option<&str>,
+        #[case] message: &str,
+        #[case] expected: &str,
+    ) {
+        let result = ScenarioResult {
+            stated_title: stated.map(Into::into),
+            ..failed("Then the backup is whole", message)
+        };
         assert_eq!(result.title(), expected);
     }
 
     #[test]
     fn a_step_with_a_path_leaves_the_fallback_to_its_guarantee() {
-        assert_eq!(failed("Then the file \"a.yaml\" is present", "no").title(), "Not met: A promise");
+        assert_eq!(
+            failed("Then the file \"a.yaml\" is present", "no").title(),
+            "Not met: A promise"
+        );
     }
 
     #[test]
     fn a_step_without_a_verdict_is_named() {
-        let broken = Outcome::Broken { step: "Then the answer is 3".into(), message: "see a.yaml".into() };
-        assert_eq!(ScenarioResult::sample("A-1", broken).title(), "No verdict on whether the answer is 3");
+        let broken =
+            Outcome::Broken { step: "Then the answer is 3".into(), message: "see a.yaml".into() };
+        assert_eq!(
+            ScenarioResult::sample("A-1", broken).title(),
+            "No verdict on whether the answer is 3"
+        );
     }
 
     #[test]
     fn the_title_of_a_step_makes_no_finding_one_of_a_rule() {
-        let titled = |id| Finding { title: Some("No budget is set".into()), ..Finding::warning(id, String::new(), String::new(), None) };
+        let titled = |id| Finding {
+            title: Some("No budget is set".into()),
+            ..Finding::warning(id, String::new(), String::new(), None)
+        };
         assert_eq!(["no-budget", "HA-11"].map(|id| titled(id).is_of_rule()), [true, false]);
     }
 

@@ -11,8 +11,9 @@ impl Verdict {
     /// Adds a row that was not tried for each event of the system. Rows that only say that it has no Redis go.
     pub(crate) fn add_untested(&mut self, system: &str, untested: &[Untested]) {
         let events = self.events().filter(|(scenario, _)| scenario.system == system);
-        let mut samples: BTreeMap<_, _> =
-            events.map(|(scenario, survival)| (survival.event, (scenario.clone(), survival.clone()))).collect();
+        let mut samples: BTreeMap<_, _> = events
+            .map(|(scenario, survival)| (survival.event, (scenario.clone(), survival.clone())))
+            .collect();
         if samples.keys().any(|event| event.spec().needs == Needs::Any) {
             samples.retain(|event, _| event.spec().needs == Needs::Any);
         }
@@ -20,9 +21,13 @@ impl Verdict {
             if samples.is_empty() {
                 self.remarks.push(format!("{place}: {subject} was not tested: {reason}"));
             }
-            let is_without_redis = |scenario: &ScenarioResult| scenario.survival.as_ref().is_some_and(|survival| survival.redis.is_empty());
+            let is_without_redis = |scenario: &ScenarioResult| {
+                scenario.survival.as_ref().is_some_and(|survival| survival.redis.is_empty())
+            };
             self.scenarios.retain(|scenario| {
-                scenario.system != system || !is_without_redis(scenario) || !matches!(scenario.outcome, Outcome::Skipped { .. })
+                scenario.system != system
+                    || !is_without_redis(scenario)
+                    || !matches!(scenario.outcome, Outcome::Skipped { .. })
             });
             self.scenarios.extend(samples.values().map(|(scenario, survival)| ScenarioResult {
                 scenario: format!("{} — {subject}", survival.event.words()),

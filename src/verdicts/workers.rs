@@ -18,7 +18,13 @@ pub(crate) struct WorkerResult {
 
 impl fmt::Display for WorkerResult {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}  {} ({})", self.workload.rsplit('/').next().unwrap_or_default(), self.listens, self.fault)
+        write!(
+            f,
+            "{}  {} ({})",
+            self.workload.rsplit('/').next().unwrap_or_default(),
+            self.listens,
+            self.fault
+        )
     }
 }
 
@@ -28,16 +34,31 @@ impl Verdict {
     pub(crate) fn excuse_other_applications(&mut self, are_named: bool) {
         let mut tested = BTreeSet::new();
         for (scenario, row) in self.rows() {
-            let results = row.details.workers.iter().filter(|result| result.listens.verdict().is_some());
-            tested.extend(results.map(|result| (scenario.system.clone(), row.redis.clone(), result.workload.clone())));
+            let results =
+                row.details.workers.iter().filter(|result| result.listens.verdict().is_some());
+            tested.extend(results.map(|result| {
+                (scenario.system.clone(), row.redis.clone(), result.workload.clone())
+            }));
         }
         for scenario in &mut self.scenarios {
             let Some(row) = scenario.survival.as_deref_mut() else { continue };
-            for result in row.details.workers.iter().filter(|result| matches!(result.listens, Listens::NoWorker { .. })) {
+            for result in row
+                .details
+                .workers
+                .iter()
+                .filter(|result| matches!(result.listens, Listens::NoWorker { .. }))
+            {
                 // It is a worker after all if it listened to this Redis before another fault.
-                let is_excused = !tested.contains(&(scenario.system.clone(), row.redis.clone(), result.workload.clone()))
-                    && tested.iter().any(|(system, _, other)| *system == scenario.system && (!are_named || *other == result.workload));
-                row.details.findings.retain(|finding| !is_excused || finding.subject != result.workload);
+                let is_excused = !tested.contains(&(
+                    scenario.system.clone(),
+                    row.redis.clone(),
+                    result.workload.clone(),
+                )) && tested.iter().any(|(system, _, other)| {
+                    *system == scenario.system && (!are_named || *other == result.workload)
+                });
+                row.details
+                    .findings
+                    .retain(|finding| !is_excused || finding.subject != result.workload);
                 if matches!(scenario.outcome, Outcome::Skipped { .. })
                     && row.details.findings.iter().all(|found| found.id != WORKER_NOT_TESTED)
                 {

@@ -15,7 +15,8 @@ pub(crate) fn run(arguments: &[&str]) -> (Option<i32>, Value) {
         .output()
         .expect("the program");
     let stderr = String::from_utf8_lossy(&output.stderr);
-    let report = serde_json::from_slice(&output.stdout).unwrap_or_else(|error| panic!("{arguments:?} gives no report ({error}): {stderr}"));
+    let report = serde_json::from_slice(&output.stdout)
+        .unwrap_or_else(|error| panic!("{arguments:?} gives no report ({error}): {stderr}"));
     println!("{arguments:?} ends with {:?}; its evidence is in {EVIDENCE}", output.status.code());
     (output.status.code(), report)
 }
@@ -23,11 +24,20 @@ pub(crate) fn run(arguments: &[&str]) -> (Option<i32>, Value) {
 /// Asserts that the example manifests follow every recommendation of the documents but one.
 pub(crate) fn have_one_warning_on(target: &str) {
     // More Redis at once keep both processors of a small machine busy, and Sentinels waiting.
-    let (code, report) = run(&["verify", "mcp", "agentsmith", "aikernel", "--target", target, "--jobs", "12"]);
-    assert_eq!((code, report["run"]["target"].as_str()), (Some(0), Some(target)), "{}", report["exit"]);
+    let (code, report) =
+        run(&["verify", "mcp", "agentsmith", "aikernel", "--target", target, "--jobs", "12"]);
+    assert_eq!(
+        (code, report["run"]["target"].as_str()),
+        (Some(0), Some(target)),
+        "{}",
+        report["exit"]
+    );
     let findings = report["findings"].as_array().expect("findings").iter();
-    let warnings: Vec<String> = findings.map(|finding| format!("{} {}", finding["id"], finding["text"])).collect();
+    let warnings: Vec<String> =
+        findings.map(|finding| format!("{} {}", finding["id"], finding["text"])).collect();
     let expected = [("HA-14", "placeholder")];
-    let is_there = |(id, text): &(&str, &str)| warnings.iter().any(|warning| warning.contains(id) && warning.contains(text));
+    let is_there = |(id, text): &(&str, &str)| {
+        warnings.iter().any(|warning| warning.contains(id) && warning.contains(text))
+    };
     assert!(warnings.len() == expected.len() && expected.iter().all(is_there), "{warnings:#?}");
 }

@@ -44,7 +44,10 @@ fn program_with_image() -> Command {
     static LOADED: Once = Once::new();
     let with_cache = || {
         let mut program = program();
-        program.env_remove("REDIS_CONFORMANCE_WITHOUT_REGISTRY").env("XDG_CACHE_HOME", SCRATCH).env("DOCKER_HOST", "unix:///dev/null");
+        program
+            .env_remove("REDIS_CONFORMANCE_WITHOUT_REGISTRY")
+            .env("XDG_CACHE_HOME", SCRATCH)
+            .env("DOCKER_HOST", "unix:///dev/null");
         program
     };
     LOADED.call_once(|| {
@@ -58,25 +61,39 @@ fn program_with_image() -> Command {
 
 fn copy_of(system: &str) -> TempDir {
     let copy = tempfile::tempdir().expect("a folder");
-    succeed(Command::new("cp").arg("-r").arg(format!("{ROOT}/fixtures/independent/{system}/.")).arg(copy.path()));
+    succeed(
+        Command::new("cp")
+            .arg("-r")
+            .arg(format!("{ROOT}/fixtures/independent/{system}/."))
+            .arg(copy.path()),
+    );
     copy
 }
 
 fn verify(system: &str, repository: &TempDir, arguments: &[&str]) -> Value {
     let mut program = if system == "mcp" { program_with_image() } else { program() };
-    program.args(["verify", system, "--format", "json", "--evidence", &format!("{SCRATCH}/evidence")]).args(arguments);
+    program
+        .args(["verify", system, "--format", "json", "--evidence", &format!("{SCRATCH}/evidence")])
+        .args(arguments);
     let output = program.current_dir(repository).output().expect("the program");
-    serde_json::from_slice(&output.stdout).unwrap_or_else(|error| panic!("{error}: {}", String::from_utf8_lossy(&output.stderr)))
+    serde_json::from_slice(&output.stdout)
+        .unwrap_or_else(|error| panic!("{error}: {}", String::from_utf8_lossy(&output.stderr)))
 }
 
 /// Asserts that nothing failed but the cache document's own restore, and returns the guarantees that do not hold.
 fn undecided(report: &Value) -> Vec<&str> {
     for (id, scenarios) in report::outcomes(report) {
-        let mut failed = scenarios.iter().filter(|(outcome, _)| outcome == "failed" || outcome == "broken");
-        assert!(failed.all(|(_, words)| id == "HA-21" && words.contains("restores nothing")), "{id}: {scenarios:#?}");
+        let mut failed =
+            scenarios.iter().filter(|(outcome, _)| outcome == "failed" || outcome == "broken");
+        assert!(
+            failed.all(|(_, words)| id == "HA-21" && words.contains("restores nothing")),
+            "{id}: {scenarios:#?}"
+        );
     }
     let guarantees = report["guarantees"].as_array().expect("guarantees").iter();
-    let open = guarantees.filter(|guarantee| !matches!(guarantee["standing"].as_str(), Some("holds" | "holds-in-part")));
+    let open = guarantees.filter(|guarantee| {
+        !matches!(guarantee["standing"].as_str(), Some("holds" | "holds-in-part"))
+    });
     open.filter_map(|guarantee| guarantee["id"].as_str()).collect()
 }
 
@@ -101,18 +118,27 @@ fn a_whole_system_violates_only_what_its_document_gets_wrong(
 fn tenants_reload_without_any_config_and_the_report_asks_for_the_rest() {
     let _alone = alone();
     let copy = copy_of("mcp");
-    fs::write(copy.path().join("redis-conformance.yaml"), "registries: {offline: true}").expect("written");
+    fs::write(copy.path().join("redis-conformance.yaml"), "registries: {offline: true}")
+        .expect("written");
     let policy = copy.path().join("k8s/redis-networkpolicy.yaml");
-    fs::write(&policy, fs::read_to_string(&policy).expect("the policy") + DEFAULT_DENY).expect("written");
+    fs::write(&policy, fs::read_to_string(&policy).expect("the policy") + DEFAULT_DENY)
+        .expect("written");
     let tags = "@MCP-P9 or @MCP-P11 or @MCP-R1 or @MCP-R2 or @MCP-S2 or @MCP-S4 or @MCP-S6";
     let report = verify("mcp", &copy, &["--manifests", ".", "--tags", tags]);
     let outcomes = report::outcomes(&report);
     assert_eq!((undecided(&report), outcomes.len()), (vec!["MCP-P11", "MCP-S4", "MCP-S6"], 7));
     assert!(!report.to_string().contains("\"mcp-server\""), "our example server ran: {report:#}");
-    let (_, lines) = outcomes["MCP-S4"][0].1.split_once("redis-conformance.yaml:\n").expect("lines for the config file");
+    let (_, lines) = outcomes["MCP-S4"][0]
+        .1
+        .split_once("redis-conformance.yaml:\n")
+        .expect("lines for the config file");
     fs::write(copy.path().join("pasted.yaml"), lines).expect("written");
-    let pasted = redis_conformance::config::Config::read(&copy.path().join("pasted.yaml")).expect("a valid config file");
-    assert_eq!(pasted.mcp.values().map(|server| server.environment.is_empty()).collect::<Vec<_>>(), [false, false]);
+    let pasted = redis_conformance::config::Config::read(&copy.path().join("pasted.yaml"))
+        .expect("a valid config file");
+    assert_eq!(
+        pasted.mcp.values().map(|server| server.environment.is_empty()).collect::<Vec<_>>(),
+        [false, false]
+    );
 }
 
 #[test]
@@ -120,8 +146,11 @@ fn tenants_reload_without_any_config_and_the_report_asks_for_the_rest() {
 fn a_cache_without_overlays_or_runbooks_is_held_to_the_document() {
     let _alone = alone();
     let tags = "@HA-3 or @HA-18 or @HA-21 or @HA-25";
-    let report =
-        verify("aikernel", &copy_of("aikernel"), &["--manifests", "infrastructure/kubernetes/redis", "--tags", tags, "--jobs", "9"]);
+    let report = verify(
+        "aikernel",
+        &copy_of("aikernel"),
+        &["--manifests", "infrastructure/kubernetes/redis", "--tags", tags, "--jobs", "9"],
+    );
     assert_eq!((undecided(&report), report::outcomes(&report).len()), (vec!["HA-21"], 4));
     assert_eq!(warnings(&report), ["HA-21 redis-configmap.yaml:13"]);
 }
@@ -130,23 +159,45 @@ fn a_cache_without_overlays_or_runbooks_is_held_to_the_document() {
 #[ignore = "slow: runs Sentinels"]
 fn a_cache_without_overlays_is_warned_of_its_quorum_and_budget_after_scaling() {
     let _alone = alone();
-    let report = verify("aikernel", &copy_of("aikernel"), &["--manifests", "infrastructure/kubernetes/redis", "--guarantee", "HA-20"]);
-    assert_eq!(warnings(&report), ["HA-20 start-sentinel.sh:10", "HA-20 redis-pdb.yaml:7", "HA-20 start-sentinel.sh:14"]);
+    let report = verify(
+        "aikernel",
+        &copy_of("aikernel"),
+        &["--manifests", "infrastructure/kubernetes/redis", "--guarantee", "HA-20"],
+    );
+    assert_eq!(
+        warnings(&report),
+        ["HA-20 start-sentinel.sh:10", "HA-20 redis-pdb.yaml:7", "HA-20 start-sentinel.sh:14"]
+    );
 }
 
 #[rstest]
 #[case::never_reconnects("never-reconnects", "MCP-S7", "a new tenant is not in Redis")]
 #[case::does_not_load("does-not-load-at-start", "MCP-R2", "did not load")]
-#[case::ignores_a_failed_write("ignores-failed-write", "MCP-S5", "reports success although Redis has not stored")]
+#[case::ignores_a_failed_write(
+    "ignores-failed-write",
+    "MCP-S5",
+    "reports success although Redis has not stored"
+)]
 #[ignore = "slow: runs a whole system"]
-fn a_planted_fault_violates_its_guarantee(#[case] fault: &str, #[case] id: &str, #[case] reason: &str) {
+fn a_planted_fault_violates_its_guarantee(
+    #[case] fault: &str,
+    #[case] id: &str,
+    #[case] reason: &str,
+) {
     let _alone = alone();
     let copy = copy_of("mcp");
-    succeed(Command::new("patch").args(["-p1", "-i", &format!("faults/{fault}.diff")]).current_dir(&copy));
+    succeed(
+        Command::new("patch")
+            .args(["-p1", "-i", &format!("faults/{fault}.diff")])
+            .current_dir(&copy),
+    );
     fs::write(copy.path().join("kustomization.yaml"), MOUNT_SOURCE).expect("written");
     let report = verify("mcp", &copy, &["--manifests", ".", "--guarantee", id]);
     let scenarios = &report::outcomes(&report)[id];
-    assert!(scenarios.iter().all(|(outcome, words)| outcome == "passed" || words.contains(reason)), "{scenarios:#?}");
+    assert!(
+        scenarios.iter().all(|(outcome, words)| outcome == "passed" || words.contains(reason)),
+        "{scenarios:#?}"
+    );
     assert_eq!(report["exit"]["code"], 1, "{scenarios:#?}");
 }
 
@@ -154,19 +205,30 @@ fn a_planted_fault_violates_its_guarantee(#[case] fault: &str, #[case] id: &str,
 fn faults_found(system: &str, copy: &TempDir) -> (Vec<String>, Vec<String>) {
     let (manifests, tags) = match system {
         "mcp" => ("k8s", "@MCP-P9 or @MCP-P10 or @MCP-P11 or @MCP-S1 or @MCP-S3 or @MCP-S8"),
-        _ => ("infrastructure/kubernetes/redis", "@HA-1 or @HA-3 or @HA-14 or @HA-15 or @HA-16 or @HA-17 or @HA-18"),
+        _ => (
+            "infrastructure/kubernetes/redis",
+            "@HA-1 or @HA-3 or @HA-14 or @HA-15 or @HA-16 or @HA-17 or @HA-18",
+        ),
     };
     let report = verify(system, copy, &["--manifests", manifests, "--tags", tags]);
     let guarantees = report["guarantees"].as_array().expect("guarantees").iter();
-    let scenarios = guarantees.flat_map(|guarantee| guarantee["scenarios"].as_array().expect("scenarios"));
-    let failed = scenarios.filter(|scenario| scenario["outcome"] == "failed" || scenario["outcome"] == "broken");
-    let mut violated: Vec<String> = failed.map(|scenario| located(&scenario["guarantee"], &scenario["manifests"][0])).collect();
+    let scenarios =
+        guarantees.flat_map(|guarantee| guarantee["scenarios"].as_array().expect("scenarios"));
+    let failed = scenarios
+        .filter(|scenario| scenario["outcome"] == "failed" || scenario["outcome"] == "broken");
+    let mut violated: Vec<String> =
+        failed.map(|scenario| located(&scenario["guarantee"], &scenario["manifests"][0])).collect();
     violated.dedup();
     (violated, warnings(&report))
 }
 
 fn warnings(report: &Value) -> Vec<String> {
-    report["findings"].as_array().expect("findings").iter().map(|finding| located(&finding["id"], finding)).collect()
+    report["findings"]
+        .as_array()
+        .expect("findings")
+        .iter()
+        .map(|finding| located(&finding["id"], finding))
+        .collect()
 }
 
 fn located(id: &Value, place: &Value) -> String {
@@ -195,7 +257,11 @@ fn a_planted_fault_violates_or_warns_at_its_line(
 ) {
     let _alone = alone();
     let copy = copy_of(system);
-    succeed(Command::new("patch").args(["-p1", "-i", &format!("faults/{fault}.diff")]).current_dir(&copy));
+    succeed(
+        Command::new("patch")
+            .args(["-p1", "-i", &format!("faults/{fault}.diff")])
+            .current_dir(&copy),
+    );
     let (violated, warnings) = faults_found(system, &copy);
     assert_eq!(violated, Vec::from_iter(is_violation.then_some(expected)), "{warnings:?}");
     assert!(is_violation || warnings.iter().any(|warning| warning == expected), "{warnings:?}");
@@ -206,12 +272,33 @@ fn a_planted_fault_violates_or_warns_at_its_line(
 fn an_alert_that_cannot_fire_is_a_warning_and_no_plain_tick() {
     let _alone = alone();
     let copy = copy_of("aikernel");
-    succeed(Command::new("patch").args(["-p1", "-i", "faults/alert-hidden-by-another.diff"]).current_dir(&copy));
-    let arguments = ["verify", "aikernel", "--manifests", "infrastructure/kubernetes/redis", "--tags", "@HA-17 and not @shared"];
-    let output = program().args(arguments).args(["--report", "json=report.json"]).current_dir(&copy).output().expect("the program");
+    succeed(
+        Command::new("patch")
+            .args(["-p1", "-i", "faults/alert-hidden-by-another.diff"])
+            .current_dir(&copy),
+    );
+    let arguments = [
+        "verify",
+        "aikernel",
+        "--manifests",
+        "infrastructure/kubernetes/redis",
+        "--tags",
+        "@HA-17 and not @shared",
+    ];
+    let output = program()
+        .args(arguments)
+        .args(["--report", "json=report.json"])
+        .current_dir(&copy)
+        .output()
+        .expect("the program");
     let text = String::from_utf8_lossy(&output.stdout);
-    assert!(output.status.success() && text.contains("⚠ HA-17") && text.contains("warning[HA-17]"), "{text}");
-    let report = serde_json::from_slice(&fs::read(copy.path().join("report.json")).expect("a report")).expect("JSON");
+    assert!(
+        output.status.success() && text.contains("⚠ HA-17") && text.contains("warning[HA-17]"),
+        "{text}"
+    );
+    let report =
+        serde_json::from_slice(&fs::read(copy.path().join("report.json")).expect("a report"))
+            .expect("JSON");
     assert_eq!(warnings(&report), ["HA-17 redis-alerts.yaml:41"]);
 }
 
@@ -220,6 +307,10 @@ fn an_alert_that_cannot_fire_is_a_warning_and_no_plain_tick() {
 fn the_example_of_the_manual_runs_the_python_server() {
     let _alone = alone();
     let copy = copy_of("mcp");
-    let wrong = try_page(Path::new("docs/guarantees/mcp-servers.md"), copy.path(), Some(&program_with_image()));
+    let wrong = try_page(
+        Path::new("docs/guarantees/mcp-servers.md"),
+        copy.path(),
+        Some(&program_with_image()),
+    );
     assert!(wrong.is_empty(), "{}", wrong.join("\n\n"));
 }

@@ -12,29 +12,45 @@ const PROBE: &str = "          readinessProbe:";
 fn verify(changes: &[(&str, &str)], arguments: &str) -> (Option<i32>, Value) {
     let _alone = alone();
     let folder = tempfile::tempdir().expect("a folder");
-    let manifests = changes.iter().fold(CONTROL.to_owned(), |text, (from, to)| text.replace(from, to));
+    let manifests =
+        changes.iter().fold(CONTROL.to_owned(), |text, (from, to)| text.replace(from, to));
     fs::write(folder.path().join("redis.yaml"), manifests).expect("written");
     let mut program = Command::new(env!("CARGO_BIN_EXE_redis-conformance"));
-    let output = program.args(["verify", "redis.yaml", "--format", "json"]).args(arguments.split(' ')).current_dir(folder.path()).output();
+    let output = program
+        .args(["verify", "redis.yaml", "--format", "json"])
+        .args(arguments.split(' '))
+        .current_dir(folder.path())
+        .output();
     let output = output.expect("the program");
     (output.status.code(), serde_json::from_slice(&output.stdout).unwrap_or_default())
 }
 
 /// Severity, basis and id of each finding.
 fn findings(report: &Value) -> Vec<String> {
-    let words = |finding: &Value| ["severity", "basis", "id"].map(|key| finding[key].as_str().unwrap_or_default()).join(" ");
+    let words = |finding: &Value| {
+        ["severity", "basis", "id"].map(|key| finding[key].as_str().unwrap_or_default()).join(" ")
+    };
     report["findings"].as_array().into_iter().flatten().map(words).collect()
 }
 
 #[test]
 #[ignore = "slow: fills the memory"]
 fn a_healthy_redis_keeps_every_write_and_each_fault_is_proven() {
-    let (exit, report) = verify(&[("64mb", "16mb")], "--event power-cut,memory-full,disk-full,restart-at-capacity --require power-cut");
+    let (exit, report) = verify(
+        &[("64mb", "16mb")],
+        "--event power-cut,memory-full,disk-full,restart-at-capacity --require power-cut",
+    );
     assert_eq!((exit, findings(&report)), (Some(0), Vec::new()), "{report:#}");
     let results = &report["survival"][0]["results"];
     let measured = |event: &str, field: &str| &results[event]["capacity"][field];
-    assert!(results.as_object().expect("results").values().all(|result| result["fate"] == "keeps"), "{results:#}");
-    assert_eq!(json!([measured("memory-full", "when_full"), measured("disk-full", "when_full")]), json!(["refuses", "ends"]));
+    assert!(
+        results.as_object().expect("results").values().all(|result| result["fate"] == "keeps"),
+        "{results:#}"
+    );
+    assert_eq!(
+        json!([measured("memory-full", "when_full"), measured("disk-full", "when_full")]),
+        json!(["refuses", "ends"])
+    );
     for (event, field) in [
         ("power-cut", "dropped_bytes"),
         ("memory-full", "peak_memory_bytes"),
@@ -67,7 +83,12 @@ fn a_healthy_redis_keeps_every_write_and_each_fault_is_proven() {
     "warning observed probe-kills-on-full-volume"
 )]
 #[case::too_small_a_budget(&[], "--event memory-full --data-budget 1MiB", 4, "untested observed not-tested")]
-fn each_limit_has_its_finding(#[case] changes: &[(&str, &str)], #[case] arguments: &str, #[case] code: i32, #[case] finding: &str) {
+fn each_limit_has_its_finding(
+    #[case] changes: &[(&str, &str)],
+    #[case] arguments: &str,
+    #[case] code: i32,
+    #[case] finding: &str,
+) {
     let (exit, report) = verify(changes, arguments);
     let mut found = findings(&report);
     // Another event's rule may predict the same fault.
@@ -79,18 +100,35 @@ fn each_limit_has_its_finding(#[case] changes: &[(&str, &str)], #[case] argument
 #[ignore = "slow: one more power cut"]
 fn a_power_cut_with_no_write_to_lose_gives_no_verdict() {
     let await_clients = "until [ 0$(redis-cli dbsize) -gt 165 ]; do sleep 0.1; done";
-    let refuse_writes = format!("({await_clients}; mkdir /data/once && redis-cli config set min-replicas-to-write 1) >/dev/null 2>&1 &");
-    let hook = format!("          lifecycle: {{postStart: {{exec: {{command: [sh, -c, '{refuse_writes}']}}}}}}\n{PROBE}");
-    let (exit, report) = verify(&[("\"always\"", "everysec"), (PROBE, &hook)], "--event power-cut --require power-cut");
-    assert!(exit == Some(3) && report.to_string().contains("no write after its last sync"), "{report:#}");
+    let refuse_writes = format!(
+        "({await_clients}; mkdir /data/once && redis-cli config set min-replicas-to-write 1) >/dev/null 2>&1 &"
+    );
+    let hook = format!(
+        "          lifecycle: {{postStart: {{exec: {{command: [sh, -c, '{refuse_writes}']}}}}}}\n{PROBE}"
+    );
+    let (exit, report) = verify(
+        &[("\"always\"", "everysec"), (PROBE, &hook)],
+        "--event power-cut --require power-cut",
+    );
+    assert!(
+        exit == Some(3) && report.to_string().contains("no write after its last sync"),
+        "{report:#}"
+    );
 }
 
 #[test]
 #[ignore = "slow: runs every default event"]
 fn a_default_run_names_the_events_that_it_left_out_and_predicts_them() {
     let (exit, report) = verify(&[("256Mi", "64Mi")], "--no-config-limits");
-    assert_eq!((exit, findings(&report)), (Some(0), vec!["warning predicted out-of-memory".to_owned()]), "{report:#}");
-    assert_eq!(report["not_run"], json!(["power-cut", "memory-full", "disk-full", "restart-at-capacity"]));
+    assert_eq!(
+        (exit, findings(&report)),
+        (Some(0), vec!["warning predicted out-of-memory".to_owned()]),
+        "{report:#}"
+    );
+    assert_eq!(
+        report["not_run"],
+        json!(["power-cut", "memory-full", "disk-full", "restart-at-capacity"])
+    );
 }
 
 #[rstest]

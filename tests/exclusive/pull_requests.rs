@@ -53,17 +53,25 @@ impl Repository {
 
     /// Fails if nothing has changed.
     fn commit(&self) {
-        self.shell("git add -A && git -c user.name=test -c user.email=test@example.org commit -qm change");
+        self.shell(
+            "git add -A && git -c user.name=test -c user.email=test@example.org commit -qm change",
+        );
     }
 
     /// The JSON report on the last commit.
     fn gate(&self, label: &str, arguments: &[&str]) -> Value {
         let began = Instant::now();
         let mut gate = Command::new(env!("CARGO_BIN_EXE_redis-conformance"));
-        gate.args(["gate", "--base", "HEAD~", "--format", "json", "--evidence", "../evidence"]).args(arguments);
-        let output = gate.current_dir(self.root()).env("XDG_CACHE_HOME", self.folder.path().join("cache")).output().expect("it starts");
+        gate.args(["gate", "--base", "HEAD~", "--format", "json", "--evidence", "../evidence"])
+            .args(arguments);
+        let output = gate
+            .current_dir(self.root())
+            .env("XDG_CACHE_HOME", self.folder.path().join("cache"))
+            .output()
+            .expect("it starts");
 
-        let report: Value = serde_json::from_slice(&output.stdout).unwrap_or_else(|error| panic!("{error}: {output:?}"));
+        let report: Value = serde_json::from_slice(&output.stdout)
+            .unwrap_or_else(|error| panic!("{error}: {output:?}"));
         println!("{label} {arguments:?}, {} s: {}", began.elapsed().as_secs(), report["exit"]);
         report
     }
@@ -73,7 +81,9 @@ impl Repository {
         let mut all = Vec::new();
         let mut open = vec![self.tree()];
         while let Some(folder) = open.pop() {
-            let entries = fs::read_dir(&folder).expect("a folder").map(|entry| entry.expect("an entry").path());
+            let entries = fs::read_dir(&folder)
+                .expect("a folder")
+                .map(|entry| entry.expect("an entry").path());
             open.extend(entries.filter(|path| path.is_dir() && !path.ends_with("base")));
             if folder.join("kustomization.yaml").is_file() {
                 all.push((folder.clone(), ManifestSet::load(&folder).await.expect("manifests")));
@@ -98,7 +108,8 @@ impl Repository {
             }
             Change::File { name, from, to } => {
                 let file = self.tree().join(name);
-                fs::write(&file, fs::read_to_string(&file).expect("a file").replace(from, to)).expect("written");
+                fs::write(&file, fs::read_to_string(&file).expect("a file").replace(from, to))
+                    .expect("written");
             }
             _ => panic!("{} is no mutant of the manifests", mutant.name),
         }
@@ -107,7 +118,8 @@ impl Repository {
 }
 
 fn write_rendered(folder: &Path, set: &ManifestSet) {
-    let documents: Vec<String> = set.objects.iter().map(|object| format!("---\n{:#}\n", object.json)).collect();
+    let documents: Vec<String> =
+        set.objects.iter().map(|object| format!("---\n{:#}\n", object.json)).collect();
     fs::write(folder.join("rendered.yaml"), documents.concat()).expect("written");
     fs::write(folder.join("kustomization.yaml"), "resources: [rendered.yaml]\n").expect("written");
 }
@@ -122,7 +134,10 @@ fn first_mutants(prefix: &str, kustomizations: &[(PathBuf, ManifestSet)]) -> Vec
         _ => false,
     };
     let chosen = env::var("GUARANTEES").ok();
-    let is_chosen = |id: &str| id.starts_with(prefix) && chosen.as_ref().is_none_or(|ids| ids.split(',').any(|one| one == id));
+    let is_chosen = |id: &str| {
+        id.starts_with(prefix)
+            && chosen.as_ref().is_none_or(|ids| ids.split(',').any(|one| one == id))
+    };
 
     let mut guarantees = BTreeSet::new();
     let all = mutants::all().filter(|mutant| is_chosen(mutant.guarantee)).filter(changes_a_file);
@@ -130,11 +145,19 @@ fn first_mutants(prefix: &str, kustomizations: &[(PathBuf, ManifestSet)]) -> Vec
 }
 
 fn is_worse(report: &Value, guarantee: &str) -> bool {
-    report["changes"].as_array().expect("changes").iter().any(|change| change["subject"] == guarantee && change["turn"] == "worse")
+    report["changes"]
+        .as_array()
+        .expect("changes")
+        .iter()
+        .any(|change| change["subject"] == guarantee && change["turn"] == "worse")
 }
 
 fn is_not_run(report: &Value, guarantee: &str) -> bool {
-    let guarantees = report["not_run"].as_array().into_iter().flatten().filter_map(|system| system["guarantees"].as_array());
+    let guarantees = report["not_run"]
+        .as_array()
+        .into_iter()
+        .flatten()
+        .filter_map(|system| system["guarantees"].as_array());
     guarantees.flatten().any(|id| id == guarantee)
 }
 
@@ -170,7 +193,12 @@ async fn the_gate_blocks_each_mutant(#[case] system: &'static str, #[case] prefi
             missed.push(format!("{}, with --fail-fast", mutant.name));
         }
     }
-    assert!(missed.is_empty(), "of {} mutants, the gate did not block:\n{}", mutants.len(), missed.join("\n"));
+    assert!(
+        missed.is_empty(),
+        "of {} mutants, the gate did not block:\n{}",
+        mutants.len(),
+        missed.join("\n")
+    );
 }
 
 #[rstest]
@@ -197,7 +225,11 @@ fn harmless_commits_pass(#[case] system: &'static str, #[case] edits: [&str; 3])
         repository.shell(edit);
         repository.commit();
         let report = repository.gate(edit, &[]);
-        let holding = report["changes"].as_array().expect("changes").iter().filter(|change| change["after"] == "holds");
+        let holding = report["changes"]
+            .as_array()
+            .expect("changes")
+            .iter()
+            .filter(|change| change["after"] == "holds");
         assert!(report["exit"]["code"] == 0 && holding.count() > 10, "{edit}: {report:#}");
     }
 }

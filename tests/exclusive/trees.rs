@@ -27,15 +27,19 @@ struct Expected {
 }
 
 fn expected() -> Vec<Expected> {
-    let text =
-        std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures/trees/expected.tsv")).expect("the expectations");
+    let text = std::fs::read_to_string(
+        Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures/trees/expected.tsv"),
+    )
+    .expect("the expectations");
     let rows: Vec<Expected> = text
         .lines()
         .skip(1)
         .filter(|line| !line.is_empty())
         .map(|line| {
             let cells: Vec<&str> = line.split('\t').collect();
-            let [tree, document, fails] = cells[..] else { panic!("a row needs three cells: {line:?}") };
+            let [tree, document, fails] = cells[..] else {
+                panic!("a row needs three cells: {line:?}")
+            };
             Expected {
                 tree: tree.into(),
                 document: document.into(),
@@ -49,8 +53,14 @@ fn expected() -> Vec<Expected> {
 
 /// The guarantees of a document that features hold.
 fn guarantees(document: &str) -> Vec<String> {
-    let catalogue = std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("features/catalogue.tsv")).expect("a list");
-    let of_it = catalogue.lines().filter_map(|line| line.split_once('\t')).filter(|(_, rest)| rest.split('\t').next() == Some(document));
+    let catalogue = std::fs::read_to_string(
+        Path::new(env!("CARGO_MANIFEST_DIR")).join("features/catalogue.tsv"),
+    )
+    .expect("a list");
+    let of_it = catalogue
+        .lines()
+        .filter_map(|line| line.split_once('\t'))
+        .filter(|(_, rest)| rest.split('\t').next() == Some(document));
     of_it.map(|(id, _)| id.to_owned()).collect()
 }
 
@@ -72,7 +82,11 @@ fn differences(row: &Expected) -> Vec<String> {
         Ok(report) => report,
         Err(error) => {
             let (words, folder) = (String::from_utf8_lossy(&output.stderr), evidence.keep());
-            return vec![format!("{}: no report ({error}): {words}; the evidence stays: {}", row.tree, folder.display())];
+            return vec![format!(
+                "{}: no report ({error}): {words}; the evidence stays: {}",
+                row.tree,
+                folder.display()
+            )];
         }
     };
     let list = |value: &Value, name: &str| value[name].as_array().cloned().unwrap_or_default();
@@ -111,7 +125,11 @@ fn differences(row: &Expected) -> Vec<String> {
     let code = if row.fails.is_empty() { 0 } else { 1 };
     if output.status.code() != Some(code) {
         let (reason, words) = (&report["exit"]["reason"], String::from_utf8_lossy(&output.stderr));
-        wrong.push(format!("exit code {:?} and not {code}: {reason}; {}", output.status.code(), words.lines().last().unwrap_or_default()));
+        wrong.push(format!(
+            "exit code {:?} and not {code}: {reason}; {}",
+            output.status.code(),
+            words.lines().last().unwrap_or_default()
+        ));
     }
     if !wrong.is_empty() {
         wrong.push(format!("the evidence stays: {}", evidence.keep().display()));

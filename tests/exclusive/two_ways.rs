@@ -9,7 +9,8 @@ use serde_json::Value;
 use std::{collections::BTreeSet, env, fs, num::NonZeroUsize, path::Path};
 
 /// The example manifests, then the overlays that some mutants change.
-const SETS: [&str; 5] = [".", "overlays/five", "overlays/single", "overlays/catalog-api", "overlays/tls"];
+const SETS: [&str; 5] =
+    [".", "overlays/five", "overlays/single", "overlays/catalog-api", "overlays/tls"];
 
 /// One mutant for each kind of error. The test prints the errors of each mutant that it runs.
 const SAMPLE: &str = "names-of-ready-pods-alone,quorum-of-all,names-that-are-not-resolved,nobody-to-take-over,master-returns-empty,\
@@ -17,13 +18,19 @@ const SAMPLE: &str = "names-of-ready-pods-alone,quorum-of-all,names-that-are-not
 
 /// The mutants that `MUTANTS` chooses: `a,b` by name, or `2/4` for the second quarter of all.
 fn selected() -> Vec<&'static Mutant> {
-    let all: Vec<&Mutant> = mutants::all().filter(|mutant| mutant.guarantee.starts_with("HA-")).collect();
+    let all: Vec<&Mutant> =
+        mutants::all().filter(|mutant| mutant.guarantee.starts_with("HA-")).collect();
     let names = env::var("MUTANTS").unwrap_or_else(|_| SAMPLE.into());
     if let Some((part, parts)) = names.split_once('/') {
-        let number = |text: &str| text.parse::<NonZeroUsize>().expect("MUTANTS is a part such as 2/4").get();
+        let number =
+            |text: &str| text.parse::<NonZeroUsize>().expect("MUTANTS is a part such as 2/4").get();
         return all.into_iter().skip(number(part) - 1).step_by(number(parts)).collect();
     }
-    let find = |name: &str| *all.iter().find(|mutant| mutant.name == name).unwrap_or_else(|| panic!("aikernel has no mutant {name}"));
+    let find = |name: &str| {
+        *all.iter()
+            .find(|mutant| mutant.name == name)
+            .unwrap_or_else(|| panic!("aikernel has no mutant {name}"))
+    };
     names.split(',').map(find).collect()
 }
 
@@ -44,9 +51,15 @@ fn mutated(mutant: &Mutant, sets: &[ManifestSet]) -> Option<ManifestSet> {
 fn findings(arguments: &[&str], wanted: fn(&Value) -> bool) -> BTreeSet<String> {
     let (code, report) = run(arguments);
     let all = report["findings"].as_array().expect("findings").iter();
-    let ids: BTreeSet<String> =
-        all.filter(|finding| wanted(finding)).map(|finding| finding["id"].as_str().expect("an id").into()).collect();
-    assert!(matches!(code, Some(0 | 1 | 4)) || !ids.is_empty(), "{arguments:?} has no verdict: {}", report["exit"]);
+    let ids: BTreeSet<String> = all
+        .filter(|finding| wanted(finding))
+        .map(|finding| finding["id"].as_str().expect("an id").into())
+        .collect();
+    assert!(
+        matches!(code, Some(0 | 1 | 4)) || !ids.is_empty(),
+        "{arguments:?} has no verdict: {}",
+        report["exit"]
+    );
     ids
 }
 
@@ -55,17 +68,26 @@ fn findings(arguments: &[&str], wanted: fn(&Value) -> bool) -> BTreeSet<String> 
 async fn verify_of_the_system_names_each_error_that_verify_of_the_path_observes() {
     let mut sets = Vec::new();
     for path in SETS {
-        sets.push(ManifestSet::load(&Path::new(env!("CARGO_MANIFEST_DIR")).join("k8s/aikernel").join(path)).await.expect("manifests"));
+        sets.push(
+            ManifestSet::load(
+                &Path::new(env!("CARGO_MANIFEST_DIR")).join("k8s/aikernel").join(path),
+            )
+            .await
+            .expect("manifests"),
+        );
     }
     let _alone = alone();
     let (mut compared, mut missing) = (0, Vec::new());
     for mutant in selected() {
         let Some(set) = mutated(mutant, &sets) else { continue };
         let folder = tempfile::tempdir().expect("a folder");
-        let documents: Vec<String> = set.objects.iter().map(|object| format!("---\n{:#}\n", object.json)).collect();
+        let documents: Vec<String> =
+            set.objects.iter().map(|object| format!("---\n{:#}\n", object.json)).collect();
         fs::write(folder.path().join("all.yaml"), documents.concat()).expect("written");
         let path = folder.path().to_str().expect("a path in UTF-8");
-        let mut errors = findings(&["verify", path], |finding| finding["severity"] == "error" && finding["basis"] == "observed");
+        let mut errors = findings(&["verify", path], |finding| {
+            finding["severity"] == "error" && finding["basis"] == "observed"
+        });
         println!("{}: verify PATH observes {errors:?}", mutant.name);
         compared += errors.len();
         // What one guarantee names, the whole system names too. So the mutant's guarantee runs first, then HA-4, and then all.
@@ -74,7 +96,11 @@ async fn verify_of_the_system_names_each_error_that_verify_of_the_path_observes(
         choices.dedup();
         for narrowed in choices {
             if !errors.is_empty() {
-                errors = &errors - &findings(&[&["verify", "aikernel", "--manifests", path], narrowed].concat(), |_| true);
+                errors = &errors
+                    - &findings(
+                        &[&["verify", "aikernel", "--manifests", path], narrowed].concat(),
+                        |_| true,
+                    );
             }
         }
         missing.extend(errors.iter().map(|id| format!("{}: {id}", mutant.name)));

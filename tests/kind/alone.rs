@@ -9,15 +9,29 @@ use crate::{
 
 pub(crate) fn keeps_its_node() {
     let cluster = Cluster::plain();
-    let run =
-        |arguments: &[&str]| outcomes(&report(&cluster.run(&[arguments, &["--format", "json"]].concat()).output().expect("the program")));
+    let run = |arguments: &[&str]| {
+        outcomes(&report(
+            &cluster
+                .run(&[arguments, &["--format", "json"]].concat())
+                .output()
+                .expect("the program"),
+        ))
+    };
     let lost = &run(&["ci/bench/redis.yaml", "--guarantee", "GEN-3"])["GEN-3"];
-    let is_told = |(outcome, words): &(String, String)| outcome == "unsupported" && words.contains("{\"nodes\":2}");
+    let is_told = |(outcome, words): &(String, String)| {
+        outcome == "unsupported" && words.contains("{\"nodes\":2}")
+    };
     assert!(!lost.is_empty() && lost.iter().all(is_told), "{lost:?}");
     // Everything at once is something else: it comes back, and the clients' pod with it.
     let restarted = &run(&["mcp", "--guarantee", "MCP-P8"])["MCP-P8"];
-    assert!(!restarted.is_empty() && restarted.iter().all(|(outcome, _)| outcome == "passed"), "{restarted:?}");
-    assert_eq!((cluster.left().as_str(), cluster.stopped().len(), cluster.journals().len()), ("", 0, 0));
+    assert!(
+        !restarted.is_empty() && restarted.iter().all(|(outcome, _)| outcome == "passed"),
+        "{restarted:?}"
+    );
+    assert_eq!(
+        (cluster.left().as_str(), cluster.stopped().len(), cluster.journals().len()),
+        ("", 0, 0)
+    );
 }
 
 pub(crate) fn finds_a_stuck_worker() {
@@ -29,5 +43,7 @@ pub(crate) fn runs_a_built_application() {
     let cluster = Cluster::plain();
     let file = cluster.folder.path().join("shop.yaml");
     let _images = Built::workers(&file);
-    workers::are_told_apart(&cluster.run(&workers::ARGUMENTS[1..]).arg(file).output().expect("the program"));
+    workers::are_told_apart(
+        &cluster.run(&workers::ARGUMENTS[1..]).arg(file).output().expect("the program"),
+    );
 }

@@ -33,9 +33,14 @@ impl Cluster {
     }
 
     fn named(name: &str, arguments: impl FnOnce(&Path) -> Vec<PathBuf>) -> Self {
-        let cluster = Self { name: format!("conformance-{name}-{}", std::process::id()), folder: tempfile::tempdir().expect("a folder") };
+        let cluster = Self {
+            name: format!("conformance-{name}-{}", std::process::id()),
+            folder: tempfile::tempdir().expect("a folder"),
+        };
         let mut create = Command::new("kind");
-        create.args(["create", "cluster", "--wait", "600s", "--name", &cluster.name]).args(arguments(cluster.folder.path()));
+        create
+            .args(["create", "cluster", "--wait", "600s", "--name", &cluster.name])
+            .args(arguments(cluster.folder.path()));
         create.arg("--kubeconfig").arg(cluster.kubeconfig());
         if let Ok(image) = std::env::var("REDIS_CONFORMANCE_NODE_IMAGE") {
             create.args(["--image", &image]);
@@ -70,19 +75,30 @@ impl Cluster {
     /// The program, as a user runs it in the checkout, with journals of its own.
     pub(crate) fn program(&self, arguments: &[&str]) -> Command {
         let mut command = Command::new(env!("CARGO_BIN_EXE_redis-conformance"));
-        command.args(arguments).current_dir(env!("CARGO_MANIFEST_DIR")).env("XDG_STATE_HOME", self.state());
+        command
+            .args(arguments)
+            .current_dir(env!("CARGO_MANIFEST_DIR"))
+            .env("XDG_STATE_HOME", self.state());
         command
     }
 
     /// `verify` with these words on this cluster.
     pub(crate) fn run(&self, arguments: &[&str]) -> Command {
         let mut command = self.program(&["verify"]);
-        command.args(arguments).args(["--target", "kind", "--cluster-name", &self.name, "--evidence"]).arg(self.evidence());
+        command
+            .args(arguments)
+            .args(["--target", "kind", "--cluster-name", &self.name, "--evidence"])
+            .arg(self.evidence());
         command
     }
 
-    pub(crate) fn kubectl<S: AsRef<OsStr>>(&self, arguments: impl IntoIterator<Item = S>) -> String {
-        let output = succeeds(Command::new("kubectl").arg("--kubeconfig").arg(self.kubeconfig()).args(arguments));
+    pub(crate) fn kubectl<S: AsRef<OsStr>>(
+        &self,
+        arguments: impl IntoIterator<Item = S>,
+    ) -> String {
+        let output = succeeds(
+            Command::new("kubectl").arg("--kubeconfig").arg(self.kubeconfig()).args(arguments),
+        );
         String::from_utf8(output.stdout).expect("text")
     }
 
@@ -105,8 +121,10 @@ impl Cluster {
     }
 
     fn nodes(&self, status: &str) -> BTreeSet<String> {
-        let (filter, status) = (format!("label=io.x-k8s.kind.cluster={}", self.name), format!("status={status}"));
-        let arguments = ["ps", "--all", "--filter", &filter, "--filter", &status, "--format", "{{.Names}}"];
+        let (filter, status) =
+            (format!("label=io.x-k8s.kind.cluster={}", self.name), format!("status={status}"));
+        let arguments =
+            ["ps", "--all", "--filter", &filter, "--filter", &status, "--format", "{{.Names}}"];
         let output = succeeds(Command::new("docker").args(arguments));
         String::from_utf8_lossy(&output.stdout).lines().map(ToOwned::to_owned).collect()
     }
@@ -114,10 +132,18 @@ impl Cluster {
     /// The packet filters of runs that are on its nodes.
     pub(crate) fn filters(&self) -> Vec<String> {
         let tables = |node: String| {
-            let output = succeeds(Command::new("docker").args(["exec", &node, "nft", "list", "tables"]));
-            String::from_utf8_lossy(&output.stdout).lines().map(|table| format!("{node}: {table}")).collect::<Vec<_>>()
+            let output =
+                succeeds(Command::new("docker").args(["exec", &node, "nft", "list", "tables"]));
+            String::from_utf8_lossy(&output.stdout)
+                .lines()
+                .map(|table| format!("{node}: {table}"))
+                .collect::<Vec<_>>()
         };
-        self.nodes("running").into_iter().flat_map(tables).filter(|table| table.contains("redis-conformance")).collect()
+        self.nodes("running")
+            .into_iter()
+            .flat_map(tables)
+            .filter(|table| table.contains("redis-conformance"))
+            .collect()
     }
 
     /// The journals of runs that go on or were killed.
@@ -126,7 +152,9 @@ impl Cluster {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Vec::new(),
             folder => folder.expect("readable"),
         };
-        folder.map(|entry| fs::read_to_string(entry.expect("an entry").path()).expect("text")).collect()
+        folder
+            .map(|entry| fs::read_to_string(entry.expect("an entry").path()).expect("text"))
+            .collect()
     }
 }
 
@@ -135,8 +163,15 @@ impl Drop for Cluster {
         if thread::panicking() {
             self.keep_evidence("failed");
         }
-        if !Command::new("kind").args(["delete", "cluster", "--name", &self.name]).status().is_ok_and(|status| status.success()) {
-            eprintln!("the cluster stays; remove it with: kind delete cluster --name {}", self.name);
+        if !Command::new("kind")
+            .args(["delete", "cluster", "--name", &self.name])
+            .status()
+            .is_ok_and(|status| status.success())
+        {
+            eprintln!(
+                "the cluster stays; remove it with: kind delete cluster --name {}",
+                self.name
+            );
         }
     }
 }
@@ -144,12 +179,18 @@ impl Drop for Cluster {
 /// The report of a run that has ended.
 pub(crate) fn report(output: &Output) -> Value {
     let words = String::from_utf8_lossy(&output.stderr);
-    serde_json::from_slice(&output.stdout).unwrap_or_else(|error| panic!("no report ({error}): {words}"))
+    serde_json::from_slice(&output.stdout)
+        .unwrap_or_else(|error| panic!("no report ({error}): {words}"))
 }
 
 pub(crate) fn succeeds(command: &mut Command) -> Output {
-    let output = command.output().unwrap_or_else(|error| panic!("{command:?} cannot be started: {error}"));
-    assert!(output.status.success(), "{command:?} fails: {}", String::from_utf8_lossy(&output.stderr));
+    let output =
+        command.output().unwrap_or_else(|error| panic!("{command:?} cannot be started: {error}"));
+    assert!(
+        output.status.success(),
+        "{command:?} fails: {}",
+        String::from_utf8_lossy(&output.stderr)
+    );
     output
 }
 
@@ -160,9 +201,12 @@ const LIMIT: Duration = Duration::from_secs(600);
 pub(crate) fn until(what: &str, mut holds: impl FnMut() -> bool) {
     let look = || {
         let holds = holds();
-        async move { Ok::<_, TimedOut>(if holds { Look::Ready(()) } else { Look::NotYet("not yet".into()) }) }
+        async move {
+            Ok::<_, TimedOut>(if holds { Look::Ready(()) } else { Look::NotYet("not yet".into()) })
+        }
     };
     let waiting = Until::within(LIMIT).every(Duration::from_millis(200)).met(what, look);
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().expect("a runtime");
+    let runtime =
+        tokio::runtime::Builder::new_current_thread().enable_time().build().expect("a runtime");
     runtime.block_on(waiting).expect("in time");
 }

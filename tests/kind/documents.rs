@@ -10,11 +10,16 @@ const GUARANTEES: [&str; 5] = ["MCP-P5", "MCP-P12", "BUS-14", "HA-8", "HA-15"];
 
 pub(crate) fn hold(cluster: &Cluster) {
     let chosen = GUARANTEES.map(|guarantee| ["--guarantee", guarantee]);
-    all_hold(cluster, &[&["mcp", "agentsmith", "aikernel"], chosen.as_flattened()].concat(), GUARANTEES.len());
+    all_hold(
+        cluster,
+        &[&["mcp", "agentsmith", "aikernel"], chosen.as_flattened()].concat(),
+        GUARANTEES.len(),
+    );
 }
 
 fn all_hold(cluster: &Cluster, what: &[&str], guarantees: usize) {
-    let output = cluster.run(&[what, &["--format", "json"]].concat()).output().expect("the program");
+    let output =
+        cluster.run(&[what, &["--format", "json"]].concat()).output().expect("the program");
     let report = report(&output);
     let outcomes = outcomes(&report);
     for (guarantee, scenarios) in &outcomes {
@@ -23,12 +28,21 @@ fn all_hold(cluster: &Cluster, what: &[&str], guarantees: usize) {
             let is_known = outcome == "unsupported" && words.contains("root-owned-volumes");
             assert!(outcome == "passed" || is_known, "{guarantee} {outcome}: {words}");
         }
-        assert!(scenarios.iter().any(|(outcome, _)| outcome == "passed"), "{guarantee} is not tested at all on kind");
+        assert!(
+            scenarios.iter().any(|(outcome, _)| outcome == "passed"),
+            "{guarantee} is not tested at all on kind"
+        );
     }
     assert_eq!(output.status.code(), Some(0));
     assert_eq!(outcomes.len(), guarantees, "{:?}", outcomes.keys());
     assert_eq!(report["run"]["target"], "kind");
-    let (scenarios, seconds) = (outcomes.values().flatten().count(), report["run"]["took_ms"].as_f64().unwrap_or_default() / 1000.0);
+    let (scenarios, seconds) = (
+        outcomes.values().flatten().count(),
+        report["run"]["took_ms"].as_f64().unwrap_or_default() / 1000.0,
+    );
     println!("{scenarios} scenarios in {seconds:.0} s");
-    assert_eq!((cluster.left().as_str(), cluster.journals().len(), cluster.filters().len()), ("", 0, 0));
+    assert_eq!(
+        (cluster.left().as_str(), cluster.journals().len(), cluster.filters().len()),
+        ("", 0, 0)
+    );
 }

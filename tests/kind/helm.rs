@@ -20,18 +20,31 @@ spec:
           volumeMounts: [{name: data, mountPath: /data}]
       volumes: [{name: data, persistentVolumeClaim: {claimName: jobs}}]
 ";
-const CLAIM: &str = "apiVersion: v1\nkind: PersistentVolumeClaim\nmetadata: {name: jobs, annotations: {MARK}}
+const CLAIM: &str =
+    "apiVersion: v1\nkind: PersistentVolumeClaim\nmetadata: {name: jobs, annotations: {MARK}}
 spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}\n";
-const RELEASE: &str = "apiVersion: helm.toolkit.fluxcd.io/v2\nkind: HelmRelease\nmetadata: {name: NAME}
+const RELEASE: &str =
+    "apiVersion: helm.toolkit.fluxcd.io/v2\nkind: HelmRelease\nmetadata: {name: NAME}
 spec: {chart: {spec: {chart: NAME, sourceRef: {kind: GitRepository, name: shop}}}}\n";
 const CHARTS: [&str; 2] = ["queue", "storage"];
 
 pub(crate) fn moves_a_claim() {
     let cluster = Cluster::plain();
     let mut images = Command::new("ci/images");
-    images.arg(cluster.folder.path()).arg("redis:7.0").env("REDIS_CONFORMANCE", env!("CARGO_BIN_EXE_redis-conformance"));
-    let archive = String::from_utf8(succeeds(images.current_dir(env!("CARGO_MANIFEST_DIR"))).stdout).expect("a path");
-    succeeds(Command::new("kind").args(["load", "image-archive", "--name", &cluster.name, archive.trim()]));
+    images
+        .arg(cluster.folder.path())
+        .arg("redis:7.0")
+        .env("REDIS_CONFORMANCE", env!("CARGO_BIN_EXE_redis-conformance"));
+    let archive =
+        String::from_utf8(succeeds(images.current_dir(env!("CARGO_MANIFEST_DIR"))).stdout)
+            .expect("a path");
+    succeeds(Command::new("kind").args([
+        "load",
+        "image-archive",
+        "--name",
+        &cluster.name,
+        archive.trim(),
+    ]));
     assert_eq!(moved(&cluster, "plain", "team: shop"), (Some(4), false));
     assert_eq!(moved(&cluster, "kept", "helm.sh/resource-policy: keep"), (Some(0), true));
 }
@@ -39,11 +52,25 @@ pub(crate) fn moves_a_claim() {
 /// The exit code of `gate`, and whether Redis still has its key after both upgrades and a restart.
 fn moved(cluster: &Cluster, namespace: &str, mark: &str) -> (Option<i32>, bool) {
     let folder = cluster.folder.path().join(namespace);
-    let kubectl = |line: &str| cluster.kubectl(["--namespace", namespace].into_iter().chain(line.split(' ')));
+    let kubectl =
+        |line: &str| cluster.kubectl(["--namespace", namespace].into_iter().chain(line.split(' ')));
     let helm = |chart: &str| {
         // As Flux does, the new release takes over an object that exists.
-        let line = ["upgrade", "--install", "--take-ownership", "--create-namespace", "--namespace", namespace, chart];
-        succeeds(Command::new("helm").args(line).arg(folder.join(chart)).env("KUBECONFIG", cluster.kubeconfig()));
+        let line = [
+            "upgrade",
+            "--install",
+            "--take-ownership",
+            "--create-namespace",
+            "--namespace",
+            namespace,
+            chart,
+        ];
+        succeeds(
+            Command::new("helm")
+                .args(line)
+                .arg(folder.join(chart))
+                .env("KUBECONFIG", cluster.kubeconfig()),
+        );
     };
     let start = || {
         kubectl("scale deployment/jobs --replicas 1");
@@ -51,7 +78,10 @@ fn moved(cluster: &Cluster, namespace: &str, mark: &str) -> (Option<i32>, bool) 
     };
     for chart in CHARTS {
         write(&folder.join(format!("flux/{chart}.yaml")), &RELEASE.replace("NAME", chart));
-        write(&folder.join(chart).join("Chart.yaml"), &format!("apiVersion: v2\nname: {chart}\nversion: 1.0.0\n"));
+        write(
+            &folder.join(chart).join("Chart.yaml"),
+            &format!("apiVersion: v2\nname: {chart}\nversion: 1.0.0\n"),
+        );
         let other = format!("apiVersion: v1\nkind: ConfigMap\nmetadata: {{name: {chart}}}\n");
         write(&folder.join(chart).join("templates/other.yaml"), &other);
     }
@@ -65,12 +95,17 @@ fn moved(cluster: &Cluster, namespace: &str, mark: &str) -> (Option<i32>, bool) 
 
     fs::rename(old, new).expect("moved");
     commit(&folder);
-    let gate = cluster.program(&["gate", "--base", "HEAD~1", "--event", "upgrade"]).current_dir(&folder).status().expect("the program");
+    let gate = cluster
+        .program(&["gate", "--base", "HEAD~1", "--event", "upgrade"])
+        .current_dir(&folder)
+        .status()
+        .expect("the program");
     helm("queue");
     // A deleted claim stays until its pod is gone.
     kubectl("scale deployment/jobs --replicas 0");
     until("the pod and a deleted claim to go", || {
-        kubectl("get pods --output name").is_empty() && !kubectl("get persistentvolumeclaims --output json").contains("deletionTimestamp")
+        kubectl("get pods --output name").is_empty()
+            && !kubectl("get persistentvolumeclaims --output json").contains("deletionTimestamp")
     });
     helm("storage");
     start();
@@ -78,7 +113,9 @@ fn moved(cluster: &Cluster, namespace: &str, mark: &str) -> (Option<i32>, bool) 
 }
 
 fn write(file: &Path, text: &str) {
-    fs::create_dir_all(file.with_file_name("")).and_then(|()| fs::write(file, text)).expect("written");
+    fs::create_dir_all(file.with_file_name(""))
+        .and_then(|()| fs::write(file, text))
+        .expect("written");
 }
 
 fn commit(folder: &Path) {

@@ -54,7 +54,10 @@ const ALL: &[Test] = &[
     ("on_kind::a_failover_runs_as_in_the_manual", Own(manual::on_kind)),
     ("on_kind::an_operator_runs_as_in_the_manual", Own(manual::with_an_operator)),
     ("on_kind::guarantees_hold_and_nothing_is_left", Common(documents::hold)),
-    ("on_kind::a_cluster_of_one_node_is_restarted_and_its_node_is_not_taken", Own(alone::keeps_its_node)),
+    (
+        "on_kind::a_cluster_of_one_node_is_restarted_and_its_node_is_not_taken",
+        Own(alone::keeps_its_node),
+    ),
     ("on_kind::a_run_has_only_the_workers_that_it_needs", Own(sized::has_few_workers)),
     ("on_kind::a_stuck_worker_is_found", Own(alone::finds_a_stuck_worker)),
     ("on_kind::an_application_that_was_built_here_runs", Own(alone::runs_a_built_application)),
@@ -62,19 +65,34 @@ const ALL: &[Test] = &[
     ("on_kind::a_scenario_finds_nothing_of_the_one_before", Common(repeated::inherits_nothing)),
     ("on_kind::a_kept_cluster_gets_no_image_twice", Common(repeated::loads_no_image_twice)),
     ("on_kind::a_run_that_is_killed_during_a_fault_is_mended", Common(killed::during_a_fault)),
-    ("on_kind::an_existing_cluster_is_used_with_the_rights_that_we_ask_for", Common(existing::is_used)),
-    ("on_kind::an_existing_cluster_is_used_as_in_the_manual", Common(manual::on_an_existing_cluster)),
+    (
+        "on_kind::an_existing_cluster_is_used_with_the_rights_that_we_ask_for",
+        Common(existing::is_used),
+    ),
+    (
+        "on_kind::an_existing_cluster_is_used_as_in_the_manual",
+        Common(manual::on_an_existing_cluster),
+    ),
     ("on_kind::an_existing_namespace_is_left_as_it_was", Common(existing::is_lent_a_namespace)),
     ("on_kind::a_refusal_is_reported_in_the_words_of_the_cluster", Common(refusals::are_told)),
     ("on_kind::an_interrupted_run_leaves_nothing", Common(refusals::an_interrupt_leaves_nothing)),
     ("on_kind::an_operator_in_the_tree_is_found_and_fails_over", Common(operator::fails_over)),
-    ("on_kind::an_operator_that_leaves_a_stale_label_is_named", Common(operator::leaves_a_stale_label)),
+    (
+        "on_kind::an_operator_that_leaves_a_stale_label_is_named",
+        Common(operator::leaves_a_stale_label),
+    ),
     ("on_kind::an_operator_that_labels_no_master_fails", Common(operator::labels_no_master)),
-    ("on_kind::an_operator_that_restores_an_empty_master_is_named", Common(operator::restores_an_empty_master)),
+    (
+        "on_kind::an_operator_that_restores_an_empty_master_is_named",
+        Common(operator::restores_an_empty_master),
+    ),
     ("on_kind::an_operator_that_does_not_work_gives_no_verdict", Common(operator::does_not_work)),
     ("on_kind::an_operator_of_a_killed_run_is_cleaned_up", Common(operator::is_cleaned_up)),
     ("on_kind::an_operator_rolls_out_the_change_that_gate_tests", Common(operator::is_gated)),
-    ("on_kind::a_run_that_is_killed_during_any_other_fault_is_mended", Common(killed::during_any_other_fault)),
+    (
+        "on_kind::a_run_that_is_killed_during_any_other_fault_is_mended",
+        Common(killed::during_any_other_fault),
+    ),
     ("on_kind::from_event_to_step", Common(measures::from_event_to_step)),
 ];
 

@@ -1,6 +1,9 @@
 //! The examples of the manual that need a cluster.
 
-use crate::{cluster::Cluster, examples::try_page, existing::images_are_there, operator::write_repository, refusals::set};
+use crate::{
+    cluster::Cluster, examples::try_page, existing::images_are_there, operator::write_repository,
+    refusals::set,
+};
 use redis_conformance::targets::image::CLIENT_IMAGE;
 use std::{convert::identity, path::Path, process::Command};
 
@@ -24,7 +27,10 @@ pub(crate) fn on_an_existing_cluster(cluster: &Cluster) {
     images_are_there(cluster);
     set(cluster, "manual/k8s", identity);
     let mut program = cluster.program(&[]);
-    program.env("KUBECONFIG", cluster.kubeconfig()).env("CONTEXT", format!("kind-{}", cluster.name)).env("IMAGE", CLIENT_IMAGE);
+    program
+        .env("KUBECONFIG", cluster.kubeconfig())
+        .env("CONTEXT", format!("kind-{}", cluster.name))
+        .env("IMAGE", CLIENT_IMAGE);
     assert_page("docs/targets/cluster.md", &cluster.folder.path().join("manual"), Some(&program));
     assert_eq!(cluster.left(), "");
 }

@@ -5,7 +5,8 @@ use std::{fs, process::Command};
 
 /// The set of a Redis on a claim, with a change or something more.
 pub(crate) fn set(cluster: &Cluster, name: &str, change: impl FnOnce(String) -> String) -> String {
-    let redis = fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/ci/bench/redis.yaml")).expect("the manifests");
+    let redis = fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/ci/bench/redis.yaml"))
+        .expect("the manifests");
     let folder = cluster.folder.path().join(name);
     fs::create_dir_all(&folder).expect("made");
     fs::write(folder.join("redis.yaml"), change(redis)).expect("written");
@@ -15,7 +16,11 @@ pub(crate) fn set(cluster: &Cluster, name: &str, change: impl FnOnce(String) -> 
 /// The exit code of a run on the set, and what it says.
 fn run(cluster: &Cluster, set: &str) -> (Option<i32>, String) {
     let output = cluster.run(&[set, "--guarantee", "GEN-1"]).output().expect("the program");
-    (output.status.code(), String::from_utf8_lossy(&output.stdout).into_owned() + &String::from_utf8_lossy(&output.stderr))
+    (
+        output.status.code(),
+        String::from_utf8_lossy(&output.stdout).into_owned()
+            + &String::from_utf8_lossy(&output.stderr),
+    )
 }
 
 pub(crate) fn are_told(cluster: &Cluster) {
@@ -31,17 +36,31 @@ pub(crate) fn are_told(cluster: &Cluster) {
     // A policy counts once the API server has taken it up.
     until("the policy to be at work", || {
         let arguments = ["create", "deployment", "redis", "--image", "a", "--dry-run=server"];
-        let tried = Command::new("kubectl").arg("--kubeconfig").arg(cluster.kubeconfig()).args(arguments).output().expect("kubectl");
+        let tried = Command::new("kubectl")
+            .arg("--kubeconfig")
+            .arg(cluster.kubeconfig())
+            .args(arguments)
+            .output()
+            .expect("kubectl");
         String::from_utf8_lossy(&tried.stderr).contains("no Redis on Fridays")
     });
     let (code, words) = run(cluster, &set(cluster, "policy", |redis| redis));
     cluster.kubectl(["delete", "--filename", policy]);
     assert_eq!(code, Some(3), "{words}");
-    assert!(words.contains("this cluster's own rules forbid") && words.contains("no Redis on Fridays"), "{words}");
+    assert!(
+        words.contains("this cluster's own rules forbid") && words.contains("no Redis on Fridays"),
+        "{words}"
+    );
     assert!(words.contains("redis.yaml:16:1"), "{words}");
-    assert!(words.contains(&format!("--target kind --cluster-name {} --guarantee GEN-1", cluster.name)), "how to try again: {words}");
+    assert!(
+        words.contains(&format!("--target kind --cluster-name {} --guarantee GEN-1", cluster.name)),
+        "how to try again: {words}"
+    );
 
-    let (code, words) = run(cluster, &set(cluster, "image", |redis| redis.replace("redis:7-alpine", "redis:6.0.99-none")));
+    let (code, words) = run(
+        cluster,
+        &set(cluster, "image", |redis| redis.replace("redis:7-alpine", "redis:6.0.99-none")),
+    );
     assert_eq!(code, Some(4), "{words}");
     assert!(words.contains("program for redis:6.0.99-none"), "{words}");
     assert_eq!((cluster.left().as_str(), cluster.journals().len()), ("", 0));
@@ -62,17 +81,24 @@ spec: { policyName: no-redis, validationActions: [Deny] }
 ";
 
 pub(crate) fn an_interrupt_leaves_nothing(cluster: &Cluster) {
-    let run =
-        cluster.run(&["mcp", "--guarantee", "MCP-P14"]).stdout(std::process::Stdio::piped()).stderr(std::process::Stdio::piped()).spawn();
+    let run = cluster
+        .run(&["mcp", "--guarantee", "MCP-P14"])
+        .stdout(std::process::Stdio::piped())
+        .stderr(std::process::Stdio::piped())
+        .spawn();
     let mut run = run.expect("the program");
     until("something of the run to be on the cluster", || {
-        assert!(run.try_wait().expect("a child").is_none(), "the run has ended before it could be interrupted");
+        assert!(
+            run.try_wait().expect("a child").is_none(),
+            "the run has ended before it could be interrupted"
+        );
         cluster.left().contains("namespace/mcp-")
     });
     let told = Command::new("kill").args(["-INT", &run.id().to_string()]).status().expect("kill");
     assert!(told.success());
     let output = run.wait_with_output().expect("ended");
-    let words = String::from_utf8_lossy(&output.stderr).into_owned() + &String::from_utf8_lossy(&output.stdout);
+    let words = String::from_utf8_lossy(&output.stderr).into_owned()
+        + &String::from_utf8_lossy(&output.stdout);
     assert_eq!(output.status.code(), Some(130), "{words}");
     assert_eq!((cluster.left().as_str(), cluster.journals().len()), ("", 0), "{words}");
 }

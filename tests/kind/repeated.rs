@@ -33,20 +33,41 @@ const FEATURE: &str = r#"Feature: Leftovers
 
 pub(crate) fn inherits_nothing(cluster: &Cluster) {
     let folder = tempfile::tempdir().expect("a folder");
-    let config = format!("systems:\n  left: {{features: ., manifests: '{}/k8s/aikernel'}}\n", env!("CARGO_MANIFEST_DIR"));
+    let config = format!(
+        "systems:\n  left: {{features: ., manifests: '{}/k8s/aikernel'}}\n",
+        env!("CARGO_MANIFEST_DIR")
+    );
     fs::write(folder.path().join("redis-conformance.yaml"), config).expect("written");
     fs::write(folder.path().join("left.feature"), FEATURE).expect("written");
-    let output = cluster.run(&["left", "--jobs", "1", "--format", "json"]).current_dir(folder.path()).output().expect("the program");
+    let output = cluster
+        .run(&["left", "--jobs", "1", "--format", "json"])
+        .current_dir(folder.path())
+        .output()
+        .expect("the program");
     let scenarios = &outcomes(&report(&output))["LEFT-1"];
-    assert_eq!(scenarios.iter().filter(|(outcome, _)| outcome == "passed").count(), 2, "{scenarios:?}");
+    assert_eq!(
+        scenarios.iter().filter(|(outcome, _)| outcome == "passed").count(),
+        2,
+        "{scenarios:?}"
+    );
 }
 
 pub(crate) fn loads_no_image_twice(cluster: &Cluster) {
     // The containerd of a node logs each image that it gets.
     let loaded = || {
         let node = format!("{}-worker", cluster.name);
-        let log = succeeds(Command::new("docker").args(["exec", &node, "journalctl", "--unit", "containerd"])).stdout;
-        String::from_utf8_lossy(&log).lines().filter(|line| line.contains("ImageCreate") || line.contains("ImageUpdate")).count()
+        let log = succeeds(Command::new("docker").args([
+            "exec",
+            &node,
+            "journalctl",
+            "--unit",
+            "containerd",
+        ]))
+        .stdout;
+        String::from_utf8_lossy(&log)
+            .lines()
+            .filter(|line| line.contains("ImageCreate") || line.contains("ImageUpdate"))
+            .count()
     };
     let run = || succeeds(&mut cluster.run(&["agentsmith", "--guarantee", "BUS-10"]));
     run();

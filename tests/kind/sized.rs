@@ -21,13 +21,17 @@ fn workers(guarantees: &str) -> Vec<(String, usize)> {
         "--format",
         "json",
     ]);
-    let report = report(&command.arg("--evidence").arg(evidence.path()).output().expect("the program"));
+    let report =
+        report(&command.arg("--evidence").arg(evidence.path()).output().expect("the program"));
     assert_eq!(report["exit"]["code"], 0, "{}", report["exit"]);
     let all = report["guarantees"].as_array().expect("guarantees").iter();
     let scenarios = all.flat_map(|guarantee| guarantee["scenarios"].as_array().expect("scenarios"));
     let count = |scenario: &Value| {
         let nodes = fs::read(Path::new(scenario["evidence"].as_str()?).join("node.json")).ok()?;
-        Some((scenario["guarantee"].as_str()?.to_owned(), serde_json::from_slice::<Vec<Value>>(&nodes).expect("nodes").len()))
+        Some((
+            scenario["guarantee"].as_str()?.to_owned(),
+            serde_json::from_slice::<Vec<Value>>(&nodes).expect("nodes").len(),
+        ))
     };
     scenarios.filter_map(count).collect()
 }

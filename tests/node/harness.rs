@@ -47,7 +47,11 @@ pub(crate) fn main() -> ExitCode {
 fn outside() -> ExitCode {
     if !matches!(std::env::args().nth(1).as_deref(), Some("--exit" | "--wait" | "--stubborn")) {
         let (options, trials) = (Arguments::from_args(), trials());
-        if options.list || trials.iter().all(|trial| options.is_filtered_out(trial) || options.is_ignored(trial)) {
+        if options.list
+            || trials
+                .iter()
+                .all(|trial| options.is_filtered_out(trial) || options.is_ignored(trial))
+        {
             return libtest_mimic::run(&options, trials).exit_code();
         }
     }
@@ -59,14 +63,18 @@ fn outside() -> ExitCode {
 
 /// `--exit`, `--wait` and `--stubborn` are for the runs that a test starts.
 fn inside(arguments: Vec<OsString>) -> ExitCode {
-    let words: Vec<String> = arguments.into_iter().filter_map(|argument| argument.into_string().ok()).collect();
+    let words: Vec<String> =
+        arguments.into_iter().filter_map(|argument| argument.into_string().ok()).collect();
     match words.first().map(String::as_str) {
         Some("--exit") => return ExitCode::from(words[1].parse::<u8>().unwrap_or(1)),
         Some("--wait") => return wait_for_a_signal(false),
         Some("--stubborn") => return wait_for_a_signal(true),
         _ => {}
     }
-    let level = std::env::var("RUST_LOG").ok().and_then(|level| level.parse().ok()).unwrap_or(tracing::Level::ERROR);
+    let level = std::env::var("RUST_LOG")
+        .ok()
+        .and_then(|level| level.parse().ok())
+        .unwrap_or(tracing::Level::ERROR);
     tracing_subscriber::fmt().with_max_level(level).with_writer(std::io::stderr).init();
     let mut options = Arguments::from_iter(["node".to_owned()].into_iter().chain(words));
     options.test_threads.get_or_insert(AT_ONCE.into());
@@ -78,8 +86,9 @@ fn trials() -> Vec<Trial> {
     let mut trials = Vec::new();
     for (files, slots, seconds) in [(runtime::TESTS, AT_ONCE, 60), (control::TESTS, 1, 120)] {
         for test in files.iter().copied().flatten() {
-            let trial =
-                Trial::ignorable_test(test.path.trim_start_matches("node::"), move || run(test, slots, Duration::from_secs(seconds)));
+            let trial = Trial::ignorable_test(test.path.trim_start_matches("node::"), move || {
+                run(test, slots, Duration::from_secs(seconds))
+            });
             trials.push(trial.with_ignored_flag(test.is_slow));
         }
     }
@@ -87,7 +96,8 @@ fn trials() -> Vec<Trial> {
 }
 
 fn run(test: &Test, slots: u8, timeout: Duration) -> Result<Completion, Failed> {
-    static RUNTIME: LazyLock<Runtime> = LazyLock::new(|| Runtime::new().expect("a runtime can be made"));
+    static RUNTIME: LazyLock<Runtime> =
+        LazyLock::new(|| Runtime::new().expect("a runtime can be made"));
     static SLOTS: Semaphore = Semaphore::const_new(AT_ONCE as usize);
     RUNTIME.block_on(async {
         let _slots = SLOTS.acquire_many(slots.into()).await?;
@@ -103,9 +113,13 @@ fn run(test: &Test, slots: u8, timeout: Duration) -> Result<Completion, Failed> 
 /// What a harness does that is interrupted: it ends in order, or does not. By SIGTERM, since a shell may have started us in the
 /// background, where SIGINT is ignored.
 fn wait_for_a_signal(stubborn: bool) -> ExitCode {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime can be made");
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .expect("a runtime can be made");
     runtime.block_on(async {
-        let mut asked = tokio::signal::unix::signal(tokio::signal::unix::SignalKind::terminate()).expect("signals can be had");
+        let mut asked = tokio::signal::unix::signal(tokio::signal::unix::SignalKind::terminate())
+            .expect("signals can be had");
         println!("waiting in {}", node::run_directory().display());
         loop {
             asked.recv().await;

@@ -18,8 +18,10 @@ fn a_cached_image_is_still_listed_unpacked_and_removed() {
     };
     run(&format!("cp -R '{}' .", shop::files().with_file_name("cache").display()));
     assert!(run("redis-conformance images ls").contains(IMAGE));
-    let store = Store::open(&folder.path().join("cache/redis-conformance/images")).expect("the cache");
-    let image = store.image(IMAGE, Pull::Never, &Registries::default(), &|_| {}).expect("the image");
+    let store =
+        Store::open(&folder.path().join("cache/redis-conformance/images")).expect("the cache");
+    let image =
+        store.image(IMAGE, Pull::Never, &Registries::default(), &|_| {}).expect("the image");
     assert_eq!(std::fs::read_to_string(image.tree.join("greeting")).expect("its file"), "hello\n");
     drop(image);
     run(&format!("redis-conformance images rm {IMAGE}"));
@@ -28,7 +30,8 @@ fn a_cached_image_is_still_listed_unpacked_and_removed() {
 
 #[test]
 fn a_cached_verdict_is_still_read() {
-    let verdict: Verdict = serde_json::from_str(include_str!("cache/verdict.json")).expect("a verdict");
+    let verdict: Verdict =
+        serde_json::from_str(include_str!("cache/verdict.json")).expect("a verdict");
     let survival = verdict.scenarios[0].survival.as_ref().expect("its survival");
     assert_eq!((survival.fate, survival.lost, survival.causes.len()), (Fate::Loses, 300, 1));
     assert_eq!(verdict.findings()[0].finding.text, survival.causes[0].text);

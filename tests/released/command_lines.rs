@@ -15,14 +15,20 @@ fn all_end_as_listed(lines: impl Iterator<Item = (String, String)>) {
     for (code, line) in lines {
         let output = shop::run(folder.path(), &line);
         if output.status.code().map(|code| code.to_string()).as_ref() != Some(&code) {
-            others.push(format!("{line}\nended with {}, not with {code}: {}", output.status, String::from_utf8_lossy(&output.stderr)));
+            others.push(format!(
+                "{line}\nended with {}, not with {code}: {}",
+                output.status,
+                String::from_utf8_lossy(&output.stderr)
+            ));
         }
     }
     assert!(others.is_empty(), "{}", others.join("\n"));
 }
 
 fn all_are_understood(flags: &str) {
-    all_end_as_listed(lines(flags).map(|words| ("0".to_owned(), format!("redis-conformance {words} --help"))));
+    all_end_as_listed(
+        lines(flags).map(|words| ("0".to_owned(), format!("redis-conformance {words} --help"))),
+    );
 }
 
 #[test]
@@ -39,16 +45,20 @@ fn every_flag_for_clusters_is_still_accepted() {
 #[cfg(feature = "docker")]
 #[test]
 fn docker_is_still_a_target() {
-    all_are_understood("verify --target docker\nmutate --target docker\ngate --target docker\ndemo --target docker");
+    all_are_understood(
+        "verify --target docker\nmutate --target docker\ngate --target docker\ndemo --target docker",
+    );
 }
 
 #[test]
 fn the_action_the_component_and_the_hook_still_have_their_inputs() {
     let yaml = |text| redis_conformance::manifest::embedded(text).expect("YAML");
-    let (action, component) = (yaml(include_str!("../../action.yml")), yaml(include_str!("../../templates/gate.yml")));
-    for (inputs, names) in
-        [(&action["inputs"], "paths base arguments comment version"), (&component["spec"]["inputs"], "stage paths arguments image")]
-    {
+    let (action, component) =
+        (yaml(include_str!("../../action.yml")), yaml(include_str!("../../templates/gate.yml")));
+    for (inputs, names) in [
+        (&action["inputs"], "paths base arguments comment version"),
+        (&component["spec"]["inputs"], "stage paths arguments image"),
+    ] {
         assert_eq!(names.split(' ').find(|name| inputs[name]["default"].is_null()), None);
     }
     assert!(include_str!("../../.pre-commit-hooks.yaml").contains("- id: redis-conformance\n"));
@@ -56,7 +66,8 @@ fn the_action_the_component_and_the_hook_still_have_their_inputs() {
 
 #[test]
 fn every_command_line_still_ends_with_its_exit_code() {
-    let listed = lines(include_str!("command-lines.txt")).map(|line| line.split_once(' ').expect("an exit code and a command line"));
+    let listed = lines(include_str!("command-lines.txt"))
+        .map(|line| line.split_once(' ').expect("an exit code and a command line"));
     all_end_as_listed(listed.map(|(code, line)| (code.to_owned(), line.to_owned())));
 }
 
@@ -73,12 +84,20 @@ fn every_exit_code_still_means_the_same() {
         (130, "interrupted"),
     ];
     for (code, name) in released {
-        assert!(Exit::ALL.iter().any(|exit| exit.code() == code && exit.to_string() == name), "{code} no longer means {name}");
+        assert!(
+            Exit::ALL.iter().any(|exit| exit.code() == code && exit.to_string() == name),
+            "{code} no longer means {name}"
+        );
     }
 }
 
 #[test]
 fn a_removed_redis_may_still_be_accepted() {
     let output = shop::run(shop::folder().path(), include_str!("removal.sh"));
-    assert_eq!(String::from_utf8_lossy(&output.stdout), "4\n0\n", "{}", String::from_utf8_lossy(&output.stderr));
+    assert_eq!(
+        String::from_utf8_lossy(&output.stdout),
+        "4\n0\n",
+        "{}",
+        String::from_utf8_lossy(&output.stderr)
+    );
 }

@@ -21,8 +21,14 @@ fn all_lead_to_one_function<'s>(steps: impl IntoIterator<Item = &'s Step>) {
 #[test]
 fn every_phrase_may_still_be_used() {
     let phrases = include_str!("phrases.txt");
-    let filled = phrases.replace("{int}", "2").replace("{string}", "\"a text\"").replace("{word}", "word").replace("{}", "any words");
-    let feature = Feature::parse(format!("Feature: all\nScenario: all\n{filled}"), GherkinEnv::default()).expect("a feature");
+    let filled = phrases
+        .replace("{int}", "2")
+        .replace("{string}", "\"a text\"")
+        .replace("{word}", "word")
+        .replace("{}", "any words");
+    let feature =
+        Feature::parse(format!("Feature: all\nScenario: all\n{filled}"), GherkinEnv::default())
+            .expect("a feature");
     let steps = &feature.scenarios[0].steps;
     assert_eq!(steps.len(), phrases.lines().count(), "each line is a phrase");
     all_lead_to_one_function(steps);
@@ -32,5 +38,7 @@ fn every_phrase_may_still_be_used() {
 fn a_users_feature_is_still_read() {
     let documents = Document::read_all(&shop::files().join("features")).expect("features");
     let guarantees = documents.iter().flat_map(|document| &document.guarantees);
-    all_lead_to_one_function(guarantees.flat_map(|guarantee| &guarantee.scenarios).flat_map(|scenario| &scenario.steps));
+    all_lead_to_one_function(
+        guarantees.flat_map(|guarantee| &guarantee.scenarios).flat_map(|scenario| &scenario.steps),
+    );
 }

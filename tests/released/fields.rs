@@ -8,7 +8,8 @@ use serde_json::Value;
 /// Fails with every row that is no longer true of the documents.
 pub(crate) fn are_as_listed(list: &str, documents: &[Value]) {
     let rows = list.lines().filter(|row| !row.starts_with('#'));
-    let lost: Vec<String> = rows.filter_map(|row| Some(format!("{row}: {}", what_is_lost(row, documents)?))).collect();
+    let lost: Vec<String> =
+        rows.filter_map(|row| Some(format!("{row}: {}", what_is_lost(row, documents)?))).collect();
     assert!(!documents.is_empty() && lost.is_empty(), "{}", lost.join("\n"));
 }
 
@@ -24,8 +25,12 @@ fn what_is_lost(row: &str, documents: &[Value]) -> Option<String> {
     let objects = at(documents, above);
     let found: Vec<&Value> = objects.iter().filter_map(|object| object.get(name)).collect();
     let without = objects.iter().find(|object| has_it(object) && object.get(name).is_none());
-    let other = found.iter().map(|value| kind(value)).find(|kind| !types.split(' ').any(|known| known == kind));
-    let gone = values.split_whitespace().find(|value| !found.iter().any(|found| text(found) == *value));
+    let other = found
+        .iter()
+        .map(|value| kind(value))
+        .find(|kind| !types.split(' ').any(|known| known == kind));
+    let gone =
+        values.split_whitespace().find(|value| !found.iter().any(|found| text(found) == *value));
     match (found.is_empty(), without, other, gone) {
         (true, ..) => Some("it is gone".into()),
         (_, Some(object), ..) => Some(format!("it is not in {object}")),
@@ -40,7 +45,9 @@ fn at<'v>(documents: &'v [Value], path: &str) -> Vec<&'v Value> {
     let names = path.split('.').filter(|name| !name.is_empty());
     names.fold(documents.iter().collect(), |found, name| {
         let below = found.into_iter().filter_map(|value| value.get(name));
-        below.flat_map(|value| value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice)).collect()
+        below
+            .flat_map(|value| value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice))
+            .collect()
     })
 }
 

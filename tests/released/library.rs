@@ -22,7 +22,9 @@ fn a_test_program_still_has_its_entry_point() {
 /// It only has to compile. `tests/team/own_code.rs` and `tests/suite/fixture.rs` pin what these items do.
 #[expect(dead_code, reason = "the types are the test")]
 async fn own_code_still_compiles() -> Result<ExitCode, redis_conformance::Error> {
-    use redis_conformance::{Answer, Deployment, DeploymentBuilder, Error, Scenario, StepFn, Steps};
+    use redis_conformance::{
+        Answer, Deployment, DeploymentBuilder, Error, Scenario, StepFn, Steps,
+    };
 
     fn is_shared<T: Send + Sync + std::fmt::Debug>(value: T) -> T {
         value
@@ -31,25 +33,49 @@ async fn own_code_still_compiles() -> Result<ExitCode, redis_conformance::Error>
         function
     }
     async fn plain(_: &mut Scenario<u8>) {}
-    async fn full(scenario: &mut Scenario<u8>, _: String, _: i64, _: f64, _: u8, _: bool, _: char) -> Result<(), Error> {
-        let _: (u8, &Option<String>, &Vec<Vec<String>>) = (scenario.state, &scenario.doc_string, &scenario.table);
+    async fn full(
+        scenario: &mut Scenario<u8>,
+        _: String,
+        _: i64,
+        _: f64,
+        _: u8,
+        _: bool,
+        _: char,
+    ) -> Result<(), Error> {
+        let _: (u8, &Option<String>, &Vec<Vec<String>>) =
+            (scenario.state, &scenario.doc_string, &scenario.table);
         scenario.deployment.step("When Redis is killed").await
     }
 
-    let builder: DeploymentBuilder = Deployment::builder("k8s").args(["--with", "a"]).first_step("Given Redis runs").program("a");
-    let shop: Deployment = is_shared(tokio::spawn(builder.start()).await.expect("a task").or(Deployment::start("k8s").await)?);
-    let _: (std::net::SocketAddr, redis::Client, String) = (shop.address("a").await?, shop.redis().await?, shop.redis_url().await?);
-    let (answer, _): (Answer, Vec<Answer>) = (is_shared(shop.answer().await?), shop.answers().await?);
-    let _: (&str, Option<serde_json::Value>, Option<i32>, bool) = (answer.text(), answer.json(), answer.status(), answer.is_success());
-    let _: bool = shop.step(String::new()).await.is_err_and(|error| is_shared(error).is_violation());
-    let steps = Steps::new().given("a", plain).when("b", is_step(full)).then("c", async |_: &mut Scenario<u8>, _: u8| {});
+    let builder: DeploymentBuilder = Deployment::builder("k8s")
+        .args(["--with", "a"])
+        .first_step("Given Redis runs")
+        .program("a");
+    let shop: Deployment = is_shared(
+        tokio::spawn(builder.start()).await.expect("a task").or(Deployment::start("k8s").await)?,
+    );
+    let _: (std::net::SocketAddr, redis::Client, String) =
+        (shop.address("a").await?, shop.redis().await?, shop.redis_url().await?);
+    let (answer, _): (Answer, Vec<Answer>) =
+        (is_shared(shop.answer().await?), shop.answers().await?);
+    let _: (&str, Option<serde_json::Value>, Option<i32>, bool) =
+        (answer.text(), answer.json(), answer.status(), answer.is_success());
+    let _: bool =
+        shop.step(String::new()).await.is_err_and(|error| is_shared(error).is_violation());
+    let steps = Steps::new()
+        .given("a", plain)
+        .when("b", is_step(full))
+        .then("c", async |_: &mut Scenario<u8>, _: u8| {});
     Ok(steps.timeout(std::time::Duration::MAX).cargo_test(&[]))
 }
 
 #[expect(dead_code, reason = "the types are the test")]
-async fn a_cucumber_world_still_compiles<W: redis_conformance::DeploymentWorld>(world: &W) -> Option<cucumber::step::Collection<W>> {
+async fn a_cucumber_world_still_compiles<W: redis_conformance::DeploymentWorld>(
+    world: &W,
+) -> Option<cucumber::step::Collection<W>> {
     let _: &cucumber::gherkin::Scenario = world.scenario()?;
-    let _: redis_conformance::redis::aio::MultiplexedConnection = world.deployment()?.connection().await.ok()?;
+    let _: redis_conformance::redis::aio::MultiplexedConnection =
+        world.deployment()?.connection().await.ok()?;
     Some(W::all_steps())
 }
 
@@ -62,8 +88,12 @@ async fn manifests_are_still_read_with_their_places() {
     assert!(set.remarks.is_empty(), "{:?}", set.remarks);
 
     let redis = set.of_kind("Deployment").next().expect("a Deployment");
-    assert_eq!((redis.api_version(), redis.group(), redis.namespace(), redis.name()), ("apps/v1", "apps", "shop", "redis"));
-    let (container, _) = redis.items_at("/spec/template/spec/containers").next().expect("a container");
+    assert_eq!(
+        (redis.api_version(), redis.group(), redis.namespace(), redis.name()),
+        ("apps/v1", "apps", "shop", "redis")
+    );
+    let (container, _) =
+        redis.items_at("/spec/template/spec/containers").next().expect("a container");
     let image = format!("{container}/image");
     assert_eq!(redis.str_at(&image), Some("registry.example/shop/redis:7"));
     assert_eq!(redis.at("/spec/strategy"), redis.json.pointer("/spec/strategy"));
@@ -77,10 +107,12 @@ async fn manifests_are_still_read_with_their_places() {
 
 #[tokio::test]
 async fn what_is_wrong_with_manifests_is_still_an_error_with_its_place() {
-    let wrong: ManifestError = ManifestSet::parse("kind: Service\n", "wrong.yaml").expect_err("it has no apiVersion");
+    let wrong: ManifestError =
+        ManifestSet::parse("kind: Service\n", "wrong.yaml").expect_err("it has no apiVersion");
     assert!(wrong.is_a_finding());
     assert_eq!(wrong.place().to_string(), "wrong.yaml:1:1");
-    let missing = ManifestSet::load(Path::new("no/such/folder")).await.expect_err("it is not there");
+    let missing =
+        ManifestSet::load(Path::new("no/such/folder")).await.expect_err("it is not there");
     assert!(!missing.is_a_finding());
     assert_eq!(missing.place(), Place::of_file("no/such/folder"));
 }
@@ -100,12 +132,31 @@ async fn methods_that_the_program_no_longer_uses_still_work() {
     let redis = &Roles::of(&set).redis[0];
     assert_eq!((redis.id.name.as_str(), redis.port, redis.entrance().0), ("redis", 6379, 6379));
     assert!(redis.config.names().any(|name| name == "appendfsync"));
-    let container = set.workloads().flat_map(|workload| workload.containers()).next().expect("a container");
+    let container =
+        set.workloads().flat_map(|workload| workload.containers()).next().expect("a container");
     assert_eq!(container.strings("args")[..2], ["--appendonly", "yes"]);
-    assert_eq!(ImageRef::parse("redis:7.2-alpine").version().expect("a version").to_string(), "7.2");
-    assert_eq!(schema::check("v1", "Service", &serde_json::json!({"sepc": {}})), Err(".sepc: field not declared in schema".into()));
-    assert_eq!(Document::parse("# A\n```bash\na\n```\n# B\n```bash\nb\n```\n", Path::new("a.md")).under("B").count(), 1);
+    assert_eq!(
+        ImageRef::parse("redis:7.2-alpine").version().expect("a version").to_string(),
+        "7.2"
+    );
+    assert_eq!(
+        schema::check("v1", "Service", &serde_json::json!({"sepc": {}})),
+        Err(".sepc: field not declared in schema".into())
+    );
+    assert_eq!(
+        Document::parse("# A\n```bash\na\n```\n# B\n```bash\nb\n```\n", Path::new("a.md"))
+            .under("B")
+            .count(),
+        1
+    );
     let _styles = [Style::good, Style::bad, Style::odd, Style::quiet];
-    let _others =
-        (Redactor::result, Progress::take, Progress::frame, Image::fixture_name, Programs::other_version, Measure::ALL, Trouble::ALL);
+    let _others = (
+        Redactor::result,
+        Progress::take,
+        Progress::frame,
+        Image::fixture_name,
+        Programs::other_version,
+        Measure::ALL,
+        Trouble::ALL,
+    );
 }

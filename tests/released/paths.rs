@@ -3,7 +3,9 @@
 #![expect(unused_imports, reason = "the imports are the test")]
 
 mod case {
-    use redis_conformance::case::{Case, DISRUPTIVE, Places, Provider, Rendered, SHARED, Subject, Variant, order};
+    use redis_conformance::case::{
+        Case, DISRUPTIVE, Places, Provider, Rendered, SHARED, Subject, Variant, order,
+    };
 }
 
 mod cli {
@@ -16,34 +18,39 @@ mod config {
 
 mod evidence {
     use redis_conformance::evidence::{
-        Clock, Evidence, EvidenceError, REDACTED, Recorded, Redactor, Store, diagnose, free_mebibytes, run_id, slug,
+        Clock, Evidence, EvidenceError, REDACTED, Recorded, Redactor, Store, diagnose,
+        free_mebibytes, run_id, slug,
     };
 }
 
 mod fault {
     use redis_conformance::fault::{
-        Canary, Deletion, FaultError, cordon_node, cut_off, delete_pod, drain_node, freeze, key_of, kill_container, lose_node, reconnect,
-        return_node, uncordon_node,
+        Canary, Deletion, FaultError, cordon_node, cut_off, delete_pod, drain_node, freeze, key_of,
+        kill_container, lose_node, reconnect, return_node, uncordon_node,
     };
 }
 
 mod image {
     use redis_conformance::image::{
-        Account, AccountError, Cached, Config, Docker, Image, ImageError, Progress, Pull, Registries, Removal, STANDS_FOR, Stage, Store,
-        account,
+        Account, AccountError, Cached, Config, Docker, Image, ImageError, Progress, Pull,
+        Registries, Removal, STANDS_FOR, Stage, Store, account,
     };
 }
 
 mod manifest {
     use redis_conformance::manifest::{
-        Completed, Container, DISK, Difference, Found, ImageRef, LOCAL_PATH, ManifestError, ManifestSet, Object, ObjectKey, Place,
-        Quantity, Refusal, Relevant, Roles, STANDARD_INPUT, Surroundings, Version, Workload, complete, embedded, expand, find, home,
-        is_built_in, kubectl, renderer, standard_input, take_values,
+        Completed, Container, DISK, Difference, Found, ImageRef, LOCAL_PATH, ManifestError,
+        ManifestSet, Object, ObjectKey, Place, Quantity, Refusal, Relevant, Roles, STANDARD_INPUT,
+        Surroundings, Version, Workload, complete, embedded, expand, find, home, is_built_in,
+        kubectl, renderer, standard_input, take_values,
     };
 }
 
 mod manifest_json {
-    use redis_conformance::manifest::json::{bytes, condition, controller, every_text, has, holds, labels, list, map, number, text, texts};
+    use redis_conformance::manifest::json::{
+        bytes, condition, controller, every_text, has, holds, labels, list, map, number, text,
+        texts,
+    };
 }
 
 mod manifest_kinds {
@@ -51,7 +58,9 @@ mod manifest_kinds {
 }
 
 mod manifest_pointer {
-    use redis_conformance::manifest::pointer::{dotted, escape, join, parent, remove, set, unescape};
+    use redis_conformance::manifest::pointer::{
+        dotted, escape, join, parent, remove, set, unescape,
+    };
 }
 
 mod manifest_quantity {
@@ -60,8 +69,8 @@ mod manifest_quantity {
 
 mod manifest_roles {
     use redis_conformance::manifest::roles::{
-        Address, Client, Config, ContainerId, Data, Exporter, Monitor, Password, Redis, Roles, Sentinel, Server, ServicePort, Setting, Tls,
-        Undecided, Unknown, Variable, Volume, bytes,
+        Address, Client, Config, ContainerId, Data, Exporter, Monitor, Password, Redis, Roles,
+        Sentinel, Server, ServicePort, Setting, Tls, Undecided, Unknown, Variable, Volume, bytes,
     };
 }
 
@@ -75,8 +84,8 @@ mod manifest_selector {
 
 mod monitoring {
     use redis_conformance::monitoring::{
-        Course, Dashboard, Expected, Labels, Measure, OF_THE_CLIENT, Otherwise, Panel, Promtool, PromtoolError, Rule, Sample, Selector,
-        Trouble, monitored, target,
+        Course, Dashboard, Expected, Labels, Measure, OF_THE_CLIENT, Otherwise, Panel, Promtool,
+        PromtoolError, Rule, Sample, Selector, Trouble, monitored, target,
     };
 }
 
@@ -90,20 +99,23 @@ mod redact {
 
 mod report {
     use redis_conformance::report::{
-        CHANGE_FORMATS, ColorWhen, Compared, Event, FORMATS, Format, HTML, Narrator, Progress, Purpose, Recording, Run, Screen, Selected,
-        Stay, Staying, Style, Way, mutation_json, mutation_text, nearby, show, staying_text,
+        CHANGE_FORMATS, ColorWhen, Compared, Event, FORMATS, Format, HTML, Narrator, Progress,
+        Purpose, Recording, Run, Screen, Selected, Stay, Staying, Style, Way, mutation_json,
+        mutation_text, nearby, show, staying_text,
     };
 }
 
 mod run {
     use redis_conformance::run::{
-        Case, DISRUPTIVE, Keeping, Kept, NOTHING_TO_CHANGE, Places, Provider, Rendered, Runner, SHARED, Subject, Trial, Variant,
+        Case, DISRUPTIVE, Keeping, Kept, NOTHING_TO_CHANGE, Places, Provider, Rendered, Runner,
+        SHARED, Subject, Trial, Variant,
     };
 }
 
 mod runbook {
     use redis_conformance::runbook::{
-        Block, Document, Ended, Front, KubectlCall, MarkdownError, Row, Runbook, RunbookError, RunbookOutput, Table, Trouble,
+        Block, Document, Ended, Front, KubectlCall, MarkdownError, Row, Runbook, RunbookError,
+        RunbookOutput, Table, Trouble,
     };
 }
 
@@ -116,7 +128,10 @@ mod servers {
 }
 
 mod spec {
-    use redis_conformance::spec::{BUILT_IN, Document, Guarantee, Phrase, Scenario, SpecError, System, SystemError, Tags, phrases};
+    use redis_conformance::spec::{
+        BUILT_IN, Document, Guarantee, Phrase, Scenario, SpecError, System, SystemError, Tags,
+        phrases,
+    };
 }
 
 mod steps {
@@ -125,8 +140,9 @@ mod steps {
 
 mod target {
     use redis_conformance::target::{
-        Applied, Attached, CLIENT_LABEL, Capability, ContainerRef, DEFAULT_CLASS, ExecOutput, Fixture, Kill, Link, Loss, Manner, Obstacle,
-        Process, RESTARTS, Target, TargetError, Unsupported, WithoutProgram, hopeless,
+        Applied, Attached, CLIENT_LABEL, Capability, ContainerRef, DEFAULT_CLASS, ExecOutput,
+        Fixture, Kill, Link, Loss, Manner, Obstacle, Process, RESTARTS, Target, TargetError,
+        Unsupported, WithoutProgram, hopeless,
     };
 }
 
@@ -137,8 +153,8 @@ mod target_docker {
 
 mod target_image {
     use redis_conformance::target::image::{
-        CLIENT_IMAGE, GLUTTON, GREETED, GREETER, GREETER_PORT, Image, Listener, NODE_IMAGE, PAUSE, Programs, Unpacked, VISITOR, cache,
-        multicall, remove_leftovers,
+        CLIENT_IMAGE, GLUTTON, GREETED, GREETER, GREETER_PORT, Image, Listener, NODE_IMAGE, PAUSE,
+        Programs, Unpacked, VISITOR, cache, multicall, remove_leftovers,
     };
 }
 
@@ -148,7 +164,9 @@ mod target_image_archive {
 
 #[cfg(all(feature = "kind", feature = "k3d"))]
 mod target_kube {
-    use redis_conformance::target::kube::{Access, Cluster, Given, Healing, Journal, Mended, mend_all};
+    use redis_conformance::target::kube::{
+        Access, Cluster, Given, Healing, Journal, Mended, mend_all,
+    };
 }
 
 #[cfg(all(feature = "kind", feature = "k3d"))]
@@ -164,21 +182,25 @@ mod target_local_control {
 #[cfg(target_os = "linux")]
 mod target_local_node {
     use redis_conformance::target::local::node::{
-        EnterError, Scratch, dispatch, enter, inside, list_stale, run_directory, started_by_user, sweep_stale,
+        EnterError, Scratch, dispatch, enter, inside, list_stale, run_directory, started_by_user,
+        sweep_stale,
     };
 }
 
 #[cfg(target_os = "linux")]
 mod target_local_runtime {
     use redis_conformance::target::local::runtime::{
-        Allowed, Block, CgroupVersion, ContainerSpec, Direction, ExecError, Exit, Facts, FreezeError, Isolation, Mount, Names, Network,
-        Peers, Ports, ProcessInfo, Root, Running, Sandbox, ServiceRule, StartError, facts,
+        Allowed, Block, CgroupVersion, ContainerSpec, Direction, ExecError, Exit, Facts,
+        FreezeError, Isolation, Mount, Names, Network, Peers, Ports, ProcessInfo, Root, Running,
+        Sandbox, ServiceRule, StartError, facts,
     };
 }
 
 #[cfg(target_os = "linux")]
 mod target_local_runtime_storage {
-    use redis_conformance::target::local::runtime::storage::{directory, give_to_group, memory, remove};
+    use redis_conformance::target::local::runtime::storage::{
+        directory, give_to_group, memory, remove,
+    };
 }
 
 mod time {
@@ -187,10 +209,11 @@ mod time {
 
 mod traffic {
     use redis_conformance::traffic::{
-        Answer, Bytes, Called, Client, Comparison, Content, Difference, Endpoint, EntryId, Fate, Holding, HttpAnswer, HttpRequest, Kind,
-        Ledger, Limits, Load, Loss, NOBODYS, NotAnEndpoint, NotEntryId, Observable, Observation, Observing, Outage, Place, Planned,
-        Progress, Published, Reply, Secret, Sentinels, Span, Standing, Tally, Tls, TrafficError, TwoWritable, Value, Workload, Write,
-        WriteKind, Writing, json_lines,
+        Answer, Bytes, Called, Client, Comparison, Content, Difference, Endpoint, EntryId, Fate,
+        Holding, HttpAnswer, HttpRequest, Kind, Ledger, Limits, Load, Loss, NOBODYS, NotAnEndpoint,
+        NotEntryId, Observable, Observation, Observing, Outage, Place, Planned, Progress,
+        Published, Reply, Secret, Sentinels, Span, Standing, Tally, Tls, TrafficError, TwoWritable,
+        Value, Workload, Write, WriteKind, Writing, json_lines,
     };
 }
 
@@ -200,8 +223,8 @@ mod traffic_agent {
 
 mod verdict {
     use redis_conformance::verdict::{
-        Cause, Counts, Ending, Exit, Fate, Guarantee, History, MutantResult, Mutation, Outcome, ScenarioResult, Standing, StepResult,
-        Verdict,
+        Cause, Counts, Ending, Exit, Fate, Guarantee, History, MutantResult, Mutation, Outcome,
+        ScenarioResult, Standing, StepResult, Verdict,
     };
 }
 
@@ -211,7 +234,8 @@ mod verdict_change {
 
 mod verdict_history {
     use redis_conformance::verdict::history::{
-        Event, EventKind, History, Limit, Loss, Outage, Server, Span, State, Stood, TwoMasters, Writes,
+        Event, EventKind, History, Limit, Loss, Outage, Server, Span, State, Stood, TwoMasters,
+        Writes,
     };
 }
 

@@ -12,7 +12,11 @@ const REPORT: &str = include_str!("report.tsv");
 
 /// The rows of the report's list that are about what is below a path, as a list of its own.
 fn report_below(path: &str) -> String {
-    REPORT.lines().filter_map(|row| row.strip_prefix(path)?.strip_prefix('.')).map(|row| format!("{row}\n")).collect()
+    REPORT
+        .lines()
+        .filter_map(|row| row.strip_prefix(path)?.strip_prefix('.'))
+        .map(|row| format!("{row}\n"))
+        .collect()
 }
 
 fn json(text: &str) -> Value {
@@ -21,8 +25,14 @@ fn json(text: &str) -> Value {
 
 /// Recorded runs, which have every outcome.
 fn runs() -> Vec<Run> {
-    let files = fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures/runs")).expect("recorded runs");
-    files.map(|file| serde_json::from_slice(&fs::read(file.expect("an entry").path()).expect("a file")).expect("a run")).collect()
+    let files = fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures/runs"))
+        .expect("recorded runs");
+    files
+        .map(|file| {
+            serde_json::from_slice(&fs::read(file.expect("an entry").path()).expect("a file"))
+                .expect("a run")
+        })
+        .collect()
 }
 
 /// What they are written as now.
@@ -36,7 +46,11 @@ fn reports() -> Vec<Value> {
 }
 
 fn entries(documents: &[Value], list: &str) -> Vec<Value> {
-    documents.iter().flat_map(|document| document[list].as_array().expect("a list")).cloned().collect()
+    documents
+        .iter()
+        .flat_map(|document| document[list].as_array().expect("a list"))
+        .cloned()
+        .collect()
 }
 
 #[test]
@@ -46,9 +60,18 @@ fn the_json_report_still_has_every_field() {
 
 #[test]
 fn the_json_report_of_mutate_still_has_every_field() {
-    let recorded: Vec<MutantResult> = serde_json::from_str(include_str!("mutants.json")).expect("mutants");
-    let decided = recorded.iter().filter(|mutant| !matches!(mutant.fate, Fate::Broken { .. })).cloned().collect();
-    let baseline = runs().into_iter().find(|run| run.exit().exit == Exit::Conformant).expect("a run in which everything held").verdict;
+    let recorded: Vec<MutantResult> =
+        serde_json::from_str(include_str!("mutants.json")).expect("mutants");
+    let decided = recorded
+        .iter()
+        .filter(|mutant| !matches!(mutant.fate, Fate::Broken { .. }))
+        .cloned()
+        .collect();
+    let baseline = runs()
+        .into_iter()
+        .find(|run| run.exit().exit == Exit::Conformant)
+        .expect("a run in which everything held")
+        .verdict;
     let written = [recorded, decided].map(|mutants| {
         let mutation = Mutation { baseline: baseline.clone(), mutants, interrupted: false };
         json(&mutation_json(&mutation, "local", Duration::ZERO, "0.1.0"))
@@ -60,30 +83,40 @@ fn the_json_report_of_mutate_still_has_every_field() {
 
 #[test]
 fn mutate_still_reports_the_mistakes_in_a_team_s_system() {
-    let output = shop::run(tempfile::tempdir().expect("a folder").path(), include_str!("mistakes.sh"));
+    let output =
+        shop::run(tempfile::tempdir().expect("a folder").path(), include_str!("mistakes.sh"));
     assert_eq!(output.status.code(), Some(5), "{}", String::from_utf8_lossy(&output.stderr));
     are_as_listed(include_str!("mistakes.tsv"), &[json(&String::from_utf8_lossy(&output.stdout))]);
 }
 
 #[test]
 fn the_gate_of_a_built_in_system_can_still_end_early() {
-    let output = shop::run(tempfile::tempdir().expect("a folder").path(), include_str!("fail-fast.sh"));
+    let output =
+        shop::run(tempfile::tempdir().expect("a folder").path(), include_str!("fail-fast.sh"));
     assert_eq!(output.status.code(), Some(1), "{}", String::from_utf8_lossy(&output.stderr));
     are_as_listed(include_str!("fail-fast.tsv"), &[json(&String::from_utf8_lossy(&output.stdout))]);
 }
 
 #[test]
 fn a_guarantee_can_still_be_exempt() {
-    let output = shop::run(tempfile::tempdir().expect("a folder").path(), include_str!("exemptions.sh"));
+    let output =
+        shop::run(tempfile::tempdir().expect("a folder").path(), include_str!("exemptions.sh"));
     assert_eq!(output.status.code(), Some(0), "{}", String::from_utf8_lossy(&output.stderr));
-    are_as_listed(include_str!("exemptions.tsv"), &[json(&String::from_utf8_lossy(&output.stdout))]);
+    are_as_listed(
+        include_str!("exemptions.tsv"),
+        &[json(&String::from_utf8_lossy(&output.stdout))],
+    );
 }
 
 #[test]
 fn a_tick_still_has_its_qualifiers() {
-    let output = shop::run(tempfile::tempdir().expect("a folder").path(), include_str!("qualifiers.sh"));
+    let output =
+        shop::run(tempfile::tempdir().expect("a folder").path(), include_str!("qualifiers.sh"));
     assert_eq!(output.status.code(), Some(1), "{}", String::from_utf8_lossy(&output.stderr));
-    are_as_listed(include_str!("qualifiers.tsv"), &[json(&String::from_utf8_lossy(&output.stdout))]);
+    are_as_listed(
+        include_str!("qualifiers.tsv"),
+        &[json(&String::from_utf8_lossy(&output.stdout))],
+    );
 }
 
 #[test]
@@ -91,7 +124,10 @@ fn a_run_with_a_problem_still_leaves_its_report_in_the_evidence() {
     let folder = tempfile::tempdir().expect("a folder");
     shop::run(folder.path(), include_str!("qualifiers.sh"));
     for name in ["report.txt", "report.html"] {
-        assert!(folder.path().join(".redis-conformance/evidence/latest").join(name).is_file(), "{name}");
+        assert!(
+            folder.path().join(".redis-conformance/evidence/latest").join(name).is_file(),
+            "{name}"
+        );
     }
 }
 
@@ -100,7 +136,10 @@ fn the_junit_report_still_has_what_ci_systems_read() {
     let written = written("junit").concat();
     for row in include_str!("junit.txt").lines().filter(|row| !row.starts_with('#')) {
         let (element, attribute) = row.split_once(' ').expect("an element and an attribute");
-        let has_it = |tag: &str| tag.split_once(' ').is_some_and(|(name, rest)| name == element && rest.contains(attribute));
+        let has_it = |tag: &str| {
+            tag.split_once(' ')
+                .is_some_and(|(name, rest)| name == element && rest.contains(attribute))
+        };
         assert!(written.split('<').any(has_it), "no {element} has {attribute}");
     }
 }
@@ -109,10 +148,15 @@ fn the_junit_report_still_has_what_ci_systems_read() {
 #[test]
 fn a_run_still_leaves_the_same_report_and_evidence() {
     let folder = shop::folder();
-    let output = shop::run(folder.path(), "redis-conformance verify shop --tags @quick --report json=report.json");
+    let output = shop::run(
+        folder.path(),
+        "redis-conformance verify shop --tags @quick --report json=report.json",
+    );
     assert_eq!(output.status.code(), Some(0), "{}", String::from_utf8_lossy(&output.stderr));
-    let evidence = folder.path().join(".redis-conformance/evidence/latest/SHOP-1-the-pod-is-deleted-1");
-    let files = shop::run(&evidence, &format!("ls {}", include_str!("evidence.txt").replace('\n', " ")));
+    let evidence =
+        folder.path().join(".redis-conformance/evidence/latest/SHOP-1-the-pod-is-deleted-1");
+    let files =
+        shop::run(&evidence, &format!("ls {}", include_str!("evidence.txt").replace('\n', " ")));
     assert!(files.status.success(), "{}", String::from_utf8_lossy(&files.stderr));
     let read = |path: &Path| fs::read_to_string(path).expect("a file");
     let mut reports = reports();
@@ -136,26 +180,49 @@ fn gate_and_a_path_still_give_every_report() {
     assert_eq!(read("codes"), "1\n1\n1\n", "{}", String::from_utf8_lossy(&output.stderr));
     are_as_listed(include_str!("gate.tsv"), &[json(&read("gate.json"))]);
     are_as_listed(include_str!("survival.tsv"), &[json(&read("verify.json"))]);
-    are_as_listed(include_str!("messages.tsv"), &read("verify.messages").lines().map(json).collect::<Vec<_>>());
-    let observation = read("../repository/.redis-conformance/evidence/latest/GEN-1-container-killed-1/observation.json");
+    are_as_listed(
+        include_str!("messages.tsv"),
+        &read("verify.messages").lines().map(json).collect::<Vec<_>>(),
+    );
+    let observation = read(
+        "../repository/.redis-conformance/evidence/latest/GEN-1-container-killed-1/observation.json",
+    );
     are_as_listed(include_str!("observation.tsv"), &[json(&observation)]);
     for command in ["gate", "verify"] {
         let report = |format: &str| read(&format!("{command}.{format}"));
         are_as_listed(include_str!("sarif.tsv"), &[json(&report("sarif"))]);
-        are_as_listed(include_str!("gitlab.tsv"), json(&report("gitlab")).as_array().expect("a list"));
-        assert!(report("github").starts_with("::error file=manifests/shop.yaml,line=27,title="), "{}", report("github"));
+        are_as_listed(
+            include_str!("gitlab.tsv"),
+            json(&report("gitlab")).as_array().expect("a list"),
+        );
+        assert!(
+            report("github").starts_with("::error file=manifests/shop.yaml,line=27,title="),
+            "{}",
+            report("github")
+        );
     }
     for (name, text) in [
         ("gate.markdown", "<!-- redis-conformance gate -->\n"),
-        ("gate.junit", r#"<testcase classname="manifests" name="Deployment shop/redis: container killed""#),
+        (
+            "gate.junit",
+            r#"<testcase classname="manifests" name="Deployment shop/redis: container killed""#,
+        ),
         ("gate.junit", r#"<failure type="worse" message="#),
         ("verify.html", "</html>"),
     ] {
         assert!(read(name).contains(text), "{name} lacks {text}");
     }
     assert_eq!(read("again.json"), read("gate.json"));
-    assert!(out.join("first").exists() && !out.join("second").exists(), "the second gate did not use the cache");
-    assert_eq!(fs::read_dir(folder.path().join("cache/redis-conformance/verdicts")).expect("the cache").count(), 2);
+    assert!(
+        out.join("first").exists() && !out.join("second").exists(),
+        "the second gate did not use the cache"
+    );
+    assert_eq!(
+        fs::read_dir(folder.path().join("cache/redis-conformance/verdicts"))
+            .expect("the cache")
+            .count(),
+        2
+    );
 }
 
 /// `repair.sh` runs `check`, `fix` twice, and `verify` with the sizes of a config file.
@@ -168,7 +235,10 @@ fn check_and_fix_still_give_every_report() {
     are_as_listed(include_str!("check.tsv"), &[json(&read("check.json"))]);
     let of_its_rule = |list: &str| list.replace("\tsurvival", "\tdata-on-no-volume");
     are_as_listed(&of_its_rule(include_str!("sarif.tsv")), &[json(&read("check.sarif"))]);
-    are_as_listed(&of_its_rule(include_str!("gitlab.tsv")), json(&read("check.gitlab")).as_array().expect("a list"));
+    are_as_listed(
+        &of_its_rule(include_str!("gitlab.tsv")),
+        json(&read("check.gitlab")).as_array().expect("a list"),
+    );
     for format in ["text", "junit", "html", "github"] {
         assert!(read(&format!("check.{format}")).contains("data-on-no-volume"), "{format}");
     }
@@ -176,14 +246,18 @@ fn check_and_fix_still_give_every_report() {
     are_as_listed(include_str!("fix.tsv"), &[json(&read("refused.json")), json(&read("fix.json"))]);
     assert_eq!(json(&read("fix.json"))["written"], json!(["broken/shop.yaml"]));
     let bytes = json(&read("capacity.json"))["survival"][0]["results"]["restart-at-capacity"]["capacity"]["data_bytes"].as_u64();
-    assert!(bytes.is_some_and(|bytes| (1 << 20..8 << 20).contains(&bytes)), "data-size is 2MiB, and the data has {bytes:?} bytes");
+    assert!(
+        bytes.is_some_and(|bytes| (1 << 20..8 << 20).contains(&bytes)),
+        "data-size is 2MiB, and the data has {bytes:?} bytes"
+    );
 }
 
 #[test]
 fn fix_still_reports_preparations_and_what_it_did_not_fix() {
     let folder = shop::folder();
     shop::run(folder.path(), include_str!("partial-repair.sh"));
-    let reports = ["bare.json", "failing.json"].map(|name| json(&fs::read_to_string(folder.path().join(name)).expect(name)));
+    let reports = ["bare.json", "failing.json"]
+        .map(|name| json(&fs::read_to_string(folder.path().join(name)).expect(name)));
     are_as_listed(include_str!("partial-fix.tsv"), &reports);
 }
 
@@ -194,7 +268,8 @@ fn hints_and_shared_faults_still_have_their_fields() {
     are_as_listed("hints\talways\t[] [object]", &reports());
     let mut result = json(include_str!("cache/verdict.json"))["scenarios"][0]["survival"].take();
     result["for_development"] = json!(true);
-    let read: redis_conformance::verdict::survival::Survival = serde_json::from_value(result).expect("a result");
+    let read: redis_conformance::verdict::survival::Survival =
+        serde_json::from_value(result).expect("a result");
     assert_eq!(json!(read)["for_development"], true);
 }
 
@@ -232,8 +307,10 @@ fn rare_fields_of_a_scenario_and_the_events_not_run_still_have_their_names() {
 
 #[test]
 fn every_rule_id_is_still_explained() {
-    let output =
-        shop::run(&shop::files(), "for id in $(cat ../rules.txt); do redis-conformance explain $id | grep -q $id || echo $id; done");
+    let output = shop::run(
+        &shop::files(),
+        "for id in $(cat ../rules.txt); do redis-conformance explain $id | grep -q $id || echo $id; done",
+    );
     assert_eq!(String::from_utf8_lossy(&output.stdout), "");
     assert!(include_str!("rules.txt").lines().count() >= 79);
 }
@@ -258,10 +335,17 @@ fn failovers_capacity_and_evidence_still_have_their_fields() {
                 "evidence": ["a line"], "fix": {"text": "how", "verified": true, "safe_for_existing_data": false},
             }],
         });
-        let written = json!(serde_json::from_value::<Survival>(released.clone()).expect("a result"));
+        let written =
+            json!(serde_json::from_value::<Survival>(released.clone()).expect("a result"));
         for pointer in ["/failovers/0", "/capacity", "/findings/0"] {
-            let mut fields = released.pointer(pointer).and_then(Value::as_object).expect("an object").iter();
-            assert_eq!(fields.find(|(name, value)| written.pointer(&format!("{pointer}/{name}")) != Some(value)), None);
+            let mut fields =
+                released.pointer(pointer).and_then(Value::as_object).expect("an object").iter();
+            assert_eq!(
+                fields
+                    .find(|(name, value)| written.pointer(&format!("{pointer}/{name}"))
+                        != Some(value)),
+                None
+            );
         }
     }
 }
@@ -276,8 +360,20 @@ fn uses_and_connections_still_have_their_fields() {
             "lost": 0, "causes": [], "pods": {}, "use": {"kind": kind, "origin": origin, "evidence": "why"}, "may_lose_data": true,
             "connections": results.split(' ').map(attempt).collect::<Vec<_>>(),
         });
-        let written = json!(serde_json::from_value::<redis_conformance::verdict::survival::Survival>(released.clone()).expect("a result"));
-        assert_eq!(released.as_object().expect("an object").iter().find(|(name, value)| written[name] != **value), None);
+        let written = json!(
+            serde_json::from_value::<redis_conformance::verdict::survival::Survival>(
+                released.clone()
+            )
+            .expect("a result")
+        );
+        assert_eq!(
+            released
+                .as_object()
+                .expect("an object")
+                .iter()
+                .find(|(name, value)| written[name] != **value),
+            None
+        );
     }
 }
 
@@ -291,7 +387,9 @@ fn an_upgrade_and_an_accepted_finding_still_have_their_fields() {
         "findings": [{"id": "volume-replaced", "severity": "warning", "basis": "observed", "text": "why", "subject": "redis", "accepted": "copied", "values_key": "persistence.enabled"}],
     });
     let written = json!(serde_json::from_value::<Survival>(released.clone()).expect("a result"));
-    for pointer in ["/event", "/restarted", "/rollback", "/findings/0/accepted", "/findings/0/values_key"] {
+    for pointer in
+        ["/event", "/restarted", "/rollback", "/findings/0/accepted", "/findings/0/values_key"]
+    {
         assert_eq!(written.pointer(pointer), released.pointer(pointer));
     }
 }
@@ -301,8 +399,20 @@ fn an_upgrade_and_an_accepted_finding_still_have_their_fields() {
 fn fates_turns_and_optional_fields_still_have_their_names() {
     use redis_conformance::verdict::{change::Turn, survival::Survival};
 
-    let turns = [Turn::Worse, Turn::Unknown, Turn::Gone, Turn::NewAndBad, Turn::AsBad, Turn::Better, Turn::New, Turn::Same];
-    assert_eq!(json!(turns), json!(["worse", "unknown", "gone", "new-and-bad", "as-bad", "better", "new", "same"]));
+    let turns = [
+        Turn::Worse,
+        Turn::Unknown,
+        Turn::Gone,
+        Turn::NewAndBad,
+        Turn::AsBad,
+        Turn::Better,
+        Turn::New,
+        Turn::Same,
+    ];
+    assert_eq!(
+        json!(turns),
+        json!(["worse", "unknown", "gone", "new-and-bad", "as-bad", "better", "new", "same"])
+    );
     assert_eq!(json!(Turn::Accepted), "accepted");
     for fate in ["keeps", "waits", "not-tried", "loses", "never-starts"] {
         let released = json!({
@@ -310,15 +420,29 @@ fn fates_turns_and_optional_fields_still_have_their_names() {
             "reason": "why", "acknowledged": 3, "lost": 1, "down_ms": 20, "causes": [], "pods": {"redis-0": fate},
         });
         let written = json!(serde_json::from_value::<Survival>(released.clone()).expect(fate));
-        assert_eq!(released.as_object().expect("an object").iter().find(|(name, value)| written[name] != **value), None);
+        assert_eq!(
+            released
+                .as_object()
+                .expect("an object")
+                .iter()
+                .find(|(name, value)| written[name] != **value),
+            None
+        );
     }
 }
 
 #[test]
 fn documents_citations_and_the_findings_of_mutants_still_have_their_fields() {
     let folder = tempfile::tempdir().expect("a folder");
-    let report = |line: &str| json(&String::from_utf8_lossy(&shop::run(folder.path(), &format!("{line} --format json")).stdout));
-    let by_config = report(&format!("cp '{}'/fixtures/documents/* . && redis-conformance verify till", env!("CARGO_MANIFEST_DIR")));
+    let report = |line: &str| {
+        json(&String::from_utf8_lossy(
+            &shop::run(folder.path(), &format!("{line} --format json")).stdout,
+        ))
+    };
+    let by_config = report(&format!(
+        "cp '{}'/fixtures/documents/* . && redis-conformance verify till",
+        env!("CARGO_MANIFEST_DIR")
+    ));
     let change = r"sed s/Access/Size/ till.md > new.md && sed -i 's/^ *image/\timage/' redis.yaml";
     let by_flag = report(&format!("{change} && redis-conformance verify till --document new.md"));
     are_as_listed(include_str!("documents.tsv"), &[by_config, by_flag]);
@@ -331,7 +455,8 @@ fn documents_citations_and_the_findings_of_mutants_still_have_their_fields() {
 #[test]
 fn a_fix_keeps_its_values_and_steps() {
     let released = json!({"text": "how", "verified": false, "safe_for_existing_data": false, "values": "a: 1\n", "steps": ["first"]});
-    let fix: redis_conformance::verdict::finding::Fix = serde_json::from_value(released.clone()).expect("a fix");
+    let fix: redis_conformance::verdict::finding::Fix =
+        serde_json::from_value(released.clone()).expect("a fix");
     assert_eq!(json!(fix), released);
 }
 
@@ -340,16 +465,24 @@ fn a_side_check_still_leaves_its_guarantee_not_tested() {
     let output = shop::run(shop::folder().path(), include_str!("side-check.sh"));
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let report = json(&String::from_utf8_lossy(&output.stdout));
-    assert_eq!([0, 1].map(|index| &report["guarantees"][index]["standing"]), ["not-proven", "holds-in-part"]);
-    are_as_listed("guarantees.scenarios.findings.gap\tsometimes\tstring\tonly-side-checks", &[report]);
+    assert_eq!(
+        [0, 1].map(|index| &report["guarantees"][index]["standing"]),
+        ["not-proven", "holds-in-part"]
+    );
+    are_as_listed(
+        "guarantees.scenarios.findings.gap\tsometimes\tstring\tonly-side-checks",
+        &[report],
+    );
 }
 
 #[test]
 fn a_use_may_still_come_from_a_dependency_or_a_name() {
     for origin in ["dependency", "name"] {
-        let mut result = json(include_str!("cache/verdict.json"))["scenarios"][0]["survival"].take();
+        let mut result =
+            json(include_str!("cache/verdict.json"))["scenarios"][0]["survival"].take();
         result["use"] = json!({"kind": "queue", "origin": origin, "evidence": "why"});
-        let read: redis_conformance::verdict::survival::Survival = serde_json::from_value(result).expect(origin);
+        let read: redis_conformance::verdict::survival::Survival =
+            serde_json::from_value(result).expect(origin);
         assert_eq!(json!(read)["use"]["origin"], origin);
     }
 }

@@ -27,6 +27,13 @@ pub(crate) fn folder() -> TempDir {
 pub(crate) fn run(folder: &Path, line: &str) -> Output {
     let program = Path::new(env!("CARGO_BIN_EXE_redis-conformance")).parent().expect("a folder");
     let others = env::var_os("PATH").expect("a PATH");
-    let path = env::join_paths([program.to_owned()].into_iter().chain(env::split_paths(&others))).expect("a PATH");
-    Command::new("sh").args(["-c", line]).current_dir(folder).env("PATH", path).stdin(Stdio::null()).output().expect("a shell")
+    let path = env::join_paths([program.to_owned()].into_iter().chain(env::split_paths(&others)))
+        .expect("a PATH");
+    Command::new("sh")
+        .args(["-c", line])
+        .current_dir(folder)
+        .env("PATH", path)
+        .stdin(Stdio::null())
+        .output()
+        .expect("a shell")
 }

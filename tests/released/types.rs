@@ -51,8 +51,14 @@ fn there_are_still_the_same_events_with_the_same_names() {
 fn the_released_shapes_still_work_with_the_released_functions() {
     use redis_conformance::verdict::{Exit, Outcome, Verdict};
 
-    let lost: Verdict = serde_json::from_str(include_str!("cache/verdict.json")).expect("a verdict");
-    let event = lost.survivals()[0].results.keys().next().and_then(|event| event.name().parse().ok()).expect("a released event");
+    let lost: Verdict =
+        serde_json::from_str(include_str!("cache/verdict.json")).expect("a verdict");
+    let event = lost.survivals()[0]
+        .results
+        .keys()
+        .next()
+        .and_then(|event| event.name().parse().ok())
+        .expect("a released event");
     assert_eq!(lost.exit_with(false, &[event]).exit, Exit::Violated);
     assert!(lost.scenarios[0].survival.as_ref().is_some_and(|survival| survival.event == event));
 
@@ -60,7 +66,10 @@ fn the_released_shapes_still_work_with_the_released_functions() {
         scenarios: vec![ScenarioResult { outcome, survival: None, ..lost.scenarios[0].clone() }],
         ..Verdict::default()
     };
-    let (before, after) = (verdict(Outcome::Passed), verdict(Outcome::Failed { step: String::new(), message: "blocked: no pod".into() }));
+    let (before, after) = (
+        verdict(Outcome::Passed),
+        verdict(Outcome::Failed { step: String::new(), message: "blocked: no pod".into() }),
+    );
     let guarantees = after.guarantees();
     let scenario: &ScenarioResult = guarantees[0].scenarios[0];
     assert!(std::ptr::eq(scenario, &after.scenarios[0]));
@@ -70,6 +79,11 @@ fn the_released_shapes_still_work_with_the_released_functions() {
 
     let read: Verdict = serde_json::from_value(serde_json::json!(after)).expect("a verdict");
     let again: Verdict = serde_json::from_value(serde_json::json!(read)).expect("a verdict");
-    assert_eq!(serde_json::json!(again)["scenarios"][0]["findings"].as_array().map(|all| all[0]["gap"].clone()), Some("blocked".into()));
+    assert_eq!(
+        serde_json::json!(again)["scenarios"][0]["findings"]
+            .as_array()
+            .map(|all| all[0]["gap"].clone()),
+        Some("blocked".into())
+    );
     assert!(again.exit(false).reason.contains("blocked"));
 }

@@ -21,5 +21,8 @@ fn each_result_of_a_worker_keeps_its_fields() {
         {"workload": "d", "fault": "f", "result": "not-tested", "reason": "r"},
         {"workload": "e", "fault": "f", "result": "no-worker", "reason": "r"},
     ]});
-    assert_eq!(json!(serde_json::from_value::<Details>(details.clone()).expect("details")), details);
+    assert_eq!(
+        json!(serde_json::from_value::<Details>(details.clone()).expect("details")),
+        details
+    );
 }

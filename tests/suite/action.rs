@@ -28,7 +28,11 @@ struct GitHub {
 impl GitHub {
     fn answer(&mut self, method: &str, path: &str, body: &[u8]) -> (u16, Value) {
         let text = || serde_json::from_slice::<Value>(body).expect("JSON")["body"].clone();
-        match (method, path.split_once("/repos/shop/deploy/issues/").map(|(_, rest)| rest.split('?').next()), self.refusal) {
+        match (
+            method,
+            path.split_once("/repos/shop/deploy/issues/").map(|(_, rest)| rest.split('?').next()),
+            self.refusal,
+        ) {
             ("GET", Some(Some("7/comments")), _) => return (200, json!(self.comments)),
             (_, _, Some((status, message))) => return (status, json!({"message": message})),
             ("POST", Some(Some("7/comments")), _) => {
@@ -45,8 +49,17 @@ impl GitHub {
 
     fn serve(&mut self, stream: &mut TcpStream) {
         let mut reader = BufReader::new(&*stream);
-        let head: Vec<String> = (&mut reader).lines().map(|line| line.expect("a line")).take_while(|line| !line.is_empty()).collect();
-        let mut body = vec![0; head.iter().find_map(|line| line.strip_prefix("Content-Length: ")?.parse().ok()).unwrap_or(0)];
+        let head: Vec<String> = (&mut reader)
+            .lines()
+            .map(|line| line.expect("a line"))
+            .take_while(|line| !line.is_empty())
+            .collect();
+        let mut body = vec![
+            0;
+            head.iter()
+                .find_map(|line| line.strip_prefix("Content-Length: ")?.parse().ok())
+                .unwrap_or(0)
+        ];
         reader.read_exact(&mut body).expect("the body");
         let request: Vec<&str> = head[0].split(' ').collect();
         let (status, answer) = self.answer(request[0], request[1], &body);
@@ -75,9 +88,16 @@ impl Job {
         }
         release(folder.path(), env!("CARGO_BIN_EXE_redis-conformance"));
         let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
-        let (github, api) = (Arc::<Mutex<GitHub>>::default(), format!("http://{}", listener.local_addr().expect("an address")));
+        let (github, api) = (
+            Arc::<Mutex<GitHub>>::default(),
+            format!("http://{}", listener.local_addr().expect("an address")),
+        );
         let served = Arc::clone(&github);
-        thread::spawn(move || listener.incoming().for_each(|stream| served.lock().unwrap().serve(&mut stream.expect("a connection"))));
+        thread::spawn(move || {
+            listener
+                .incoming()
+                .for_each(|stream| served.lock().unwrap().serve(&mut stream.expect("a connection")))
+        });
         Self { folder, github, api }
     }
 
@@ -109,7 +129,13 @@ impl Job {
     }
 
     fn comments(&self) -> Vec<String> {
-        self.github.lock().unwrap().comments.iter().map(|comment| comment["body"].as_str().expect("text").to_owned()).collect()
+        self.github
+            .lock()
+            .unwrap()
+            .comments
+            .iter()
+            .map(|comment| comment["body"].as_str().expect("text").to_owned())
+            .collect()
     }
 }
 
@@ -121,41 +147,73 @@ fn release(folder: &Path, program: &str) {
 }
 
 fn shell(folder: &Path, line: &str) {
-    assert!(Command::new("sh").args(["-c", line]).current_dir(folder).status().expect("it runs").success(), "{line}");
+    assert!(
+        Command::new("sh")
+            .args(["-c", line])
+            .current_dir(folder)
+            .status()
+            .expect("it runs")
+            .success(),
+        "{line}"
+    );
 }
 
 #[test]
 fn a_pull_request_gets_notes_a_summary_and_one_comment() {
     const MARK: &str = "<!-- redis-conformance gate -->";
     let job = Job::new();
-    job.github.lock().unwrap().comments.push(json!({"id": 0, "user": {"login": "ann"}, "body": MARK}));
+    job.github
+        .lock()
+        .unwrap()
+        .comments
+        .push(json!({"id": 0, "user": {"login": "ann"}, "body": MARK}));
     let output = job.run("HEAD~");
     assert_eq!(output.status.code(), Some(1), "{output:?}");
     let log = String::from_utf8_lossy(&output.stdout);
-    let token = log.lines().next().and_then(|line| line.strip_prefix("::stop-commands::")).expect("commands are off");
-    let (report, notes) = log.split_once(&format!("\n::{token}::\n")).expect("commands are on again");
+    let token = log
+        .lines()
+        .next()
+        .and_then(|line| line.strip_prefix("::stop-commands::"))
+        .expect("commands are off");
+    let (report, notes) =
+        log.split_once(&format!("\n::{token}::\n")).expect("commands are on again");
     assert!(report.contains(FOLDER) && notes.starts_with("::error file="), "{log}");
     assert!(!job.folder.path().join("repository/bad").exists());
     let summary = fs::read_to_string(job.folder.path().join("summary")).expect("a summary");
     assert!(summary.starts_with(MARK) && summary.contains("redis.yaml"), "{summary}");
-    assert!(matches!(&job.comments()[..], [_, ours] if ours.starts_with(&summary)), "{:?}", job.comments());
+    assert!(
+        matches!(&job.comments()[..], [_, ours] if ours.starts_with(&summary)),
+        "{:?}",
+        job.comments()
+    );
 
     // A run without a report replaces the comment of its job, and no other.
     release(job.folder.path(), "/bin/false");
     assert_eq!(job.run("HEAD~").status.code(), Some(1));
     let comments = job.comments();
-    assert!(matches!(&comments[..], [other, ours] if other == MARK && ours.contains("not tested (exit 1)")), "{comments:?}");
+    assert!(
+        matches!(&comments[..], [other, ours] if other == MARK && ours.contains("not tested (exit 1)")),
+        "{comments:?}"
+    );
 }
 
 #[rstest::rstest]
 #[case(403, "Resource not accessible", "The job needs the permission")]
 #[case(502, "Bad Gateway", "gh: Bad Gateway")]
-fn a_comment_that_is_refused_leaves_the_result_and_says_why(#[case] status: u16, #[case] message: &'static str, #[case] why: &str) {
+fn a_comment_that_is_refused_leaves_the_result_and_says_why(
+    #[case] status: u16,
+    #[case] message: &'static str,
+    #[case] why: &str,
+) {
     let job = Job::new();
     job.github.lock().unwrap().refusal = Some((status, message));
     let output = job.run("no-such-revision");
     let log = String::from_utf8_lossy(&output.stdout);
-    assert!(output.status.code() == Some(3) && log.contains(&format!("::notice::The comment could not be written. {why}")), "{output:?}");
+    assert!(
+        output.status.code() == Some(3)
+            && log.contains(&format!("::notice::The comment could not be written. {why}")),
+        "{output:?}"
+    );
 }
 
 #[test]
@@ -163,18 +221,27 @@ fn a_release_that_was_changed_on_its_way_is_not_run() {
     let job = Job::new();
     shell(job.folder.path(), "sed -i 's/[123]/0/g' SHA256SUMS");
     let output = job.run("HEAD~");
-    assert!(!output.status.success() && !String::from_utf8_lossy(&output.stdout).contains("::stop-commands::"), "{output:?}");
+    assert!(
+        !output.status.success()
+            && !String::from_utf8_lossy(&output.stdout).contains("::stop-commands::"),
+        "{output:?}"
+    );
 }
 
 #[test]
 fn the_component_takes_the_image_of_this_version() {
-    let component = fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/templates/gate.yml")).expect("read");
-    assert!(component.contains(concat!("redis-conformance:", env!("CARGO_PKG_VERSION"), "\n")), "{component}");
+    let component = fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/templates/gate.yml"))
+        .expect("read");
+    assert!(
+        component.contains(concat!("redis-conformance:", env!("CARGO_PKG_VERSION"), "\n")),
+        "{component}"
+    );
 }
 
 /// The job under a heading of the manual, which `init` prints too.
 fn documented_text(heading: &str) -> &'static str {
-    let (_, section) = include_str!("../../docs/changes/ci.md").split_once(heading).expect("the heading");
+    let (_, section) =
+        include_str!("../../docs/changes/ci.md").split_once(heading).expect("the heading");
     section.split("```").nth(1).and_then(|block| block.strip_prefix("yaml")).expect("a job")
 }
 
@@ -186,7 +253,11 @@ fn documented_job(heading: &str) -> serde_json::Value {
 fn the_workflow_of_the_manual_passes_actionlint() {
     let folder = tempfile::tempdir().expect("a folder");
     fs::write(folder.path().join("redis.yml"), documented_text("## GitHub")).expect("written");
-    let output = Command::new("actionlint").arg("redis.yml").current_dir(folder.path()).output().expect("actionlint is installed");
+    let output = Command::new("actionlint")
+        .arg("redis.yml")
+        .current_dir(folder.path())
+        .output()
+        .expect("actionlint is installed");
     assert!(output.status.success(), "{output:?}");
 }
 
@@ -202,9 +273,17 @@ fn on_github_the_default_branch_builds_the_program_and_saves_it_before_gate_can_
     assert!(order.is_sorted(), "{order:?}");
     let [restore, build, save, gate] = order.map(|index| &steps[index]);
     assert_eq!(restore["with"]["key"], "redis-conformance-${{ env.REDIS_CONFORMANCE_REV }}");
-    assert!(build["run"].as_str().expect("commands").contains("git checkout --quiet \"$REDIS_CONFORMANCE_REV\""));
+    assert!(
+        build["run"]
+            .as_str()
+            .expect("commands")
+            .contains("git checkout --quiet \"$REDIS_CONFORMANCE_REV\"")
+    );
     assert_eq!(restore["with"]["path"], save["with"]["path"]);
-    assert_eq!([build, save].map(|step| step["if"].as_str()), [Some("steps.program.outputs.cache-hit != 'true'"); 2]);
+    assert_eq!(
+        [build, save].map(|step| step["if"].as_str()),
+        [Some("steps.program.outputs.cache-hit != 'true'"); 2]
+    );
     assert_eq!(gate["if"], "${{ !github.event.created && !github.event.forced }}");
 }
 
@@ -213,7 +292,11 @@ fn on_github_the_default_branch_builds_the_program_and_saves_it_before_gate_can_
 #[case::ours(&fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/.github/workflows/gate.yml")).expect("read"))]
 fn on_github_new_verdicts_are_saved_under_a_new_key(#[case] text: &str) {
     let workflow = redis_conformance::manifest::embedded(text).expect("YAML");
-    let [.., restore, gate, learned, save] = &workflow["jobs"]["redis"]["steps"].as_array().expect("steps")[..] else { panic!("{text}") };
+    let [.., restore, gate, learned, save] =
+        &workflow["jobs"]["redis"]["steps"].as_array().expect("steps")[..]
+    else {
+        panic!("{text}")
+    };
     assert!(gate.to_string().contains("gate --fail-fast"));
     assert_eq!(restore["with"]["path"], save["with"]["path"]);
 
@@ -221,7 +304,8 @@ fn on_github_new_verdicts_are_saved_under_a_new_key(#[case] text: &str) {
     let key = || {
         let mut step = Command::new("bash");
         step.args(["-ec", learned["run"].as_str().expect("commands")]).env("HOME", home.path());
-        let output = step.env("KEY", "verdicts").env("GITHUB_OUTPUT", "/dev/stdout").output().expect("bash");
+        let output =
+            step.env("KEY", "verdicts").env("GITHUB_OUTPUT", "/dev/stdout").output().expect("bash");
         assert!(output.status.success(), "{output:?}");
         String::from_utf8(output.stdout).expect("text")
     };

@@ -41,7 +41,8 @@ spec: { containers: [{ name: blog, image: example.org/blog }], volumes: [{ name:
 ";
 
 const SECRET: &str = "{ apiVersion: v1, kind: Secret, metadata: { name: agentsmith-secrets, namespace: agentsmith }, stringData: { redis-url: 'redis://redis:6379' } }";
-const OWN_SYSTEM: (&str, &str) = ("redis-conformance.yaml", "systems: { own: { features: own.feature, manifests: k8s } }");
+const OWN_SYSTEM: (&str, &str) =
+    ("redis-conformance.yaml", "systems: { own: { features: own.feature, manifests: k8s } }");
 
 struct Report {
     json: Value,
@@ -63,15 +64,19 @@ impl Report {
             .current_dir(folder.path())
             .output()
             .expect("the program");
-        let json = serde_json::from_slice(&fs::read(folder.path().join("report.json")).expect("a report"));
-        let json = json.unwrap_or_else(|error| panic!("{error}: {}", String::from_utf8_lossy(&output.stderr)));
+        let json =
+            serde_json::from_slice(&fs::read(folder.path().join("report.json")).expect("a report"));
+        let json = json
+            .unwrap_or_else(|error| panic!("{error}: {}", String::from_utf8_lossy(&output.stderr)));
         Self { json, text: String::from_utf8_lossy(&output.stdout).into_owned() }
     }
 
     #[track_caller]
     fn stands(&self, expected: &[&str]) {
         let guarantees = self.json["guarantees"].as_array().expect("guarantees").iter();
-        let standings: Vec<&str> = guarantees.map(|guarantee| guarantee["standing"].as_str().expect("a standing")).collect();
+        let standings: Vec<&str> = guarantees
+            .map(|guarantee| guarantee["standing"].as_str().expect("a standing"))
+            .collect();
         assert_eq!(standings, expected, "{}", self.text);
     }
 
@@ -83,14 +88,23 @@ impl Report {
 
 #[test]
 fn stand_ins_start_the_pods_and_checks_read_what_was_written() {
-    let report =
-        Report::of(&[("k8s/bus.yaml", BUS)], "agentsmith --guarantee BUS-2 --guarantee BUS-9 --guarantee BUS-10 --guarantee BUS-12");
+    let report = Report::of(
+        &[("k8s/bus.yaml", BUS)],
+        "agentsmith --guarantee BUS-2 --guarantee BUS-9 --guarantee BUS-10 --guarantee BUS-12",
+    );
     report.stands(&["holds", "violated", "holds-in-part", "holds"]);
-    report.says_once("2 objects have nothing to do with Redis and were left alone: 1 IngressRouteTCP, 1 Pod");
+    report.says_once(
+        "2 objects have nothing to do with Redis and were left alone: 1 IngressRouteTCP, 1 Pod",
+    );
     report.says_once("No node of this cluster has the label pool=storage");
     report.says_once("supply it by --with FILE");
-    report.says_once("Tested with our example servers, not with your images\n  BUS-12: dispatcher\n");
-    assert!(!report.text.contains("blog") && !report.text.contains("the stream of"), "{}", report.text);
+    report
+        .says_once("Tested with our example servers, not with your images\n  BUS-12: dispatcher\n");
+    assert!(
+        !report.text.contains("blog") && !report.text.contains("the stream of"),
+        "{}",
+        report.text
+    );
 }
 
 #[test]
@@ -101,14 +115,22 @@ fn measurements_come_with_verbose() {
 #[test]
 fn an_invented_setting_of_redis_decides_nothing() {
     let variable = "env: [{ name: SIZE, valueFrom: { configMapKeyRef: { name: tuning, key: size } } }], args: [--maxmemory, $(SIZE)";
-    let report = Report::of(&[("k8s/bus.yaml", &BUS.replace("args: [--maxmemory, 256mb", variable))], "agentsmith --guarantee BUS-1");
+    let report = Report::of(
+        &[("k8s/bus.yaml", &BUS.replace("args: [--maxmemory, 256mb", variable))],
+        "agentsmith --guarantee BUS-1",
+    );
     report.stands(&["undecided"]);
-    report.says_once("reads SIZE, and ConfigMap agentsmith/tuning is in no file: supply it by --with FILE");
+    report.says_once(
+        "reads SIZE, and ConfigMap agentsmith/tuning is in no file: supply it by --with FILE",
+    );
 }
 
 #[test]
 fn an_invented_address_gives_no_server_a_database_number() {
-    let report = Report::of(&[("k8s/bus.yaml", &BUS.replace("port: 8080", "port: 8002"))], "mcp --guarantee MCP-P10");
+    let report = Report::of(
+        &[("k8s/bus.yaml", &BUS.replace("port: 8080", "port: 8002"))],
+        "mcp --guarantee MCP-P10",
+    );
     report.stands(&["undecided"]);
     report.says_once("no file has the database number of Pod agentsmith/dispatcher");
 }
@@ -131,7 +153,12 @@ fn a_variant_gets_the_supplied_secret_and_own_features_keep_every_object() {
       Given Redis runs from the variant "other"
       Then the claim "posts" in namespace "agentsmith" asks for "1Gi"
 "#;
-    let files = [("k8s/overlays/other/bus.yaml", BUS), ("secret.yaml", SECRET), ("own.feature", feature), OWN_SYSTEM];
+    let files = [
+        ("k8s/overlays/other/bus.yaml", BUS),
+        ("secret.yaml", SECRET),
+        ("own.feature", feature),
+        OWN_SYSTEM,
+    ];
     let report = Report::of(&files, "own --with secret.yaml");
     report.stands(&["holds", "violated"]);
     report.says_once("1 object has nothing to do with Redis and was left alone: 1 IngressRouteTCP");
@@ -162,13 +189,19 @@ fn a_crashing_exporter_is_left_out_and_hides_no_other_fault() {
     let exporter = "      containers:
       - { name: metrics, image: 'redis:7-alpine', command: [sh, -c, 'echo unknown flag; exit 2'], ports: [{ containerPort: 9121 }], readinessProbe: { tcpSocket: { port: 9121 } } }\n";
     let manifests = BUS.replacen("      containers:\n", exporter, 1);
-    let report = Report::of(&[("k8s/bus.yaml", &manifests), ("own.feature", feature), OWN_SYSTEM], "own");
-    report.says_once("violated (exit 1): 2 of 4 guarantees are violated: OWN-2, OWN-3; 1 is blocked");
+    let report =
+        Report::of(&[("k8s/bus.yaml", &manifests), ("own.feature", feature), OWN_SYSTEM], "own");
+    report
+        .says_once("violated (exit 1): 2 of 4 guarantees are violated: OWN-2, OWN-3; 1 is blocked");
     report.says_once("seen      appendonly is \"no\"");
     report.says_once("a sidecar of Deployment agentsmith/redis does not start: container metrics");
     report.says_once("unknown flag");
     report.says_once("container metrics, does not start and was left out");
-    assert!(report.json["guarantees"][3]["blocked_by"].as_str().is_some_and(|cause| cause.contains("container metrics")));
+    assert!(
+        report.json["guarantees"][3]["blocked_by"]
+            .as_str()
+            .is_some_and(|cause| cause.contains("container metrics"))
+    );
 }
 
 #[test]
@@ -200,7 +233,8 @@ fn a_restore_that_brings_nothing_back_never_holds() {
     Scenario: Redis starts
       Then Redis is ready within 60 seconds
 "#;
-    Report::of(&[("k8s/bus.yaml", BUS), ("own.feature", feature), OWN_SYSTEM], "own").stands(&["violated", "not-proven"]);
+    Report::of(&[("k8s/bus.yaml", BUS), ("own.feature", feature), OWN_SYSTEM], "own")
+        .stands(&["violated", "not-proven"]);
 }
 
 fn exempting(entry: &str) -> String {
@@ -219,23 +253,42 @@ fn verify_with_exemption(entry: &str, arguments: &str) -> (Option<i32>, String) 
         .current_dir(folder.path())
         .output()
         .expect("the program");
-    (output.status.code(), String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned())
+    (
+        output.status.code(),
+        String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned(),
+    )
 }
 
 #[rstest::rstest]
 fn an_exempt_guarantee_fails_no_run_and_is_in_every_report(
-    #[values("text", "json", "junit", "html", "messages", "github", "gitlab", "sarif")] format: &str,
+    #[values("text", "json", "junit", "html", "messages", "github", "gitlab", "sarif")]
+    format: &str,
 ) {
-    let (code, output) = verify_with_exemption("BUS-9: behind the VPN", &format!("--guarantee BUS-2 --guarantee BUS-9 --format {format}"));
-    assert!(code == Some(0) && ["BUS-9", "exempt", "behind the VPN"].iter().all(|words| output.contains(words)), "{output}");
+    let (code, output) = verify_with_exemption(
+        "BUS-9: behind the VPN",
+        &format!("--guarantee BUS-2 --guarantee BUS-9 --format {format}"),
+    );
+    assert!(
+        code == Some(0)
+            && ["BUS-9", "exempt", "behind the VPN"].iter().all(|words| output.contains(words)),
+        "{output}"
+    );
 }
 
 #[rstest::rstest]
 #[case::nothing_is_left("BUS-9: behind the VPN", 4, "exempt and not tested: BUS-9")]
 #[case::no_reason("BUS-9: ' '", 2, "redis-conformance.yaml:4: the exemption has no reason")]
 #[case::no_value("BUS-9:", 2, "the exemption has no reason")]
-#[case::no_such_id("BUS-99: gone", 2, "redis-conformance.yaml:4: agentsmith has no guarantee BUS-99")]
-fn an_exemption_alone_passes_nothing(#[case] entry: &str, #[case] expected: i32, #[case] words: &str) {
+#[case::no_such_id(
+    "BUS-99: gone",
+    2,
+    "redis-conformance.yaml:4: agentsmith has no guarantee BUS-99"
+)]
+fn an_exemption_alone_passes_nothing(
+    #[case] entry: &str,
+    #[case] expected: i32,
+    #[case] words: &str,
+) {
     let (code, output) = verify_with_exemption(entry, "--guarantee BUS-9");
     assert!(code == Some(expected) && output.contains(words), "{output}");
 }
@@ -243,13 +296,31 @@ fn an_exemption_alone_passes_nothing(#[case] entry: &str, #[case] expected: i32,
 const DISPATCHER: &str = "image: agentsmith-dispatcher";
 
 #[rstest::rstest]
-#[case(DISPATCHER, "image: agentsmith-dispatcher\n    command: [dotnet, Bus.dll]", "has its own `command`")]
-#[case(DISPATCHER, "image: agentsmith-dispatcher\n    readinessProbe: { httpGet: { path: /up, port: 8080 } }", "has a probe of /up")]
+#[case(
+    DISPATCHER,
+    "image: agentsmith-dispatcher\n    command: [dotnet, Bus.dll]",
+    "has its own `command`"
+)]
+#[case(
+    DISPATCHER,
+    "image: agentsmith-dispatcher\n    readinessProbe: { httpGet: { path: /up, port: 8080 } }",
+    "has a probe of /up"
+)]
 #[case("port: 8080", "port: 8081", "listens on port 8081")]
-fn a_guarantee_that_needs_our_example_says_what_to_supply(#[case] old: &str, #[case] new: &str, #[case] why: &str) {
-    let report = Report::of(&[("k8s/bus.yaml", &BUS.replace(old, new))], "agentsmith --guarantee BUS-12");
+fn a_guarantee_that_needs_our_example_says_what_to_supply(
+    #[case] old: &str,
+    #[case] new: &str,
+    #[case] why: &str,
+) {
+    let report =
+        Report::of(&[("k8s/bus.yaml", &BUS.replace(old, new))], "agentsmith --guarantee BUS-12");
     report.stands(&["undecided"]);
-    for words in ["Not tested: more information is needed", "needs the HTTP API of our example dispatcher", why, "exempt:"] {
+    for words in [
+        "Not tested: more information is needed",
+        "needs the HTTP API of our example dispatcher",
+        why,
+        "exempt:",
+    ] {
         report.says_once(words);
     }
 }
@@ -260,8 +331,17 @@ fn a_program_of_images_serves_a_container_with_a_command_and_the_report_names_it
     let program = folder.path().join("dispatcher");
     std::os::unix::fs::symlink(env!("CARGO_BIN_EXE_redis-conformance"), &program).expect("linked");
     let config = format!("images: {{ example.org/bus: {} }}", program.display());
-    let manifests = BUS.replace(DISPATCHER, "image: example.org/bus\n    command: [python, -m, bus]");
-    let report = Report::of(&[("k8s/bus.yaml", &manifests), ("redis-conformance.yaml", &config)], "agentsmith --guarantee BUS-12");
+    let manifests =
+        BUS.replace(DISPATCHER, "image: example.org/bus\n    command: [python, -m, bus]");
+    let report = Report::of(
+        &[("k8s/bus.yaml", &manifests), ("redis-conformance.yaml", &config)],
+        "agentsmith --guarantee BUS-12",
+    );
     report.stands(&["holds"]);
-    assert!(report.text.contains("example.org/bus") && report.json.to_string().contains("example.org/bus"), "{}", report.text);
+    assert!(
+        report.text.contains("example.org/bus")
+            && report.json.to_string().contains("example.org/bus"),
+        "{}",
+        report.text
+    );
 }

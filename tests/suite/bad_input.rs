@@ -39,7 +39,12 @@ fn folder(files: &[(&str, &str)]) -> TempDir {
 
 fn command(evidence: &Path, arguments: &[&str]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_redis-conformance"));
-    command.arg("verify").args(arguments).arg("--evidence").arg(evidence).current_dir(env!("CARGO_MANIFEST_DIR"));
+    command
+        .arg("verify")
+        .args(arguments)
+        .arg("--evidence")
+        .arg(evidence)
+        .current_dir(env!("CARGO_MANIFEST_DIR"));
     command
 }
 
@@ -56,9 +61,14 @@ fn text(bytes: &[u8]) -> String {
 
 /// Eleven levels of nine aliases each: thirty thousand million values.
 static BOMB: LazyLock<String> = LazyLock::new(|| {
-    let mut text = String::from("apiVersion: v1\nkind: ConfigMap\nmetadata: {name: bomb}\na0: &a0 [x, x, x, x, x, x, x, x, x]\n");
+    let mut text = String::from(
+        "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: bomb}\na0: &a0 [x, x, x, x, x, x, x, x, x]\n",
+    );
     for level in 1..12 {
-        text.push_str(&format!("a{level}: &a{level} [{}]\n", vec![format!("*a{}", level - 1); 9].join(", ")));
+        text.push_str(&format!(
+            "a{level}: &a{level} [{}]\n",
+            vec![format!("*a{}", level - 1); 9].join(", ")
+        ));
     }
     text
 });
@@ -73,7 +83,10 @@ static DEEP: LazyLock<String> = LazyLock::new(|| format!("a: {}", "[".repeat(100
 #[case::tab(&[("redis.yaml", "apiVersion: v1\nmetadata:\n\tname: redis\n")], &["redis.yaml:3:1", "indented by a tab", "use spaces"])]
 #[case::bomb(&[("bomb.yaml", BOMB.as_str())], &["bomb.yaml:", "more than 1000000 values", "aliases followed", "is it meant to be a manifest?"])]
 #[case::deep(&[("deep.yaml", DEEP.as_str())], &["deep.yaml:1:", "recursion limit exceeded"])]
-fn manifests_that_cannot_be_read_end_the_run_with_one_message(#[case] files: &[(&str, &str)], #[case] expected: &[&str]) {
+fn manifests_that_cannot_be_read_end_the_run_with_one_message(
+    #[case] files: &[(&str, &str)],
+    #[case] expected: &[&str],
+) {
     ends_with_one_message(folder(files).path(), expected);
 }
 
@@ -82,14 +95,17 @@ fn manifests_that_cannot_be_read_end_the_run_with_one_message(#[case] files: &[(
 fn a_refusal_is_never_followed_by_a_panic() {
     let tree = folder(&[("empty.yaml", "")]);
     for _ in 0..30 {
-        let told = text(&verify(tree.path(), &[&tree.path().join("empty.yaml").display().to_string()]).stderr);
+        let told = text(
+            &verify(tree.path(), &[&tree.path().join("empty.yaml").display().to_string()]).stderr,
+        );
         assert!(told.contains("holds no Kubernetes object") && !told.contains("bug"), "{told}");
     }
 }
 
 fn ends_with_one_message(manifests: &Path, expected: &[&str]) {
     let evidence = folder(&[]);
-    let output = verify(evidence.path(), &["agentsmith", "--manifests", &manifests.display().to_string()]);
+    let output =
+        verify(evidence.path(), &["agentsmith", "--manifests", &manifests.display().to_string()]);
     let told = text(&output.stderr);
     assert_eq!(output.status.code(), Some(3), "{told}");
     assert!(output.stdout.is_empty(), "{}", text(&output.stdout));
@@ -120,7 +136,10 @@ fn bytes_that_are_no_text_are_named_by_their_line() {
     &["kustomization.yaml does not build", "not-there.yaml", "no such file or directory"]
 )]
 #[case::version(&[("redis.yaml", "kind: Service\n")], &["redis.yaml:1:1: Service: apiVersion not set"])]
-fn manifests_that_cannot_be_deployed_break_each_guarantee(#[case] files: &[(&str, &str)], #[case] expected: &[&str]) {
+fn manifests_that_cannot_be_deployed_break_each_guarantee(
+    #[case] files: &[(&str, &str)],
+    #[case] expected: &[&str],
+) {
     let guarantees = ["BUS-1", "BUS-2", "BUS-14"];
     let (tree, evidence) = (folder(files), folder(&[]));
     let path = tree.path().display().to_string();
@@ -131,7 +150,9 @@ fn manifests_that_cannot_be_deployed_break_each_guarantee(#[case] files: &[(&str
     let report: Value = serde_json::from_slice(&output.stdout).expect("a report");
     let judged = report["guarantees"].as_array().expect("guarantees");
     assert_eq!(judged.len(), guarantees.len());
-    for scenario in judged.iter().flat_map(|guarantee| guarantee["scenarios"].as_array().expect("scenarios")) {
+    for scenario in
+        judged.iter().flat_map(|guarantee| guarantee["scenarios"].as_array().expect("scenarios"))
+    {
         let message = scenario["message"].as_str().unwrap_or_default();
         assert_eq!(scenario["outcome"], "failed", "{message}");
         for words in expected {
@@ -156,38 +177,62 @@ fn a_path_that_is_not_there_is_wrong_usage(#[case] arguments: &[&str]) {
 fn one_file_is_a_tree() {
     let evidence = folder(&[]);
     let file = "fixtures/trees/kind-list-right/all.json";
-    let output = verify(evidence.path(), &["agentsmith", "--manifests", file, "--guarantee", "BUS-2"]);
+    let output =
+        verify(evidence.path(), &["agentsmith", "--manifests", file, "--guarantee", "BUS-2"]);
     assert_eq!(output.status.code(), Some(0), "{}", text(&output.stdout));
 }
 
 #[test]
 fn manifests_come_by_standard_input_as_well() {
     let evidence = folder(&[]);
-    let file = File::open(Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures/trees/kind-list-right/all.json")).expect("a file");
-    let output = command(evidence.path(), &["agentsmith", "--manifests", "-", "--guarantee", "BUS-2"]).stdin(file).output();
+    let file = File::open(
+        Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures/trees/kind-list-right/all.json"),
+    )
+    .expect("a file");
+    let output =
+        command(evidence.path(), &["agentsmith", "--manifests", "-", "--guarantee", "BUS-2"])
+            .stdin(file)
+            .output();
     let output = output.expect("the program");
     assert_eq!(output.status.code(), Some(0), "{}{}", text(&output.stdout), text(&output.stderr));
 }
 
 #[test]
 fn a_chart_is_rendered_by_helm_with_the_given_values() {
-    let rendered =
-        fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures/trees/kind-list-right/all.json")).expect("a file");
+    let rendered = fs::read_to_string(
+        Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures/trees/kind-list-right/all.json"),
+    )
+    .expect("a file");
     let values = serde_json::json!({ "all": rendered }).to_string();
-    let chart = folder(&[("Chart.yaml", "apiVersion: v2\nname: bus\nversion: 0.1.0\n"), ("my-values", &values)]);
+    let chart = folder(&[
+        ("Chart.yaml", "apiVersion: v2\nname: bus\nversion: 0.1.0\n"),
+        ("my-values", &values),
+    ]);
     fs::create_dir(chart.path().join("templates")).expect("a folder");
     fs::write(chart.path().join("templates/all.yaml"), "{{ .Values.all }}\n").expect("written");
     let (path, evidence) = (chart.path().display().to_string(), folder(&[]));
     let folders: Vec<PathBuf> = env::split_paths(&env::var_os("PATH").expect("a PATH")).collect();
     let run = |folders: &[PathBuf]| {
         let values = chart.path().join("my-values").display().to_string();
-        let arguments = ["agentsmith", "--manifests", &path, "--guarantee", "BUS-2", "--values", &values];
-        command(evidence.path(), &arguments).env("PATH", env::join_paths(folders).expect("a PATH")).output().expect("the program")
+        let arguments =
+            ["agentsmith", "--manifests", &path, "--guarantee", "BUS-2", "--values", &values];
+        command(evidence.path(), &arguments)
+            .env("PATH", env::join_paths(folders).expect("a PATH"))
+            .output()
+            .expect("the program")
     };
-    let without = run(&folders.iter().filter(|folder| !folder.join("helm").exists()).cloned().collect::<Vec<_>>());
+    let without = run(&folders
+        .iter()
+        .filter(|folder| !folder.join("helm").exists())
+        .cloned()
+        .collect::<Vec<_>>());
     assert_eq!(without.status.code(), Some(3));
     let told = text(&without.stderr);
-    assert!(told.contains("templates/all.yaml:1:1: a template of the Helm chart") && told.contains("install it"), "{told}");
+    assert!(
+        told.contains("templates/all.yaml:1:1: a template of the Helm chart")
+            && told.contains("install it"),
+        "{told}"
+    );
     let with = run(&folders);
     assert_eq!(with.status.code(), Some(0), "{}{}", text(&with.stdout), text(&with.stderr));
 }
@@ -197,12 +242,27 @@ fn an_object_of_an_unknown_kind_stands_in_nobody_s_way() {
     let unknown = "apiVersion: example.com/v1\nkind: Flux\nmetadata: {name: capacitor, namespace: agentsmith}\n";
     let (tree, evidence) = (folder(&[("redis.yaml", REDIS), ("flux.yaml", unknown)]), folder(&[]));
     let path = tree.path().display().to_string();
-    let output =
-        verify(evidence.path(), &["agentsmith", "--manifests", &path, "--guarantee", "BUS-2", "--guarantee", "BUS-4", "--format", "json"]);
+    let output = verify(
+        evidence.path(),
+        &[
+            "agentsmith",
+            "--manifests",
+            &path,
+            "--guarantee",
+            "BUS-2",
+            "--guarantee",
+            "BUS-4",
+            "--format",
+            "json",
+        ],
+    );
     let report: Value = serde_json::from_slice(&output.stdout).expect("a report");
     for guarantee in report["guarantees"].as_array().expect("guarantees") {
         assert_eq!(guarantee["scenarios"][0]["outcome"], "passed", "{guarantee}");
     }
     let told = report["remarks"].to_string();
-    assert!(told.contains("1 object has nothing to do with Redis and was left alone: 1 Flux"), "{told}");
+    assert!(
+        told.contains("1 object has nothing to do with Redis and was left alone: 1 Flux"),
+        "{told}"
+    );
 }

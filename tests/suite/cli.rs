@@ -45,7 +45,10 @@ fn help_is_as_checked_in(#[case] arguments: &[&str], #[case] name: &str) {
 fn the_short_help_of_verify_has_one_line_for_each_option() {
     let help = text(&run(&["verify", "-h"]).stdout);
     let continued: Vec<&str> = help.lines().filter(|line| line.starts_with("       ")).collect();
-    assert!(continued.is_empty(), "move these words into the second paragraph of their option's comment: {continued:#?}");
+    assert!(
+        continued.is_empty(),
+        "move these words into the second paragraph of their option's comment: {continued:#?}"
+    );
     assert!(help.contains("--guarantee"), "{help}");
 }
 
@@ -93,10 +96,18 @@ fn wrong_usage_is_told_with_what_to_do(#[case] arguments: &[&str], #[case] expec
 #[test]
 fn an_unknown_key_in_the_config_is_named_with_its_line() {
     let folder = tempfile::tempdir().expect("a temporary folder");
-    fs::write(folder.path().join("redis-conformance.yaml"), "systems:\n  shop:\n    features: .\n    manifest: .\n").expect("written");
+    fs::write(
+        folder.path().join("redis-conformance.yaml"),
+        "systems:\n  shop:\n    features: .\n    manifest: .\n",
+    )
+    .expect("written");
     let output = program(&["verify", "shop"]).current_dir(folder.path()).output().expect("starts");
     assert_eq!(output.status.code(), Some(2));
-    assert!(text(&output.stderr).contains("redis-conformance.yaml:4:5"), "{}", text(&output.stderr));
+    assert!(
+        text(&output.stderr).contains("redis-conformance.yaml:4:5"),
+        "{}",
+        text(&output.stderr)
+    );
 }
 
 #[rstest]
@@ -129,7 +140,10 @@ fn phrases_are_listed_with_what_they_do_and_with_their_places_if_asked() {
     assert!(first[2].starts_with("      Applies the manifests"), "{listed}");
     assert!(!listed.contains(".rs:"), "{listed}");
     let places = text(&run(&["steps", "--places"]).stdout);
-    assert!(places.lines().any(|line| line.starts_with("      src/scenario/steps/redis/mod.rs:")), "{places}");
+    assert!(
+        places.lines().any(|line| line.starts_with("      src/scenario/steps/redis/mod.rs:")),
+        "{places}"
+    );
 }
 
 #[test]
@@ -142,10 +156,16 @@ fn phrases_are_found_by_words_in_any_order_and_case() {
 #[test]
 fn special_steps_are_listed_on_request_and_the_export_has_every_form() {
     let has_tenants = |arguments: &[&str]| text(&run(arguments).stdout).contains("tenant");
-    assert!(!has_tenants(&["steps"]) && has_tenants(&["steps", "--all"]) && has_tenants(&["steps", "--all", "--format", "json"]));
+    assert!(
+        !has_tenants(&["steps"])
+            && has_tenants(&["steps", "--all"])
+            && has_tenants(&["steps", "--all", "--format", "json"])
+    );
     let export = text(&run(&["steps", "--format", "cucumber"]).stdout);
-    for line in ["defineParameterType({ name: 'addressee', regexp: /the master|", "Given(\"{string} is sent to each Sentinel\", () => {});"]
-    {
+    for line in [
+        "defineParameterType({ name: 'addressee', regexp: /the master|",
+        "Given(\"{string} is sent to each Sentinel\", () => {});",
+    ] {
         assert!(export.contains(line), "{export}");
     }
 }
@@ -158,16 +178,27 @@ fn a_set_with_policies_never_runs_without_them() {
     let refusing = "#!/bin/sh\nrules=$(cat)\ncase $rules in *'table inet tried'*) echo not supported >&2; exit 1 ;; esac\n\
         printf '%s\\n' \"$rules\" | PATH=${PATH#*:}:/usr/sbin:/sbin nft \"$@\"\n";
     fs::write(&nft, refusing).expect("written");
-    fs::set_permissions(&nft, std::os::unix::fs::PermissionsExt::from_mode(0o755)).expect("made a program");
+    fs::set_permissions(&nft, std::os::unix::fs::PermissionsExt::from_mode(0o755))
+        .expect("made a program");
     let redis = "apiVersion: v1\nkind: Pod\nmetadata: {name: redis}\nspec: {containers: [{name: redis, image: redis}]}\n";
     let policy = "apiVersion: networking.k8s.io/v1\nkind: NetworkPolicy\nmetadata: {name: closed}\nspec: {podSelector: {}}\n";
     fs::write(&set, format!("{redis}---\n{policy}")).expect("written");
     let path = format!("{}:{}", folder.path().display(), std::env::var("PATH").expect("a PATH"));
     let mut verify = program(&["verify", "--guarantee", "GEN-1", "--evidence"]);
-    let output = verify.arg(folder.path().join("evidence")).arg(&set).env("PATH", path).output().expect("the program starts");
+    let output = verify
+        .arg(folder.path().join("evidence"))
+        .arg(&set)
+        .env("PATH", path)
+        .output()
+        .expect("the program starts");
     let told = text(&output.stdout);
     assert_eq!(output.status.code(), Some(4), "{told}");
-    assert!(told.contains("network-policies: connections cannot be filtered: nft refuses the rules: not supported"), "{told}");
+    assert!(
+        told.contains(
+            "network-policies: connections cannot be filtered: nft refuses the rules: not supported"
+        ),
+        "{told}"
+    );
 }
 
 #[test]
@@ -176,7 +207,12 @@ fn evidence_that_cannot_be_written_ends_the_run_before_it_starts() {
     let output = run(&["verify", "mcp", "--evidence", "/proc/evidence"]);
     let told = text(&output.stderr);
     assert_eq!(output.status.code(), Some(3), "{told}");
-    assert!(told.contains("/proc/evidence") && told.contains("--evidence DIR") && told.contains("because:"), "{told}");
+    assert!(
+        told.contains("/proc/evidence")
+            && told.contains("--evidence DIR")
+            && told.contains("because:"),
+        "{told}"
+    );
 }
 
 #[test]
@@ -188,8 +224,18 @@ fn a_report_that_cannot_be_written_is_told_before_the_run() {
 }
 
 #[rstest]
-#[case::nothing_stands_for_it("bitnami/redis:7.2", "image.tar", 4, "\"bitnami/redis:7.2\": /path/to/program")]
-#[case::no_place("redis-conformance-client", "/proc/image.tar", 3, "/proc/image.tar cannot be written")]
+#[case::nothing_stands_for_it(
+    "bitnami/redis:7.2",
+    "image.tar",
+    4,
+    "\"bitnami/redis:7.2\": /path/to/program"
+)]
+#[case::no_place(
+    "redis-conformance-client",
+    "/proc/image.tar",
+    3,
+    "/proc/image.tar cannot be written"
+)]
 #[case::no_name("redis-conformance-client@sha256:0123", "image.tar", 3, "leave it out")]
 fn an_image_that_is_not_written_is_told_with_the_reason(
     #[case] reference: &str,
@@ -198,7 +244,10 @@ fn an_image_that_is_not_written_is_told_with_the_reason(
     #[case] expected: &str,
 ) {
     let folder = tempfile::tempdir().expect("a temporary folder");
-    let output = program(&["image", reference, "--output", file]).current_dir(folder.path()).output().expect("starts");
+    let output = program(&["image", reference, "--output", file])
+        .current_dir(folder.path())
+        .output()
+        .expect("starts");
     let told = text(&output.stderr);
     assert_eq!(output.status.code(), Some(code), "{told}");
     assert!(told.contains(expected), "{told}");
@@ -208,11 +257,16 @@ fn an_image_that_is_not_written_is_told_with_the_reason(
 #[test]
 fn an_image_is_written_and_its_readers_are_named() {
     let folder = tempfile::tempdir().expect("a temporary folder");
-    let output =
-        program(&["image", "redis-conformance-client", "--output", "client.tar"]).current_dir(folder.path()).output().expect("starts");
+    let output = program(&["image", "redis-conformance-client", "--output", "client.tar"])
+        .current_dir(folder.path())
+        .output()
+        .expect("starts");
     let told = text(&output.stdout);
     assert_eq!(output.status.code(), Some(0), "{}", text(&output.stderr));
-    assert!(told.starts_with("docker.io/library/redis-conformance-client:latest: client.tar, "), "{told}");
+    assert!(
+        told.starts_with("docker.io/library/redis-conformance-client:latest: client.tar, "),
+        "{told}"
+    );
     assert!(told.contains("kind load image-archive client.tar"), "{told}");
     assert!(fs::metadata(folder.path().join("client.tar")).expect("written").len() > 1_000_000);
 }
@@ -230,7 +284,8 @@ fn json_on_standard_output_is_free_of_prose() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let output = verify_manifests(folder.path(), &["--format", "json"]).output().expect("starts");
     assert_eq!(output.status.code(), Some(0), "{}", text(&output.stderr));
-    let report: serde_json::Value = serde_json::from_slice(&output.stdout).expect("JSON and nothing else");
+    let report: serde_json::Value =
+        serde_json::from_slice(&output.stdout).expect("JSON and nothing else");
     assert_eq!(report["schema"], 1);
     assert_eq!(report["exit"]["code"], 0);
     assert_eq!(report["guarantees"][0]["id"], "MCP-P1");
@@ -241,20 +296,34 @@ fn reports_and_evidence_are_written_and_progress_has_no_escapes_without_a_termin
     let folder = tempfile::tempdir().expect("a temporary folder");
     let (junit, json) = (folder.path().join("r.xml"), folder.path().join("r.json"));
     let reports = [format!("junit={}", junit.display()), format!("json={}", json.display())];
-    let output = verify_manifests(folder.path(), &["--report", &reports[0], "--report", &reports[1]]).output().expect("starts");
+    let output =
+        verify_manifests(folder.path(), &["--report", &reports[0], "--report", &reports[1]])
+            .output()
+            .expect("starts");
     let progress = text(&output.stderr);
     assert_eq!(output.status.code(), Some(0), "{progress}");
     assert!(progress.contains("✓ MCP-P1") && !progress.contains('\x1b'), "{progress}");
-    assert!(text(&output.stdout).contains("conformant (exit 0): the one guarantee holds"), "{}", text(&output.stdout));
+    assert!(
+        text(&output.stdout).contains("conformant (exit 0): the one guarantee holds"),
+        "{}",
+        text(&output.stdout)
+    );
     assert!(fs::read_to_string(junit).expect("written").starts_with("<?xml"));
     assert!(fs::read_to_string(json).expect("written").contains("\"schema\": 1"));
     let latest = folder.path().join("evidence/latest");
-    let scenarios: Vec<_> =
-        fs::read_dir(latest).expect("the run's folder").filter_map(Result::ok).filter(|entry| entry.path().is_dir()).collect();
+    let scenarios: Vec<_> = fs::read_dir(latest)
+        .expect("the run's folder")
+        .filter_map(Result::ok)
+        .filter(|entry| entry.path().is_dir())
+        .collect();
     assert!(!scenarios.is_empty());
     for scenario in scenarios {
         for file in ["manifest.json", "result.json", "timeline.jsonl"] {
-            assert!(scenario.path().join(file).is_file(), "{} lacks {file}", scenario.path().display());
+            assert!(
+                scenario.path().join(file).is_file(),
+                "{} lacks {file}",
+                scenario.path().display()
+            );
         }
     }
 }
@@ -271,7 +340,8 @@ fn a_reader_who_goes_away_does_not_change_the_exit_code() {
 #[test]
 fn a_run_that_runs_nothing_fails() {
     let folder = tempfile::tempdir().expect("a temporary folder");
-    let output = verify_manifests(folder.path(), &["--tags", "@no-such-tag"]).output().expect("starts");
+    let output =
+        verify_manifests(folder.path(), &["--tags", "@no-such-tag"]).output().expect("starts");
     assert_eq!(output.status.code(), Some(4), "{}", text(&output.stderr));
     assert!(text(&output.stdout).contains("nothing was selected"), "{}", text(&output.stdout));
 }
@@ -279,15 +349,21 @@ fn a_run_that_runs_nothing_fails() {
 #[test]
 fn an_unknown_guarantee_is_told_with_those_that_are_near() {
     let folder = tempfile::tempdir().expect("a temporary folder");
-    let output = verify_manifests(folder.path(), &["--guarantee", "MCP-P99"]).output().expect("starts");
+    let output =
+        verify_manifests(folder.path(), &["--guarantee", "MCP-P99"]).output().expect("starts");
     assert_eq!(output.status.code(), Some(2));
-    assert!(text(&output.stderr).contains("mcp has no guarantee MCP-P99; did you mean"), "{}", text(&output.stderr));
+    assert!(
+        text(&output.stderr).contains("mcp has no guarantee MCP-P99; did you mean"),
+        "{}",
+        text(&output.stderr)
+    );
 }
 
 #[test]
 fn an_installed_program_knows_its_systems_anywhere() {
     let folder = tempfile::tempdir().expect("a temporary folder");
-    let output = verify_manifests(folder.path(), &[]).current_dir(folder.path()).output().expect("starts");
+    let output =
+        verify_manifests(folder.path(), &[]).current_dir(folder.path()).output().expect("starts");
     assert_eq!(output.status.code(), Some(0), "{}{}", text(&output.stdout), text(&output.stderr));
 }
 
@@ -295,7 +371,13 @@ fn an_installed_program_knows_its_systems_anywhere() {
 fn two_runs_at_once_do_not_meet() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let children: Vec<_> = (0..2)
-        .map(|_| verify_manifests(folder.path(), &[]).stdout(Stdio::null()).stderr(Stdio::piped()).spawn().expect("starts"))
+        .map(|_| {
+            verify_manifests(folder.path(), &[])
+                .stdout(Stdio::null())
+                .stderr(Stdio::piped())
+                .spawn()
+                .expect("starts")
+        })
         .collect();
     for child in children {
         let output = child.wait_with_output().expect("ends");
@@ -319,9 +401,11 @@ fn the_version_and_the_reports_name_the_build() {
 #[case::another_version("99.0.0", "redis-conformance 99.0.0")]
 #[case::a_missing_path(BUILD, "./absent does not exist")]
 fn a_request_that_fails_gets_one_typed_reply(#[case] version: &str, #[case] words: &str) {
-    let request = serde_json::json!({ "redis-conformance": version, "body": { "Tests": { "Skip": [] } } });
+    let request =
+        serde_json::json!({ "redis-conformance": version, "body": { "Tests": { "Skip": [] } } });
     let output = run(&["verify", &format!("--request={request}"), "./absent"]);
-    let reply: serde_json::Value = serde_json::from_slice(&output.stdout).expect("one line of JSON");
+    let reply: serde_json::Value =
+        serde_json::from_slice(&output.stdout).expect("one line of JSON");
     assert_eq!((output.status.code(), reply["redis-conformance"].as_str()), (Some(2), Some(BUILD)));
     assert!(reply["body"]["Failed"].as_str().is_some_and(|error| error.contains(words)), "{reply}");
 }

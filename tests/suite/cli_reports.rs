@@ -12,7 +12,8 @@ fn runs() -> Vec<(String, Run)> {
         .map(|entry| {
             let path = entry.expect("an entry").path();
             let name = path.file_stem().expect("a name").to_string_lossy().into_owned();
-            let run = serde_json::from_slice(&fs::read(&path).expect("read")).unwrap_or_else(|error| panic!("{name}: {error}"));
+            let run = serde_json::from_slice(&fs::read(&path).expect("read"))
+                .unwrap_or_else(|error| panic!("{name}: {error}"));
             (name, run)
         })
         .collect();
@@ -30,7 +31,10 @@ fn every_format_writes_every_run_as_checked_in() {
     assert!(runs.len() >= 8, "the recorded runs are there");
     for (name, run) in &runs {
         for format in FORMATS {
-            same_as_file(&format!("tests/snapshots/{name}.{}", format.name), &(format.render)(run, &Style::PLAIN));
+            same_as_file(
+                &format!("tests/snapshots/{name}.{}", format.name),
+                &(format.render)(run, &Style::PLAIN),
+            );
         }
     }
 }
@@ -56,9 +60,15 @@ fn pages() -> Vec<(String, String)> {
 }
 
 fn page_with_a_document() -> String {
-    let (evidence, mut program) = (tempfile::tempdir().expect("a folder"), Command::new(env!("CARGO_BIN_EXE_redis-conformance")));
+    let (evidence, mut program) = (
+        tempfile::tempdir().expect("a folder"),
+        Command::new(env!("CARGO_BIN_EXE_redis-conformance")),
+    );
     program.args(["verify", "till", "--format", "html", "--evidence"]).arg(evidence.path());
-    let output = program.current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/fixtures/documents")).output().expect("the program");
+    let output = program
+        .current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/fixtures/documents"))
+        .output()
+        .expect("the program");
     assert_eq!(output.status.code(), Some(1), "{}", String::from_utf8_lossy(&output.stderr));
     String::from_utf8(output.stdout).expect("text")
 }
@@ -72,12 +82,18 @@ fn hostile_page() -> String {
         match value {
             Value::String(text) if is_text => text.push_str(MARKUP),
             Value::Array(items) => items.iter_mut().for_each(|item| spoil(item, is_text)),
-            Value::Object(fields) => fields.iter_mut().for_each(|(key, field)| spoil(field, TEXTS.split(' ').any(|text| text == key))),
+            Value::Object(fields) => fields
+                .iter_mut()
+                .for_each(|(key, field)| spoil(field, TEXTS.split(' ').any(|text| text == key))),
             _ => {}
         }
     }
     let mut all = recorded("hostile");
-    all.verdict.scenarios.extend(["blocked", "violated", "not-proven"].into_iter().flat_map(|name| recorded(name).verdict.scenarios));
+    all.verdict.scenarios.extend(
+        ["blocked", "violated", "not-proven"]
+            .into_iter()
+            .flat_map(|name| recorded(name).verdict.scenarios),
+    );
     let mut all = serde_json::to_value(all).expect("JSON");
     spoil(&mut all, false);
     (HTML.render)(&serde_json::from_value(all).expect("a run"), &Style::PLAIN)
@@ -86,15 +102,29 @@ fn hostile_page() -> String {
 #[test]
 fn names_and_logs_stay_text() {
     let page = hostile_page();
-    assert!(page.contains("Bad directive&lt;/script&gt;") && page.contains("<h1>mcp&lt;/script&gt;"), "{page}");
-    assert_eq!((page.matches("<script").count(), page.matches("</title>\"").count(), page.matches("<img").count()), (1, 0, 0));
+    assert!(
+        page.contains("Bad directive&lt;/script&gt;") && page.contains("<h1>mcp&lt;/script&gt;"),
+        "{page}"
+    );
+    assert_eq!(
+        (
+            page.matches("<script").count(),
+            page.matches("</title>\"").count(),
+            page.matches("<img").count()
+        ),
+        (1, 0, 0)
+    );
 }
 
 /// The tags of a page without its style, as they stand between `<` and `>`.
 fn tags(page: &str) -> Vec<&str> {
     let (before, style) = page.split_once("<style>").expect("a style");
     let (_, after) = style.split_once("</style>").expect("its end");
-    [before, after].into_iter().flat_map(|part| part.split('<').skip(1)).map(|tag| tag.split_once('>').expect("a whole tag").0).collect()
+    [before, after]
+        .into_iter()
+        .flat_map(|part| part.split('<').skip(1))
+        .map(|tag| tag.split_once('>').expect("a whole tag").0)
+        .collect()
 }
 
 #[test]
@@ -120,18 +150,36 @@ fn no_page_refers_to_anything_outside() {
         let tags = tags(&page);
         let values = |attribute: &str| -> Vec<&str> {
             let start = format!(" {attribute}=\"");
-            tags.iter().filter_map(|tag| Some(tag.split_once(&start)?.1.split('"').next().expect("a value"))).collect()
+            tags.iter()
+                .filter_map(|tag| {
+                    Some(tag.split_once(&start)?.1.split('"').next().expect("a value"))
+                })
+                .collect()
         };
         let ids = values("id");
-        assert_eq!(ids.iter().collect::<BTreeSet<_>>().len(), ids.len(), "{name}: ids are there once: {ids:?}");
+        assert_eq!(
+            ids.iter().collect::<BTreeSet<_>>().len(),
+            ids.len(),
+            "{name}: ids are there once: {ids:?}"
+        );
         for link in values("href") {
-            assert!(link.strip_prefix('#').is_some_and(|id| ids.contains(&id)), "{name}: {link} leads nowhere on the page");
+            assert!(
+                link.strip_prefix('#').is_some_and(|id| ids.contains(&id)),
+                "{name}: {link} leads nowhere on the page"
+            );
         }
         assert_eq!(values("src").len() + values("srcset").len(), 0, "{name}");
-        assert_eq!(tags.iter().filter(|tag| tag.starts_with("script")).collect::<Vec<_>>(), [&"script"], "{name}");
+        assert_eq!(
+            tags.iter().filter(|tag| tag.starts_with("script")).collect::<Vec<_>>(),
+            [&"script"],
+            "{name}"
+        );
         assert!(page.contains("default-src 'none'") && !page.contains("'unsafe-"), "{name}");
         for element in ["link", "img", "image", "iframe", "object", "embed", "base", "form"] {
-            assert!(!tags.iter().any(|tag| tag.split(' ').next() == Some(element)), "{name}: <{element}>");
+            assert!(
+                !tags.iter().any(|tag| tag.split(' ').next() == Some(element)),
+                "{name}: <{element}>"
+            );
         }
         assert!(!page.contains("@import"), "{name}");
         for address in page.split("url(").skip(1) {
@@ -202,24 +250,44 @@ fn browse(page: &str, beside: &[(&str, &str)]) -> String {
         "--dump-dom",
     ];
     let browser = ["google-chrome", "chromium", "chromium-browser"].into_iter().find_map(|name| {
-        let output = Command::new(name).args(arguments).arg(format!("--user-data-dir={}", folder.path().display())).arg(&file).output();
-        if output.as_ref().is_err_and(|error| error.kind() == ErrorKind::NotFound) { None } else { Some(output.expect("it runs")) }
+        let output = Command::new(name)
+            .args(arguments)
+            .arg(format!("--user-data-dir={}", folder.path().display()))
+            .arg(&file)
+            .output();
+        if output.as_ref().is_err_and(|error| error.kind() == ErrorKind::NotFound) {
+            None
+        } else {
+            Some(output.expect("it runs"))
+        }
     });
     let output = browser.expect("Chromium is not in PATH: run ci/bootstrap --all");
     let page = String::from_utf8_lossy(&output.stdout);
-    page.rsplit_once("<pre>").and_then(|(_, told)| told.split_once("</pre>")).expect("it has looked").0.to_owned()
+    page.rsplit_once("<pre>")
+        .and_then(|(_, told)| told.split_once("</pre>"))
+        .expect("it has looked")
+        .0
+        .to_owned()
 }
 
 #[test]
 fn a_browser_shows_every_page_whole_on_a_phone_and_on_a_wide_screen() {
     let frame = |name: &str, page: &str, width: u16| {
         let page = page.replace('&', "&amp;").replace('"', "&quot;");
-        format!(r#"<iframe title="{name}, {width} wide" style="width: {width}px; height: 9000px" srcdoc="{page}"></iframe>"#)
+        format!(
+            r#"<iframe title="{name}, {width} wide" style="width: {width}px; height: 9000px" srcdoc="{page}"></iframe>"#
+        )
     };
-    let frames: String = pages().iter().flat_map(|(name, page)| [360, 1280].map(|width| frame(name, page, width))).collect();
+    let frames: String = pages()
+        .iter()
+        .flat_map(|(name, page)| [360, 1280].map(|width| frame(name, page, width)))
+        .collect();
     let told = browse(&format!("<!DOCTYPE html><meta charset=\"utf-8\">{frames}{LOOK}"), &[]);
     let (seen, flaws) = told.split_once('\n').unwrap_or((&told, ""));
-    assert!(seen.split(' ').next().is_some_and(|seen| seen.parse::<u32>().expect("a number") > 50), "pictures have texts: {seen}");
+    assert!(
+        seen.split(' ').next().is_some_and(|seen| seen.parse::<u32>().expect("a number") > 50),
+        "pictures have texts: {seen}"
+    );
     assert_eq!(flaws, "");
 }
 
@@ -279,7 +347,10 @@ a link under the filter: A-1 A-2* A-3 A-4 A-5 A-6
 the same link again: A-1 A-2* A-3 A-4 A-5 A-6
 unfolded under the filter: A-1 A-2* A-3 A-4* A-5 A-6
 ";
-    assert_eq!(browse(USE, &[("report.html", &(HTML.render)(&recorded("blocked"), &Style::PLAIN))]), expected);
+    assert_eq!(
+        browse(USE, &[("report.html", &(HTML.render)(&recorded("blocked"), &Style::PLAIN))]),
+        expected
+    );
 }
 
 #[test]
@@ -288,8 +359,10 @@ fn a_narrow_terminal_gets_lines_that_fit() {
     for (name, run) in runs() {
         let text = (FORMATS[0].render)(&run, &style);
         // A path is never broken.
-        let has_path = |line: &str| line.split_whitespace().last().is_some_and(|word| word.contains('/'));
-        let lines = text.lines().filter(|line| !has_path(line) || line.split_whitespace().count() > 2);
+        let has_path =
+            |line: &str| line.split_whitespace().last().is_some_and(|word| word.contains('/'));
+        let lines =
+            text.lines().filter(|line| !has_path(line) || line.split_whitespace().count() > 2);
         for line in lines {
             assert!(line.chars().count() <= 72, "{name}: {line}");
         }
@@ -310,11 +383,16 @@ fn colour_changes_nothing_but_colour() {
 
 #[test]
 fn no_snapshot_is_left_over() {
-    let expected: BTreeSet<String> =
-        runs().iter().flat_map(|(name, _)| FORMATS.iter().map(move |format| format!("{name}.{}", format.name))).collect();
+    let expected: BTreeSet<String> = runs()
+        .iter()
+        .flat_map(|(name, _)| FORMATS.iter().map(move |format| format!("{name}.{}", format.name)))
+        .collect();
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/snapshots");
     for entry in fs::read_dir(folder).expect("the folder is there") {
         let name = entry.expect("an entry").file_name().to_string_lossy().into_owned();
-        assert!(expected.contains(&name) || name.ends_with(".help"), "{name} belongs to no run and no format");
+        assert!(
+            expected.contains(&name) || name.ends_with(".help"),
+            "{name} belongs to no run and no format"
+        );
     }
 }

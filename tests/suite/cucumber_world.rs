@@ -29,23 +29,34 @@ impl DeploymentWorld for Shop {
 #[given("Redis runs")]
 async fn starts(shop: &mut Shop) {
     let builder = Deployment::builder(concat!(env!("CARGO_MANIFEST_DIR"), "/ci/bench/redis.yaml"));
-    shop.deployment = Some(builder.program(env!("CARGO_BIN_EXE_redis-conformance")).start().await.expect("Redis runs"));
+    shop.deployment = Some(
+        builder.program(env!("CARGO_BIN_EXE_redis-conformance")).start().await.expect("Redis runs"),
+    );
 }
 
 #[then(expr = "our code reads {string}")]
 async fn reads(shop: &mut Shop, expected: String) {
-    assert_eq!(shop.deployment().expect("it runs").answer().await.expect("an answer").text(), expected);
+    assert_eq!(
+        shop.deployment().expect("it runs").answer().await.expect("an answer").text(),
+        expected
+    );
 }
 
 /// The first step that fails, with its message.
 async fn failure(steps: &str) -> Option<String> {
-    let feature = Feature::parse(format!("Feature: a\nScenario: b\n{steps}\n"), GherkinEnv::default()).expect("a feature");
+    let feature =
+        Feature::parse(format!("Feature: a\nScenario: b\n{steps}\n"), GherkinEnv::default())
+            .expect("a feature");
     let mut shop = Shop { deployment: None, scenario: Some(feature.scenarios[0].clone()) };
     let all = Shop::all_steps();
     for step in &feature.scenarios[0].steps {
-        let (function, _, _, context) = all.find(step).expect("at most one match").expect("a match");
+        let (function, _, _, context) =
+            all.find(step).expect("at most one match").expect("a match");
         if let Err(panic) = AssertUnwindSafe(function(&mut shop, context)).catch_unwind().await {
-            let message = panic.downcast_ref::<String>().map(String::as_str).or(panic.downcast_ref::<&str>().copied());
+            let message = panic
+                .downcast_ref::<String>()
+                .map(String::as_str)
+                .or(panic.downcast_ref::<&str>().copied());
             return Some(format!("{}: {}", step.value, message.expect("a message")));
         }
     }
@@ -69,11 +80,27 @@ async fn a_built_in_step_prepares_for_later_ones_and_runs_once() {
 
 #[rstest::rstest]
 #[case("When Redis is killed", "Redis is killed: ", "has no Deployment")]
-#[case("Given Redis runs\nWhen Redis is killed\nThen Redis recovers in 3 seconds", "Redis recovers in", "did you mean")]
-#[case("Given Redis runs\nWhen \"ECHO tea\" is sent to the master\nThen the answer is \"cake\"", "the answer is", "tea")]
-#[case("Given Redis runs\nAnd clients have written keys\nThen every acknowledged write is still there", "every", "nothing happened")]
+#[case(
+    "Given Redis runs\nWhen Redis is killed\nThen Redis recovers in 3 seconds",
+    "Redis recovers in",
+    "did you mean"
+)]
+#[case(
+    "Given Redis runs\nWhen \"ECHO tea\" is sent to the master\nThen the answer is \"cake\"",
+    "the answer is",
+    "tea"
+)]
+#[case(
+    "Given Redis runs\nAnd clients have written keys\nThen every acknowledged write is still there",
+    "every",
+    "nothing happened"
+)]
 #[tokio::test]
-async fn a_failure_is_at_its_own_step(#[case] steps: &str, #[case] step: &str, #[case] words: &str) {
+async fn a_failure_is_at_its_own_step(
+    #[case] steps: &str,
+    #[case] step: &str,
+    #[case] words: &str,
+) {
     let failure = failure(steps).await.expect("it fails");
     assert!(failure.starts_with(step) && failure.contains(words), "{failure}");
 }

@@ -15,10 +15,16 @@ use std::{
 
 fn documents() -> Vec<Document> {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("features");
-    let mut folders: Vec<_> =
-        fs::read_dir(folder).expect("features").map(|entry| entry.expect("an entry").path()).filter(|path| path.is_dir()).collect();
+    let mut folders: Vec<_> = fs::read_dir(folder)
+        .expect("features")
+        .map(|entry| entry.expect("an entry").path())
+        .filter(|path| path.is_dir())
+        .collect();
     folders.sort();
-    let documents: Vec<Document> = folders.iter().flat_map(|folder| Document::read_all(folder).expect("readable features")).collect();
+    let documents: Vec<Document> = folders
+        .iter()
+        .flat_map(|folder| Document::read_all(folder).expect("readable features"))
+        .collect();
     assert!(documents.len() >= 3, "the features are not where they should be");
     documents
 }
@@ -34,13 +40,17 @@ fn guarantees() -> BTreeMap<String, Guarantee> {
 
 /// Rows of the catalogue: id, document, promise.
 fn catalogue() -> Vec<[String; 3]> {
-    let text = fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("features/catalogue.tsv")).expect("the catalogue");
+    let text =
+        fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("features/catalogue.tsv"))
+            .expect("the catalogue");
     let rows: Vec<[String; 3]> = text
         .lines()
         .skip(1)
         .map(|line| {
             let cells: Vec<String> = line.split('\t').map(ToOwned::to_owned).collect();
-            cells.try_into().unwrap_or_else(|cells| panic!("a row of the catalogue needs three cells: {cells:?}"))
+            cells.try_into().unwrap_or_else(|cells| {
+                panic!("a row of the catalogue needs three cells: {cells:?}")
+            })
         })
         .collect();
     assert_eq!(rows.len(), 71, "the catalogue has lost or gained a guarantee");
@@ -62,8 +72,13 @@ fn every_phrase_of_every_feature_binds_to_exactly_one_function() {
                 seen += 1;
                 match collection.find(step) {
                     Ok(Some(_)) => {}
-                    Ok(None) => panic!("{}: nothing stands behind {:?} {:?}", scenario.place, step.ty, step.value),
-                    Err(error) => panic!("{}: {:?} is ambiguous: {error}", scenario.place, step.value),
+                    Ok(None) => panic!(
+                        "{}: nothing stands behind {:?} {:?}",
+                        scenario.place, step.ty, step.value
+                    ),
+                    Err(error) => {
+                        panic!("{}: {:?} is ambiguous: {error}", scenario.place, step.value)
+                    }
                 }
             }
         }
@@ -75,12 +90,25 @@ fn every_phrase_of_every_feature_binds_to_exactly_one_function() {
 fn every_function_stands_behind_a_phrase_of_some_feature() {
     let collection = World::collection();
     let mut used = BTreeSet::new();
-    let of_users =
-        ["tests/suite/survival", "tests/suite/application", "tests/suite/servers", "tests/exclusive/reference", "tests/suite/vocabulary"]
-            .into_iter()
-            .flat_map(|folder| Document::read_all(&Path::new(env!("CARGO_MANIFEST_DIR")).join(folder)).expect("readable features"));
+    let of_users = [
+        "tests/suite/survival",
+        "tests/suite/application",
+        "tests/suite/servers",
+        "tests/exclusive/reference",
+        "tests/suite/vocabulary",
+    ]
+    .into_iter()
+    .flat_map(|folder| {
+        Document::read_all(&Path::new(env!("CARGO_MANIFEST_DIR")).join(folder))
+            .expect("readable features")
+    });
     for document in documents().into_iter().chain(of_users) {
-        for step in document.guarantees.iter().flat_map(|guarantee| &guarantee.scenarios).flat_map(|scenario| &scenario.steps) {
+        for step in document
+            .guarantees
+            .iter()
+            .flat_map(|guarantee| &guarantee.scenarios)
+            .flat_map(|scenario| &scenario.steps)
+        {
             if let Ok(Some((_, _, Some(location), _))) = collection.find(step) {
                 used.insert((location.path, location.line));
             }
@@ -99,10 +127,19 @@ fn every_function_stands_behind_a_phrase_of_some_feature() {
 fn every_alias_names_a_step_of_the_same_keyword() {
     let (collection, mut seen) = (World::collection(), 0);
     for alias in phrases().into_iter().filter(|phrase| phrase.topic == "Aliases") {
-        let ty = [StepType::Given, StepType::When, StepType::Then].into_iter().find(|ty| format!("{ty:?}") == alias.keyword);
+        let ty = [StepType::Given, StepType::When, StepType::Then]
+            .into_iter()
+            .find(|ty| format!("{ty:?}") == alias.keyword);
         let meant = alias.explanation.split('`').nth(1).expect("a step in backticks");
-        let step = Step::builder().keyword(String::new()).ty(ty.expect("a keyword")).value(meant.into()).build();
-        assert!(matches!(collection.find(&step), Ok(Some((_, _, Some(location), _))) if !location.path.contains("/aliases.")), "{meant}");
+        let step = Step::builder()
+            .keyword(String::new())
+            .ty(ty.expect("a keyword"))
+            .value(meant.into())
+            .build();
+        assert!(
+            matches!(collection.find(&step), Ok(Some((_, _, Some(location), _))) if !location.path.contains("/aliases.")),
+            "{meant}"
+        );
         seen += 1;
     }
     assert!(seen > 20, "only {seen} aliases were found");
@@ -112,14 +149,23 @@ fn every_alias_names_a_step_of_the_same_keyword() {
 fn every_built_in_definition_expands_to_steps_with_a_function() {
     let mut aliases = phrases();
     aliases.retain(|phrase| phrase.place.file.ends_with("aliases.feature"));
-    let steps: String = aliases.iter().map(|alias| format!("{} {}\n", alias.keyword, alias.expression)).collect();
+    let steps: String =
+        aliases.iter().map(|alias| format!("{} {}\n", alias.keyword, alias.expression)).collect();
     let steps = steps.replace("{int}", "2").replace("{string}", "\"a\"");
     let file = tempfile::NamedTempFile::new().expect("a file");
-    fs::write(&file, format!("Feature: F\n@A-1\nRule: R\nScenario: s\n{steps}Then Redis is ready within 1 s\n")).expect("written");
-    let (document, collection) = (Document::read(file.path()).expect("a feature"), World::collection());
+    fs::write(
+        &file,
+        format!("Feature: F\n@A-1\nRule: R\nScenario: s\n{steps}Then Redis is ready within 1 s\n"),
+    )
+    .expect("written");
+    let (document, collection) =
+        (Document::read(file.path()).expect("a feature"), World::collection());
     for step in &document.guarantees[0].scenarios[0].steps {
         let found = collection.find(step);
-        assert!(matches!(found, Ok(Some((_, _, Some(location), _))) if location.path.ends_with(".rs")), "{step}");
+        assert!(
+            matches!(found, Ok(Some((_, _, Some(location), _))) if location.path.ends_with(".rs")),
+            "{step}"
+        );
     }
     assert!(aliases.len() > 20, "only {} definitions were found", aliases.len());
 }
@@ -128,11 +174,13 @@ fn every_built_in_definition_expands_to_steps_with_a_function() {
 fn every_guarantee_of_the_catalogue_is_promised_by_a_feature() {
     let promised = guarantees();
     for [id, document, promise] in catalogue() {
-        let guarantee = promised.get(&id).unwrap_or_else(|| panic!("no feature promises {id} ({document})"));
+        let guarantee =
+            promised.get(&id).unwrap_or_else(|| panic!("no feature promises {id} ({document})"));
         assert_eq!(guarantee.promise, promise, "{id} reads otherwise in the catalogue");
     }
     let known: BTreeSet<String> = catalogue().into_iter().map(|[id, ..]| id).collect();
-    let stray: Vec<&String> = promised.keys().filter(|id| !known.contains(*id) && !id.starts_with("GEN-")).collect();
+    let stray: Vec<&String> =
+        promised.keys().filter(|id| !known.contains(*id) && !id.starts_with("GEN-")).collect();
     assert!(stray.is_empty(), "not in the catalogue: {stray:?}");
 }
 
@@ -140,20 +188,28 @@ fn every_guarantee_of_the_catalogue_is_promised_by_a_feature() {
 fn has_step(file: &Path, steps: &[Step], words: &str) -> bool {
     let text = fs::read_to_string(file).expect("a feature");
     let lines: Vec<&str> = text.lines().collect();
-    steps.iter().any(|step| step.value.contains(words) || lines[step.position.line - 1].contains(words))
+    steps
+        .iter()
+        .any(|step| step.value.contains(words) || lines[step.position.line - 1].contains(words))
 }
 
 #[test]
 fn every_promised_guarantee_has_a_mutant_and_every_mutant_a_scenario_that_can_kill_it() {
     let promised = guarantees();
     let mutated: BTreeSet<&str> = mutants::all().map(|mutant| mutant.guarantee).collect();
-    let without: Vec<&String> = promised.keys().filter(|id| !mutated.contains(id.as_str())).collect();
+    let without: Vec<&String> =
+        promised.keys().filter(|id| !mutated.contains(id.as_str())).collect();
     assert!(without.is_empty(), "no mutant proves that these can fail: {without:?}");
     for mutant in mutants::all() {
-        let guarantee =
-            promised.get(mutant.guarantee).unwrap_or_else(|| panic!("{} breaks {}, which nobody promises", mutant.name, mutant.guarantee));
+        let guarantee = promised.get(mutant.guarantee).unwrap_or_else(|| {
+            panic!("{} breaks {}, which nobody promises", mutant.name, mutant.guarantee)
+        });
         assert!(
-            guarantee.scenarios.iter().any(|scenario| has_step(&scenario.place.file, &scenario.steps, mutant.killer.step)),
+            guarantee.scenarios.iter().any(|scenario| has_step(
+                &scenario.place.file,
+                &scenario.steps,
+                mutant.killer.step
+            )),
             "no step of {} reads {:?}, so that nothing can kill {}",
             mutant.guarantee,
             mutant.killer.step,
@@ -176,14 +232,22 @@ const DISTURBING: &[&str] = &[
 #[test]
 fn what_disturbs_a_whole_cluster_is_tagged_and_nothing_else() {
     let mut seen = 0;
-    for scenario in documents().into_iter().flat_map(|document| document.guarantees).flat_map(|guarantee| guarantee.scenarios) {
+    for scenario in documents()
+        .into_iter()
+        .flat_map(|document| document.guarantees)
+        .flat_map(|guarantee| guarantee.scenarios)
+    {
         // An event itself says whether it needs the cluster alone.
         if scenario.steps.iter().any(|step| step.value.ends_with(" happens to it")) {
             continue;
         }
         let disturbs = scenario.steps.iter().any(|step| DISTURBING.contains(&step.value.as_str()));
         let tagged = scenario.tags.iter().any(|tag| tag == DISRUPTIVE);
-        assert_eq!(disturbs, tagged, "{}: @{DISRUPTIVE} is for scenarios that disturb a whole cluster", scenario.place);
+        assert_eq!(
+            disturbs, tagged,
+            "{}: @{DISRUPTIVE} is for scenarios that disturb a whole cluster",
+            scenario.place
+        );
         seen += usize::from(tagged);
     }
     assert!(seen >= 4, "only {seen} scenarios disturb a cluster");
@@ -212,23 +276,50 @@ const HARMLESS: &[&str] = &[
 fn who_shares_a_deployment_starts_from_the_same_manifests_and_leaves_what_others_have() {
     let (collection, phrases) = (World::collection(), phrases());
     let is_harmless = |step: &Step| {
-        let Ok(Some((_, _, Some(location), _))) = collection.find(step) else { panic!("nothing stands behind {:?}", step.value) };
-        phrases.iter().any(|phrase| is_at(phrase, location.path, location.line) && HARMLESS.contains(&phrase.expression.as_str()))
+        let Ok(Some((_, _, Some(location), _))) = collection.find(step) else {
+            panic!("nothing stands behind {:?}", step.value)
+        };
+        phrases.iter().any(|phrase| {
+            is_at(phrase, location.path, location.line)
+                && HARMLESS.contains(&phrase.expression.as_str())
+        })
     };
     let (mut seen, mut tenants) = (0, BTreeMap::new());
-    for scenario in documents().into_iter().flat_map(|document| document.guarantees).flat_map(|guarantee| guarantee.scenarios) {
+    for scenario in documents()
+        .into_iter()
+        .flat_map(|document| document.guarantees)
+        .flat_map(|guarantee| guarantee.scenarios)
+    {
         if !scenario.tags.iter().any(|tag| tag == SHARED) {
             continue;
         }
         let first = scenario.steps.first().map(|step| step.value.as_str());
-        assert_eq!(first, Some("Redis runs"), "{}: others look at what this one starts", scenario.place);
+        assert_eq!(
+            first,
+            Some("Redis runs"),
+            "{}: others look at what this one starts",
+            scenario.place
+        );
         let acts = scenario.steps.iter().skip(1).filter(|step| step.ty != StepType::Then);
         for step in acts {
-            assert!(is_harmless(step), "{}: {:?} changes what others look at", scenario.place, step.value);
+            assert!(
+                is_harmless(step),
+                "{}: {:?} changes what others look at",
+                scenario.place,
+                step.value
+            );
             // Of two who mean the same tenant, each would find what the other left.
-            if let Some((name, _)) = step.value.split_once("the tenant \"").and_then(|(_, rest)| rest.split_once('"')) {
-                let other = tenants.insert(name.to_owned(), scenario.place.clone()).filter(|other| *other != scenario.place);
-                assert!(other.is_none(), "{}: the tenant {name} is also that of {other:?}", scenario.place);
+            if let Some((name, _)) =
+                step.value.split_once("the tenant \"").and_then(|(_, rest)| rest.split_once('"'))
+            {
+                let other = tenants
+                    .insert(name.to_owned(), scenario.place.clone())
+                    .filter(|other| *other != scenario.place);
+                assert!(
+                    other.is_none(),
+                    "{}: the tenant {name} is also that of {other:?}",
+                    scenario.place
+                );
             }
         }
         seen += 1;

@@ -12,9 +12,22 @@ struct Machine {
 
 impl Machine {
     fn new() -> Self {
-        let missing = ["kubectl", "kustomize", "helm", "docker", "kind", "k3d", "prometheus-redis-exporter", "redis-conformance"];
+        let missing = [
+            "kubectl",
+            "kustomize",
+            "helm",
+            "docker",
+            "kind",
+            "k3d",
+            "prometheus-redis-exporter",
+            "redis-conformance",
+        ];
         let programs = tempfile::tempdir().unwrap();
-        for entry in env::split_paths(&env::var_os("PATH").unwrap()).flat_map(fs::read_dir).flatten().map(Result::unwrap) {
+        for entry in env::split_paths(&env::var_os("PATH").unwrap())
+            .flat_map(fs::read_dir)
+            .flatten()
+            .map(Result::unwrap)
+        {
             let link = programs.path().join(entry.file_name());
             if !link.is_symlink() && !missing.iter().any(|name| link.ends_with(name)) {
                 symlink(entry.path(), link).unwrap();
@@ -32,7 +45,8 @@ impl Machine {
     fn run(&self, line: &str, code: i32) -> String {
         let mut shell = Command::new("/bin/sh");
         shell.args(["-c", &format!("{line} 2>&1"), env!("CARGO_BIN_EXE_redis-conformance")]);
-        let output = shell.current_dir(&self.folder).env("PATH", self.programs.path()).output().unwrap();
+        let output =
+            shell.current_dir(&self.folder).env("PATH", self.programs.path()).output().unwrap();
         let text = String::from_utf8_lossy(&output.stdout).into_owned();
         assert_eq!(output.status.code(), Some(code), "{line}\n{text}");
         text
@@ -49,16 +63,26 @@ fn the_tour_shows_five_of_five_and_its_last_line_runs() {
 }
 
 #[rstest]
-fn a_demo_shows_the_tenants_before_and_after_and_fits_its_terminal(#[values(80, 100)] columns: usize) {
+fn a_demo_shows_the_tenants_before_and_after_and_fits_its_terminal(
+    #[values(80, 100)] columns: usize,
+) {
     let machine = Machine::new();
-    let demo = format!(r#"COLUMNS={columns} "$0" demo mcp --guarantee MCP-R4 --guarantee MCP-R5 --report html=page.html"#);
+    let demo = format!(
+        r#"COLUMNS={columns} "$0" demo mcp --guarantee MCP-R4 --guarantee MCP-R5 --report html=page.html"#
+    );
     let text = machine.run(&demo, 0);
     let page = fs::read_to_string(machine.folder.path().join("page.html")).unwrap();
 
     // A path cannot be broken.
-    let too_wide = text.lines().find(|line| line.chars().count() > columns && line.trim().contains(' '));
+    let too_wide =
+        text.lines().find(|line| line.chars().count() > columns && line.trim().contains(' '));
     assert_eq!(too_wide, None, "{text}");
-    for words in ["1 tenant before and none after", "1 tenant before and 1 after", "imitation of Kubernetes", "the claim is named"] {
+    for words in [
+        "1 tenant before and none after",
+        "1 tenant before and 1 after",
+        "imitation of Kubernetes",
+        "the claim is named",
+    ] {
         assert!(text.contains(words) && page.contains(words), "{words}: {text}");
     }
     assert!(page.contains("fedfina is lost"), "{page}");
@@ -81,25 +105,45 @@ fn a_guarantee_about_a_missing_exporter_is_not_tested() {
 fn a_script_that_needs_a_uid_range_is_not_tested(#[case] script: &str) {
     let machine = Machine::new();
     let container = format!("{{name: redis, image: 'redis:7', command: [sh, -c, '{script}']}}");
-    let spec =
-        format!("selector: {{matchLabels: {{a: b}}}}, template: {{metadata: {{labels: {{a: b}}}}, spec: {{containers: [{container}]}}}}");
-    machine.write("redis.yaml", &format!("{{apiVersion: apps/v1, kind: Deployment, metadata: {{name: redis}}, spec: {{{spec}}}}}"));
-    let verify = r#""$0" verify redis.yaml --event container-killed --event pod-deleted --format json"#;
+    let spec = format!(
+        "selector: {{matchLabels: {{a: b}}}}, template: {{metadata: {{labels: {{a: b}}}}, spec: {{containers: [{container}]}}}}"
+    );
+    machine.write(
+        "redis.yaml",
+        &format!(
+            "{{apiVersion: apps/v1, kind: Deployment, metadata: {{name: redis}}, spec: {{{spec}}}}}"
+        ),
+    );
+    let verify =
+        r#""$0" verify redis.yaml --event container-killed --event pod-deleted --format json"#;
     let text = machine.run(&format!("unshare --map-user 54321 --map-group 54321 {verify}"), 4);
-    assert!(text.contains("sudo usermod --add-subuids") && !text.contains("container-does-not-start"), "{text}");
+    assert!(
+        text.contains("sudo usermod --add-subuids") && !text.contains("container-does-not-start"),
+        "{text}"
+    );
 }
 
 #[test]
 fn a_system_does_not_pass_on_its_manifests_alone() {
-    let text = Machine::new().run(r#"unshare --map-user 54321 --map-group 54321 "$0" verify aikernel --guarantee HA-16"#, 4);
+    let text = Machine::new().run(
+        r#"unshare --map-user 54321 --map-group 54321 "$0" verify aikernel --guarantee HA-16"#,
+        4,
+    );
     assert!(text.contains("pods cannot run as the users that they need"), "{text}");
 }
 
 #[rstest]
 #[case("verify chart", 3, "`ci/bootstrap --all`")]
 #[case("doctor", 0, "needs helm")]
-#[cfg_attr(feature = "kind", case("verify mcp --target kind", 3, "is not installed; install it with `"))]
-fn a_missing_program_is_named_with_its_command(#[case] arguments: &str, #[case] code: i32, #[case] expected: &str) {
+#[cfg_attr(
+    feature = "kind",
+    case("verify mcp --target kind", 3, "is not installed; install it with `")
+)]
+fn a_missing_program_is_named_with_its_command(
+    #[case] arguments: &str,
+    #[case] code: i32,
+    #[case] expected: &str,
+) {
     let machine = Machine::new();
     machine.write("chart/Chart.yaml", "{apiVersion: v2, name: redis, version: 1.0.0}");
     machine.write("chart/templates/redis.yaml", "image: redis:{{ .Values.tag }}");
@@ -112,8 +156,14 @@ fn a_missing_program_is_named_with_its_command(#[case] arguments: &str, #[case] 
 #[case::doctor(r#""$0" doctor"#, 3)]
 #[case::verify(r#""$0" verify mcp"#, 3)]
 #[case::bootstrap(concat!('"', env!("CARGO_MANIFEST_DIR"), r#"/ci/bootstrap""#), 1)]
-fn a_kernel_without_user_namespaces_stops_each_entry_with_one_remedy(#[case] command: &str, #[case] code: i32) {
-    let (folder, line) = (tempfile::tempdir().unwrap(), format!("echo 0 >/proc/sys/user/max_user_namespaces && {command} 2>&1"));
+fn a_kernel_without_user_namespaces_stops_each_entry_with_one_remedy(
+    #[case] command: &str,
+    #[case] code: i32,
+) {
+    let (folder, line) = (
+        tempfile::tempdir().unwrap(),
+        format!("echo 0 >/proc/sys/user/max_user_namespaces && {command} 2>&1"),
+    );
     let mut shell = Command::new("unshare");
     shell.args(["--map-root-user", "sh", "-c", &line, env!("CARGO_BIN_EXE_redis-conformance")]);
     let output = shell.current_dir(&folder).output().unwrap();

@@ -54,22 +54,32 @@ fn registry() -> Registry {
 
 /// Stores a login as `docker login` does.
 fn log_in(folder: &Path, registry: &Registry, login: &str) {
-    fs::write(folder.join("config.json"), json!({ "auths": { &registry.host: { "auth": login } } }).to_string()).expect("written");
+    fs::write(
+        folder.join("config.json"),
+        json!({ "auths": { &registry.host: { "auth": login } } }).to_string(),
+    )
+    .expect("written");
 }
 
 /// A registry that damages the layer of its image `x/y:1`. Returns the host.
 fn faulty(damage: impl FnOnce(&mut Vec<u8>)) -> String {
     let (mut layer, config) = (layer(), b"{}".to_vec());
     let blob = |content: &[u8]| json!({ "digest": digest(content), "size": content.len() });
-    let manifest = json!({ "config": blob(&config), "layers": [blob(&layer)] }).to_string().into_bytes();
-    let [layer_path, config_path] = [&layer, &config].map(|content| format!("/v2/x/y/blobs/{}", digest(content)));
+    let manifest =
+        json!({ "config": blob(&config), "layers": [blob(&layer)] }).to_string().into_bytes();
+    let [layer_path, config_path] =
+        [&layer, &config].map(|content| format!("/v2/x/y/blobs/{}", digest(content)));
     damage(&mut layer);
-    serve([("/v2/x/y/manifests/1".to_owned(), manifest), (config_path, config), (layer_path, layer)].into())
+    serve(
+        [("/v2/x/y/manifests/1".to_owned(), manifest), (config_path, config), (layer_path, layer)]
+            .into(),
+    )
 }
 
 /// Serves the contents as long as the tests run; gives the host.
 fn serve(contents: Contents) -> String {
-    let (listener, contents) = (TcpListener::bind("127.0.0.1:0").expect("a port"), Arc::new(contents));
+    let (listener, contents) =
+        (TcpListener::bind("127.0.0.1:0").expect("a port"), Arc::new(contents));
     let host = listener.local_addr().expect("an address").to_string();
     thread::spawn(move || {
         for stream in listener.incoming().flatten() {
@@ -88,7 +98,11 @@ fn answer(mut stream: TcpStream, contents: &Contents) -> std::io::Result<()> {
     let path = line.split(' ').nth(1).unwrap_or_default();
     let (status, body) = contents.get(path).map_or((404, &[][..]), |body| (200, body));
     let stops = body.ends_with("…".as_bytes());
-    write!(stream, "HTTP/1.1 {status} x\r\nConnection: close\r\nContent-Length: {}\r\n\r\n", body.len() + usize::from(stops))?;
+    write!(
+        stream,
+        "HTTP/1.1 {status} x\r\nConnection: close\r\nContent-Length: {}\r\n\r\n",
+        body.len() + usize::from(stops)
+    )?;
     if !line.starts_with("HEAD") {
         stream.write_all(body)?;
     }
@@ -106,8 +120,14 @@ fn program(folder: &Path, arguments: &[&str]) -> Command {
 }
 
 fn within(folder: &Path, mut command: Command) -> Command {
-    command.current_dir(folder).stdin(Stdio::null()).env_remove("REDIS_CONFORMANCE_WITHOUT_REGISTRY");
-    command.env("XDG_CACHE_HOME", folder).env("DOCKER_CONFIG", folder).env("REGISTRY_AUTH_FILE", folder.join("auth.json"));
+    command
+        .current_dir(folder)
+        .stdin(Stdio::null())
+        .env_remove("REDIS_CONFORMANCE_WITHOUT_REGISTRY");
+    command
+        .env("XDG_CACHE_HOME", folder)
+        .env("DOCKER_CONFIG", folder)
+        .env("REGISTRY_AUTH_FILE", folder.join("auth.json"));
     command.env("DOCKER_HOST", format!("unix://{}/no-docker", folder.display()));
     // The certificate of a hub, as one that the machine trusts.
     command.env("SSL_CERT_FILE", folder.join("ca.pem"));
@@ -119,7 +139,8 @@ fn text(bytes: &[u8]) -> String {
 }
 
 fn run(folder: &Path, arguments: &[&str]) -> (Option<i32>, String, String) {
-    let Output { status, stdout, stderr } = program(folder, arguments).output().expect("the program");
+    let Output { status, stdout, stderr } =
+        program(folder, arguments).output().expect("the program");
     (status.code(), text(&stdout), text(&stderr))
 }
 
@@ -146,7 +167,11 @@ fn is_not_tested(folder: &Path, reason: &str) {
 
 #[rstest]
 #[case::no_login("1.1", None, "without a login; run `docker login")]
-#[case::wrong_password("1.1", Some("dGVzdGVyOndyb25n"), "to the user who is logged in; run `docker login")]
+#[case::wrong_password(
+    "1.1",
+    Some("dGVzdGVyOndyb25n"),
+    "to the user who is logged in; run `docker login"
+)]
 #[case::unknown_tag("1", Some(LOGIN), "did you mean the tag 1.1?")]
 #[case::other_machines("vax", Some(LOGIN), "only for linux/vax")]
 fn an_image_that_cannot_be_had_leaves_the_verdict_open_and_says_why_once(
@@ -166,7 +191,10 @@ fn an_image_that_cannot_be_had_leaves_the_verdict_open_and_says_why_once(
 #[case::damaged(faulty(|layer| layer[0] ^= 1), "sent damaged data")]
 // No system gives this port to anybody who asks for any.
 #[case::down("127.0.0.1:1".into(), "the registry 127.0.0.1:1 cannot be reached: nothing answers at its address")]
-fn a_faulty_registry_leaves_the_verdict_open_and_says_why_once(#[case] host: String, #[case] reason: &str) {
+fn a_faulty_registry_leaves_the_verdict_open_and_says_why_once(
+    #[case] host: String,
+    #[case] reason: &str,
+) {
     is_not_tested(folder_with_pod(&format!("{host}/x/y:1")).path(), reason);
 }
 
@@ -183,9 +211,13 @@ HOME=$PWD USER=tester exec setpriv --reuid 4711 --regid 4711 --clear-groups sh -
 fn as_ordinary_user(folder: &Path, script: &str) -> (Option<i32>, String) {
     let program = env!("CARGO_BIN_EXE_redis-conformance");
     let is_root = folder.metadata().expect("its owner").uid() == 0;
-    let words: &[&str] =
-        if is_root { &["unshare", "--mount", "sh", "-c", AS_USER, program, script] } else { &["sh", "-ec", script, program] };
-    let output = within(folder, Command::new(words[0])).args(&words[1..]).output().expect("the shell");
+    let words: &[&str] = if is_root {
+        &["unshare", "--mount", "sh", "-c", AS_USER, program, script]
+    } else {
+        &["sh", "-ec", script, program]
+    };
+    let output =
+        within(folder, Command::new(words[0])).args(&words[1..]).output().expect("the shell");
     let text = text(&output.stdout) + &text(&output.stderr);
     (output.status.code(), text.split_whitespace().collect::<Vec<_>>().join(" "))
 }
@@ -193,7 +225,9 @@ fn as_ordinary_user(folder: &Path, script: &str) -> (Option<i32>, String) {
 /// A layer with a directory that only another user may enter, as PostgreSQL's image has one.
 fn private_layer() -> Vec<u8> {
     let mut layer = tar::Builder::new(Vec::new());
-    for (path, kind) in [("database", tar::EntryType::Directory), ("database/file", tar::EntryType::Regular)] {
+    for (path, kind) in
+        [("database", tar::EntryType::Directory), ("database/file", tar::EntryType::Regular)]
+    {
         let mut entry = tar::Header::new_gnu();
         entry.set_entry_type(kind);
         entry.set_size(0);
@@ -230,7 +264,8 @@ volumes: {root: {}, user: {}}
 
 #[test]
 fn an_ordinary_user_gets_the_same_verdict_after_broken_downloads_and_from_a_restored_cache() {
-    let (folder, hub) = (tempfile::tempdir().expect("a folder"), Hub::start(|_, earlier| earlier == 0));
+    let (folder, hub) =
+        (tempfile::tempdir().expect("a folder"), Hub::start(|_, earlier| earlier == 0));
     let (config, layer) = official::redis();
     let digest = hub.registry.push("library/redis", "7-alpine", &config, &[layer, private_layer()]);
     hub.mirror_in(folder.path());
@@ -245,8 +280,18 @@ rm -r redis-conformance"#;
 
     let (code, output) = as_ordinary_user(folder.path(), script);
     assert!(code == Some(0) && !output.contains("in its place"), "{output}");
-    assert_eq!(output.matches("conformant (exit 0): no acknowledged write is lost").count(), 2, "{output}");
-    assert_eq!(output.matches(&format!("redis:7-alpine is docker.io/library/redis:7-alpine@{digest}")).count(), 2, "{output}");
+    assert_eq!(
+        output.matches("conformant (exit 0): no acknowledged write is lost").count(),
+        2,
+        "{output}"
+    );
+    assert_eq!(
+        output
+            .matches(&format!("redis:7-alpine is docker.io/library/redis:7-alpine@{digest}"))
+            .count(),
+        2,
+        "{output}"
+    );
     // The configuration and two layers, each in two halves.
     assert_eq!(hub.registry.requests().iter().filter(|line| line.contains("/blobs/")).count(), 6);
 }
@@ -267,7 +312,10 @@ fn a_download_that_keeps_breaking_takes_no_other_image_with_it() {
     let folder = folder_with_mirror(&hub, &[("a/a", "1"), ("b/b", "1")]);
     let (code, pulled, told) = run(folder.path(), &["images", "pull", "a/a:1", "b/b:1"]);
     assert!(code == Some(3) && pulled.contains("docker.io/b/b:1@sha256:"), "{pulled}{told}");
-    assert!(told.contains("error: a/a:1 cannot be pulled") && told.contains("broke several times"), "{told}");
+    assert!(
+        told.contains("error: a/a:1 cannot be pulled") && told.contains("broke several times"),
+        "{told}"
+    );
 }
 
 #[test]
@@ -281,55 +329,82 @@ fn images_come_side_by_side() {
             let mut images = images.lock().expect("no thread panics");
             images.insert(image.to_owned());
             changed.notify_all();
-            let (_images, wait) = changed.wait_timeout_while(images, Duration::from_secs(25), |images| images.len() < 2).expect("a lock");
+            let (_images, wait) = changed
+                .wait_timeout_while(images, Duration::from_secs(25), |images| images.len() < 2)
+                .expect("a lock");
             *timed_out.lock().expect("no thread panics") |= wait.timed_out();
         }
         false
     });
     let folder = folder_with_mirror(&hub, &[("a/a", "1"), ("b/b", "1")]);
     let (code, pulled, told) = run(folder.path(), &["images", "pull", "a/a:1", "b/b:1"]);
-    assert_eq!((code, *downloads.2.lock().expect("no thread panics")), (Some(0), false), "{pulled}{told}");
+    assert_eq!(
+        (code, *downloads.2.lock().expect("no thread panics")),
+        (Some(0), false),
+        "{pulled}{told}"
+    );
 }
 
 #[test]
 fn the_images_of_a_system_include_those_that_its_steps_start() {
     let hub = Hub::start(|_, _| false);
-    let folder = folder_with_mirror(&hub, &[("library/redis", "7-alpine"), ("library/postgres", "15-alpine")]);
+    let folder = folder_with_mirror(
+        &hub,
+        &[("library/redis", "7-alpine"), ("library/postgres", "15-alpine")],
+    );
     let (code, pulled, told) = run(folder.path(), &["images", "pull", "mcp"]);
     assert_eq!(code, Some(0), "{pulled}{told}");
-    assert!(pulled.contains("library/redis:7-alpine@sha256:") && pulled.contains("library/postgres:15-alpine@sha256:"), "{pulled}");
+    assert!(
+        pulled.contains("library/redis:7-alpine@sha256:")
+            && pulled.contains("library/postgres:15-alpine@sha256:"),
+        "{pulled}"
+    );
 }
 
 #[test]
 #[ignore = "slow: a failover of a Sentinel set"]
 fn an_ordinary_user_verifies_a_sentinel_set_with_the_image_of_a_private_registry() {
-    let (folder, registry, (config, layer)) = (tempfile::tempdir().expect("a folder"), Registry::start(true), official::redis());
+    let (folder, registry, (config, layer)) =
+        (tempfile::tempdir().expect("a folder"), Registry::start(true), official::redis());
     let digest = registry.push("library/redis", "7-alpine", &config, &[layer]);
     log_in(folder.path(), &registry, LOGIN);
     let config = json!({ "registries": { "mirrors": { "docker.io": format!("http://{}", registry.host) } } });
     fs::write(folder.path().join("redis-conformance.yaml"), config.to_string()).expect("written");
     let manifests = include_str!("../../fixtures/survival/control-sentinel/redis.yaml");
-    let through_entrypoint = manifests.replace(r#"exec redis-server "$@""#, r#"exec docker-entrypoint.sh redis-server "$@""#);
+    let through_entrypoint = manifests
+        .replace(r#"exec redis-server "$@""#, r#"exec docker-entrypoint.sh redis-server "$@""#);
     assert_ne!(manifests, through_entrypoint);
     fs::write(folder.path().join("redis.yaml"), through_entrypoint).expect("written");
-    let (code, report) = as_ordinary_user(folder.path(), r#""$0" verify redis.yaml --event pod-deleted -v"#);
+    let (code, report) =
+        as_ordinary_user(folder.path(), r#""$0" verify redis.yaml --event pod-deleted -v"#);
     assert_eq!(code, Some(0), "{report}");
-    assert!(report.contains(&format!("redis:7-alpine is docker.io/library/redis:7-alpine@{digest}")) && !report.contains("in its place"));
-    assert_ne!(folder.path().join("redis-conformance/images").metadata().expect("the cache").uid(), 0);
+    assert!(
+        report.contains(&format!("redis:7-alpine is docker.io/library/redis:7-alpine@{digest}"))
+            && !report.contains("in its place")
+    );
+    assert_ne!(
+        folder.path().join("redis-conformance/images").metadata().expect("the cache").uid(),
+        0
+    );
 }
 
 /// A server with a self-signed certificate, which answers nothing. Returns its port.
 fn untrusted_server() -> u16 {
     let own = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).expect("a certificate");
     let key = rustls::pki_types::PrivateKeyDer::Pkcs8(own.signing_key.serialize_der().into());
-    let config = rustls::ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
+    let config = rustls::ServerConfig::builder_with_provider(Arc::new(
+        rustls::crypto::ring::default_provider(),
+    ));
     let config = config.with_safe_default_protocol_versions().expect("TLS").with_no_client_auth();
-    let config = Arc::new(config.with_single_cert(vec![own.cert.der().clone()], key).expect("its key"));
+    let config =
+        Arc::new(config.with_single_cert(vec![own.cert.der().clone()], key).expect("its key"));
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
     let port = listener.local_addr().expect("an address").port();
     thread::spawn(move || {
         for mut stream in listener.incoming().flatten() {
-            let _refused = rustls::ServerConnection::new(Arc::clone(&config)).expect("a connection").complete_io(&mut stream);
+            let _refused = rustls::ServerConnection::new(Arc::clone(&config))
+                .expect("a connection")
+                .complete_io(&mut stream);
         }
     });
     port
@@ -338,7 +413,11 @@ fn untrusted_server() -> u16 {
 #[rstest]
 #[case::outage(1, 0, "runs in its place")]
 #[case::untrusted_certificate(untrusted_server(), 4, "`registries.authorities`")]
-fn a_stand_in_replaces_an_image_only_during_an_outage(#[case] port: u16, #[case] code: i32, #[case] expected: &str) {
+fn a_stand_in_replaces_an_image_only_during_an_outage(
+    #[case] port: u16,
+    #[case] code: i32,
+    #[case] expected: &str,
+) {
     let folder = folder_with_pod("redis:7");
     let config = format!("registries: {{mirrors: {{docker.io: 'https://127.0.0.1:{port}'}}}}");
     fs::write(folder.path().join("redis-conformance.yaml"), config).expect("written");
@@ -349,12 +428,18 @@ fn a_stand_in_replaces_an_image_only_during_an_outage(#[case] port: u16, #[case]
 }
 
 #[rstest]
-fn the_stand_in_for_a_backend_is_named_beside_that_for_redis(#[values("verify", "demo")] command: &str) {
+fn the_stand_in_for_a_backend_is_named_beside_that_for_redis(
+    #[values("verify", "demo")] command: &str,
+) {
     let folder = tempfile::tempdir().expect("a folder");
-    fs::write(folder.path().join("redis-conformance.yaml"), "registries: {offline: true}").expect("written");
+    fs::write(folder.path().join("redis-conformance.yaml"), "registries: {offline: true}")
+        .expect("written");
     let (code, report, told) = run(folder.path(), &[command, "mcp", "--guarantee", "MCP-S1"]);
     assert_eq!(code, Some(0), "{report}{told}");
-    for stand_in in ["redis:7-alpine: Redis ", "postgres:15-alpine: a program of this machine runs in its place"] {
+    for stand_in in [
+        "redis:7-alpine: Redis ",
+        "postgres:15-alpine: a program of this machine runs in its place",
+    ] {
         assert_eq!(report.matches(stand_in).count(), 1, "{report}");
     }
 }
@@ -366,10 +451,17 @@ fn images_are_pulled_listed_and_removed() {
     let folder = folder_with_pod(&image);
     log_in(folder.path(), &registry, LOGIN);
     let (code, pulled, told) = run(folder.path(), &["images", "pull", "pod.yaml"]);
-    assert_eq!((code, told.lines().next()), (Some(0), Some(format!("pulling {image}, 2.1 kB").as_str())), "{pulled}{told}");
+    assert_eq!(
+        (code, told.lines().next()),
+        (Some(0), Some(format!("pulling {image}, 2.1 kB").as_str())),
+        "{pulled}{told}"
+    );
     assert!(pulled.starts_with(&format!("{image}@sha256:")), "{pulled}");
     let (code, listed, _) = run(folder.path(), &["images", "ls"]);
-    assert!(code == Some(0) && listed.contains(&image) && listed.contains("1 image in "), "{listed}");
+    assert!(
+        code == Some(0) && listed.contains(&image) && listed.contains("1 image in "),
+        "{listed}"
+    );
     assert_eq!(run(folder.path(), &["images", "rm", &image]).0, Some(0));
     assert_eq!((kept(folder.path(), "blobs"), kept(folder.path(), "trees")), (0, 0));
     let (code, told, _) = run(folder.path(), &["images", "rm", &image]);
@@ -387,7 +479,16 @@ fn a_full_disk_is_named_with_the_remedy_and_nothing_half_written_stays() {
 echo "exit $?" && find redis-conformance/images/partial redis-conformance/images/trees -mindepth 1"#;
     for pages in ["1", "4"] {
         let mut pull = Command::new("unshare");
-        pull.args(["--map-root-user", "--mount", "sh", "-c", script, env!("CARGO_BIN_EXE_redis-conformance"), &image, pages]);
+        pull.args([
+            "--map-root-user",
+            "--mount",
+            "sh",
+            "-c",
+            script,
+            env!("CARGO_BIN_EXE_redis-conformance"),
+            &image,
+            pages,
+        ]);
         let output = within(folder.path(), pull).output().expect("unshare");
         let told = text(&output.stderr);
         assert!(told.contains("no space is left for") && told.contains("images rm"), "{told}");
@@ -409,7 +510,8 @@ fn the_redis_of_this_machine_stands_in_only_without_a_registry(
     fs::write(folder.path().join("compose.yaml"), compose).expect("written");
     let config = json!({ "registries": { "mirrors": { "docker.io": format!("http://{host}") } } });
     fs::write(folder.path().join("redis-conformance.yaml"), config.to_string()).expect("written");
-    let (code, report, told) = run(folder.path(), &["verify", "compose.yaml", "--event", "container-terminated"]);
+    let (code, report, told) =
+        run(folder.path(), &["verify", "compose.yaml", "--event", "container-terminated"]);
     assert!(code == Some(exit) && report.contains(expected), "{report}{told}");
 }
 
@@ -420,11 +522,19 @@ async fn an_interrupted_pull_ends_at_once_and_leaves_nothing() {
         layer.extend("…".as_bytes());
     });
     let folder = tempfile::tempdir().expect("a folder");
-    let mut pull = program(folder.path(), &["images", "pull", &format!("{host}/x/y:1")]).spawn().expect("the program");
-    let comes =
-        || async { Ok::<_, TimedOut>(if kept(folder.path(), "partial") > 0 { Look::Ready(()) } else { Look::NotYet("nothing".into()) }) };
+    let mut pull = program(folder.path(), &["images", "pull", &format!("{host}/x/y:1")])
+        .spawn()
+        .expect("the program");
+    let comes = || async {
+        Ok::<_, TimedOut>(if kept(folder.path(), "partial") > 0 {
+            Look::Ready(())
+        } else {
+            Look::NotYet("nothing".into())
+        })
+    };
     Until::within(Duration::from_secs(30)).met("the layer to come", comes).await.expect("it comes");
-    let interrupt = Command::new("kill").args(["-TERM", &pull.id().to_string()]).status().expect("kill");
+    let interrupt =
+        Command::new("kill").args(["-TERM", &pull.id().to_string()]).status().expect("kill");
     assert!(interrupt.success());
     assert_eq!(pull.wait().expect("it ends").code(), Some(130));
     assert_eq!(kept(folder.path(), "partial"), 0);
@@ -433,8 +543,17 @@ async fn an_interrupted_pull_ends_at_once_and_leaves_nothing() {
 #[test]
 fn a_mistake_in_the_address_of_a_mirror_ends_the_run_before_anything_starts() {
     let folder = folder_with_pod("redis");
-    fs::write(folder.path().join("redis-conformance.yaml"), "registries: { mirrors: { docker.io: 127.0.0.1:1 } }\n").expect("written");
+    fs::write(
+        folder.path().join("redis-conformance.yaml"),
+        "registries: { mirrors: { docker.io: 127.0.0.1:1 } }\n",
+    )
+    .expect("written");
     let (code, _, told) = run(folder.path(), &["verify", "pod.yaml"]);
     assert_eq!(code, Some(2), "{told}");
-    assert!(told.contains("redis-conformance.yaml: the mirror of docker.io has no usable address; write it as"), "{told}");
+    assert!(
+        told.contains(
+            "redis-conformance.yaml: the mirror of docker.io has no usable address; write it as"
+        ),
+        "{told}"
+    );
 }

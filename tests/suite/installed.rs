@@ -13,16 +13,24 @@ const REDIS: &str = "apiVersion: v1\nkind: Pod\nmetadata: {name: redis}\nspec: {
 fn verified(program: &mut Command) {
     let folder = tempfile::tempdir().expect("a folder");
     fs::write(folder.path().join("redis.yaml"), REDIS).expect("written");
-    let Output { status, stdout, stderr } = program.current_dir(folder.path()).output().expect("the program starts");
+    let Output { status, stdout, stderr } =
+        program.current_dir(folder.path()).output().expect("the program starts");
     let told = format!("{}{}", String::from_utf8_lossy(&stdout), String::from_utf8_lossy(&stderr));
-    assert!(status.success() && told.contains("container killed      LOSES all 300 writes"), "{told}");
+    assert!(
+        status.success() && told.contains("container killed      LOSES all 300 writes"),
+        "{told}"
+    );
 }
 
 /// Copies the program by another process: a file that this one writes could not be started while another test starts a program, which
 /// inherits it open.
 fn install(folder: &Path) {
     fs::create_dir_all(folder).expect("a folder");
-    let copied = Command::new("cp").arg(env!("CARGO_BIN_EXE_redis-conformance")).arg(folder).status().expect("cp starts");
+    let copied = Command::new("cp")
+        .arg(env!("CARGO_BIN_EXE_redis-conformance"))
+        .arg(folder)
+        .status()
+        .expect("cp starts");
     assert!(copied.success());
 }
 
@@ -41,5 +49,9 @@ fn it_works_where_administrators_install_programs() {
     let place = tempfile::tempdir().expect("a folder");
     install(place.path());
     let verify = "mount --bind \"$0\" /usr/local/bin && exec /usr/local/bin/redis-conformance verify redis.yaml --guarantee GEN-1";
-    verified(Command::new("unshare").args(["--mount", "--map-root-user", "sh", "-c", verify]).arg(place.path()));
+    verified(
+        Command::new("unshare")
+            .args(["--mount", "--map-root-user", "sh", "-c", verify])
+            .arg(place.path()),
+    );
 }

@@ -32,7 +32,8 @@ spec:
 /// A user's own system, whose one scenario expects this of `maxmemory`.
 fn shop(maxmemory: &str) -> TempDir {
     let folder = TempDir::new().expect("a temporary folder");
-    let write = |name: &str, text: &str| fs::write(folder.path().join(name), text).expect("written");
+    let write =
+        |name: &str, text: &str| fs::write(folder.path().join(name), text).expect("written");
     write("shop.yaml", MANIFESTS);
     write(
         "shop.feature",
@@ -40,7 +41,10 @@ fn shop(maxmemory: &str) -> TempDir {
             "Feature: The shop\n\n  @SHOP-1\n  Rule: Redis takes what the shop needs\n\n    Scenario: its memory\n      Given Redis runs from the manifests\n      Then Redis answers CONFIG GET \"maxmemory\" with \"{maxmemory}\"\n"
         ),
     );
-    write("redis-conformance.yaml", "systems:\n  shop: { features: shop.feature, manifests: shop.yaml }\n");
+    write(
+        "redis-conformance.yaml",
+        "systems:\n  shop: { features: shop.feature, manifests: shop.yaml }\n",
+    );
     folder
 }
 
@@ -86,7 +90,10 @@ impl Kept {
 
     /// Ends the program by this signal.
     async fn end(&mut self, signal: &str) -> ExitStatus {
-        let sent = Command::new("kill").args([signal, &self.child.id().to_string()]).status().expect("kill runs");
+        let sent = Command::new("kill")
+            .args([signal, &self.child.id().to_string()])
+            .status()
+            .expect("kill runs");
         assert!(sent.success(), "it still runs");
         self.ended().await
     }
@@ -112,7 +119,11 @@ impl Kept {
                     .map(|entry| entry.expect("an entry").file_name())
                     .filter(|name| name.to_string_lossy().starts_with("run-"))
                     .collect();
-                Ok(if left.is_empty() { Look::Ready(()) } else { Look::NotYet(format!("{left:?}")) })
+                Ok(if left.is_empty() {
+                    Look::Ready(())
+                } else {
+                    Look::NotYet(format!("{left:?}"))
+                })
             })
             .await;
         gone.unwrap_or_else(|error| panic!("{error}"));
@@ -158,7 +169,12 @@ async fn what_failed_can_be_looked_at_until_it_is_ended() {
     assert!(seen.starts_with("redis-") && seen.ends_with("\n/\nPONG\n"), "{seen}");
     // SIGINT would be ignored where a shell has started these tests in the background.
     let ended = kept.end("-TERM").await;
-    assert_eq!(ended.code(), Some(1), "the violation's exit code, whoever ends it and how: {:#?}", kept.told);
+    assert_eq!(
+        ended.code(),
+        Some(1),
+        "the violation's exit code, whoever ends it and how: {:#?}",
+        kept.told
+    );
     kept.nothing_is_left().await;
 }
 
@@ -176,7 +192,11 @@ async fn of_many_repetitions_one_stays() {
     let folder = shop("1");
     let mut kept = Kept::run(folder.path(), &["--repeat", "3", "--jobs", "2"]);
     let told = kept.told.join("\n");
-    assert!(told.contains("1 scenario stays up") && told.contains("2 more did not hold and were taken down"), "{told}");
+    assert!(
+        told.contains("1 scenario stays up")
+            && told.contains("2 more did not hold and were taken down"),
+        "{told}"
+    );
     assert_eq!(kept.end("-TERM").await.code(), Some(1), "{told}");
     kept.nothing_is_left().await;
 }
@@ -186,6 +206,10 @@ async fn what_holds_is_not_kept() {
     let folder = shop("67108864");
     let mut kept = Kept::run(folder.path(), &[]);
     assert_eq!(kept.ended().await.code(), Some(0), "{:#?}", kept.told);
-    assert!(kept.told.iter().any(|line| line.contains("nothing is left running")), "{:#?}", kept.told);
+    assert!(
+        kept.told.iter().any(|line| line.contains("nothing is left running")),
+        "{:#?}",
+        kept.told
+    );
     kept.nothing_is_left().await;
 }

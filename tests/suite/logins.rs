@@ -10,7 +10,8 @@ const TLS: &str = "port 0\ntls-port 6380\ntls-cert-file /data/tls.crt\ntls-key-f
 
 /// A Redis pod with these config lines. Only its init container, which runs the script, mounts the Secret.
 fn manifests(config: &str, secret: &Value, script: &str) -> String {
-    let (config, script) = (json!(format!("appendonly yes\nprotected-mode no\n{config}\n")), json!(script));
+    let (config, script) =
+        (json!(format!("appendonly yes\nprotected-mode no\n{config}\n")), json!(script));
     format!(
         "apiVersion: v1
 kind: Secret
@@ -46,17 +47,30 @@ spec:
 
 fn assert_no_password(path: &Path) {
     if path.is_dir() {
-        fs::read_dir(path).expect("a folder").for_each(|entry| assert_no_password(&entry.expect("an entry").path()));
+        fs::read_dir(path)
+            .expect("a folder")
+            .for_each(|entry| assert_no_password(&entry.expect("an entry").path()));
     } else {
-        assert!(!String::from_utf8_lossy(&fs::read(path).expect("a file")).contains(PASSWORD), "{}", path.display());
+        assert!(
+            !String::from_utf8_lossy(&fs::read(path).expect("a file")).contains(PASSWORD),
+            "{}",
+            path.display()
+        );
     }
 }
 
 /// Kills the container, checks the fate and the exit code, and returns the report.
-fn verify(manifests: &str, clients: &str, files: &[(&str, &str)], (fate, code): (&str, i32)) -> String {
+fn verify(
+    manifests: &str,
+    clients: &str,
+    files: &[(&str, &str)],
+    (fate, code): (&str, i32),
+) -> String {
     let folder = tempfile::tempdir().expect("a folder");
     let config = format!("clients: [{clients}]");
-    for (name, text) in [("redis.yaml", manifests), ("redis-conformance.yaml", &config)].iter().chain(files) {
+    for (name, text) in
+        [("redis.yaml", manifests), ("redis-conformance.yaml", &config)].iter().chain(files)
+    {
         fs::write(folder.path().join(name), text).expect("written");
     }
     let output = Command::new(env!("CARGO_BIN_EXE_redis-conformance"))
@@ -65,8 +79,13 @@ fn verify(manifests: &str, clients: &str, files: &[(&str, &str)], (fate, code): 
         .current_dir(folder.path())
         .output()
         .expect("the program");
-    let text = format!("{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
-    let report: Value = serde_json::from_slice(&output.stdout).unwrap_or_else(|error| panic!("{error}: {text}"));
+    let text = format!(
+        "{}{}",
+        String::from_utf8_lossy(&output.stdout),
+        String::from_utf8_lossy(&output.stderr)
+    );
+    let report: Value =
+        serde_json::from_slice(&output.stdout).unwrap_or_else(|error| panic!("{error}: {text}"));
     assert_eq!(report["survival"][0]["results"]["container-killed"]["fate"], fate, "{text}");
     assert_eq!(output.status.code(), Some(code), "{text}");
     assert!(!text.contains(PASSWORD), "{text}");
@@ -81,7 +100,8 @@ const NOT_TRIED: (&str, i32) = ("not-tried", 4);
 #[case::hashed("user default on #$hash ~* +@all")]
 #[case::named_with_a_key_pattern("user default off ~* +@all\nuser app on #$hash ~app:* +@all")]
 fn an_init_container_writes_the_acl_file(#[case] rules: &str) {
-    let script = format!("hash=$(sha256sum </given/word | cut -c1-64); echo \"{rules}\" >/data/users");
+    let script =
+        format!("hash=$(sha256sum </given/word | cut -c1-64); echo \"{rules}\" >/data/users");
     verify(&manifests("aclfile /data/users", &json!({"word": PASSWORD}), &script), "", &[], KEEPS);
 }
 
@@ -89,25 +109,42 @@ fn an_init_container_writes_the_acl_file(#[case] rules: &str) {
 #[case::default_is_off("user default off")]
 #[case::default_may_only_ping("user default on nopass +ping")]
 fn the_client_logs_in_and_finds_that_transactions_are_not_replayed(#[case] default: &str) {
-    let script = format!("echo \"{default}\nuser app on >$(cat /given/word) ~* +@all\" >/data/users");
-    let report = verify(&manifests("aclfile /data/users", &json!({"word": PASSWORD}), &script), "", &[], ("loses", 1));
+    let script =
+        format!("echo \"{default}\nuser app on >$(cat /given/word) ~* +@all\" >/data/users");
+    let report = verify(
+        &manifests("aclfile /data/users", &json!({"word": PASSWORD}), &script),
+        "",
+        &[],
+        ("loses", 1),
+    );
     assert!(report.contains("acl-blocks-transaction-replay"), "{report}");
 }
 
 #[rstest]
 #[case::empty("", Some("without a password"), 1)]
-#[case::named_user("user default on >$word ~* +@all\nuser app on nopass ~app:* +@read", Some("ACL user app with any password"), 0)]
+#[case::named_user(
+    "user default on >$word ~* +@all\nuser app on nopass ~app:* +@read",
+    Some("ACL user app with any password"),
+    0
+)]
 #[case::only_a_probe("user default on >$word ~* +@all\nuser probe on nopass ~* +ping", None, 0)]
-fn a_way_past_the_password_is_reported(#[case] rules: &str, #[case] expected: Option<&str>, #[case] exit: i32) {
+fn a_way_past_the_password_is_reported(
+    #[case] rules: &str,
+    #[case] expected: Option<&str>,
+    #[case] exit: i32,
+) {
     let script = format!("word=$(cat /given/word); echo \"{rules}\" >/data/users");
     let config = format!("aclfile /data/users\nrequirepass {PASSWORD}");
-    let report = verify(&manifests(&config, &json!({"word": PASSWORD}), &script), "", &[], ("keeps", exit));
+    let report =
+        verify(&manifests(&config, &json!({"word": PASSWORD}), &script), "", &[], ("keeps", exit));
     assert_eq!(report.contains("password-not-required"), expected.is_some(), "{report}");
     assert!(report.contains(expected.unwrap_or_default()), "{report}");
 }
 
 #[rstest]
-#[case::renamed("rename-command SET put\nrename-command INFO about\nrename-command CONFIG settings")]
+#[case::renamed(
+    "rename-command SET put\nrename-command INFO about\nrename-command CONFIG settings"
+)]
 #[case::disabled("rename-command CONFIG ''\nrename-command INFO ''\nrename-command SCAN ''")]
 fn commands_are_renamed_or_disabled(#[case] config: &str) {
     verify(&manifests(config, &json!({}), "true"), "", &[], KEEPS);
@@ -115,16 +152,30 @@ fn commands_are_renamed_or_disabled(#[case] config: &str) {
 
 #[test]
 fn an_unknown_password_is_not_tried_until_the_config_file_has_it() {
-    let manifests =
-        manifests(&format!("user default off ~* +@all\nuser app on #{:x} ~* +@all", Sha256::digest(PASSWORD)), &json!({}), "true");
+    let manifests = manifests(
+        &format!("user default off ~* +@all\nuser app on #{:x} ~* +@all", Sha256::digest(PASSWORD)),
+        &json!({}),
+        "true",
+    );
     assert!(verify(&manifests, "", &[], NOT_TRIED).contains("password-env"));
-    verify(&manifests, "{workload: Pod/redis, username: app, password-env: LOGIN_PASSWORD}", &[], KEEPS);
-    verify(&manifests, "{username: app, password-file: word}", &[("word", &format!("{PASSWORD}\n"))], KEEPS);
+    verify(
+        &manifests,
+        "{workload: Pod/redis, username: app, password-env: LOGIN_PASSWORD}",
+        &[],
+        KEEPS,
+    );
+    verify(
+        &manifests,
+        "{username: app, password-file: word}",
+        &[("word", &format!("{PASSWORD}\n"))],
+        KEEPS,
+    );
 }
 
 /// A self-signed certificate and its key.
 fn certificate() -> (String, String) {
-    let made = rcgen::generate_simple_self_signed(["elsewhere.test".to_owned()]).expect("a certificate");
+    let made =
+        rcgen::generate_simple_self_signed(["elsewhere.test".to_owned()]).expect("a certificate");
     (made.cert.pem(), made.signing_key.serialize_pem())
 }
 
@@ -134,16 +185,28 @@ fn certificate() -> (String, String) {
 fn the_client_certificate_comes_from_a_secret(#[case] config: &str) {
     let ((server, server_key), (client, key)) = (certificate(), certificate());
     let secret = json!({"tls.crt": server, "tls.key": server_key, "ca.crt": client, "client.crt": client, "client.key": key});
-    let script = format!("cp /given/tls.* /given/ca.crt /data; echo '{}' | tr A-Z a-z >/data/hidden", TLS.to_uppercase());
+    let script = format!(
+        "cp /given/tls.* /given/ca.crt /data; echo '{}' | tr A-Z a-z >/data/hidden",
+        TLS.to_uppercase()
+    );
     verify(&manifests(config, &secret, &script), "", &[], KEEPS);
 }
 
 #[test]
 fn an_unknown_client_certificate_is_not_tried_until_the_config_file_has_it() {
     let ((server, server_key), (client, key)) = (certificate(), certificate());
-    let manifests = manifests(TLS, &json!({"tls.crt": server, "tls.key": server_key, "ca.crt": client}), "cp /given/* /data");
+    let manifests = manifests(
+        TLS,
+        &json!({"tls.crt": server, "tls.key": server_key, "ca.crt": client}),
+        "cp /given/* /data",
+    );
     assert!(verify(&manifests, "", &[], NOT_TRIED).contains("cert-file"));
-    verify(&manifests, "{ca-file: ca, cert-file: cert, key-file: key}", &[("ca", &server), ("cert", &client), ("key", &key)], KEEPS);
+    verify(
+        &manifests,
+        "{ca-file: ca, cert-file: cert, key-file: key}",
+        &[("ca", &server), ("cert", &client), ("key", &key)],
+        KEEPS,
+    );
 }
 
 #[rstest]
@@ -152,8 +215,7 @@ fn an_unknown_client_certificate_is_not_tried_until_the_config_file_has_it() {
 fn the_password_is_tried_behind_mutual_tls(#[case] rules: &str, #[case] exit: i32) {
     let (server, server_key) = certificate();
     let (client, key) = certificate();
-    let secret =
-        json!({"tls.crt": server, "tls.key": server_key, "ca.crt": client, "client.crt": client, "client.key": key, "word": PASSWORD});
+    let secret = json!({"tls.crt": server, "tls.key": server_key, "ca.crt": client, "client.crt": client, "client.key": key, "word": PASSWORD});
     let script = format!("cp /given/tls.* /given/ca.crt /data; echo \"{rules}\" >/data/users");
     let config = format!("{TLS}\naclfile /data/users\nrequirepass {PASSWORD}");
     let report = verify(&manifests(&config, &secret, &script), "", &[], ("keeps", exit));

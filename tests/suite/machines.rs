@@ -9,7 +9,8 @@ const WITHOUT_CGROUP: &str = r#"[ "$(id -u)" = 0 ] || user=--map-root-user
 const WITHOUT_NAMESPACES: &str = r#"exec unshare --map-root-user sh -ec 'echo 0 >/proc/sys/user/max_user_namespaces; exec "$@"' sh "$@""#;
 
 const PING: &str = r#"Then Redis answers "PING" with "PONG""#;
-const CONFIG: (&str, &str) = ("redis-conformance.yaml", "systems: {shop: {features: shop.feature, manifests: redis.yaml}}");
+const CONFIG: (&str, &str) =
+    ("redis-conformance.yaml", "systems: {shop: {features: shop.feature, manifests: redis.yaml}}");
 
 /// A Redis behind a Service, with further fields for its container and its pod.
 fn redis(container: &str, pod: &str) -> String {
@@ -34,7 +35,9 @@ spec:
 }
 
 fn feature(steps: &str) -> String {
-    format!("Feature: Shop\n@SHOP-1\nRule: It holds\nScenario: it is tried\nGiven Redis runs\n{steps}\n")
+    format!(
+        "Feature: Shop\n@SHOP-1\nRule: It holds\nScenario: it is tried\nGiven Redis runs\n{steps}\n"
+    )
 }
 
 /// Asserts the exit code, and returns all output with single spaces between its words.
@@ -44,7 +47,9 @@ fn run(machine: &str, files: &[(&str, &str)], arguments: &str, exit: i32) -> Str
         fs::write(folder.path().join(name), text).expect("written");
     }
     let mut command = Command::new("sh");
-    command.args(["-c", machine, "sh", env!("CARGO_BIN_EXE_redis-conformance")]).args(arguments.split(' '));
+    command
+        .args(["-c", machine, "sh", env!("CARGO_BIN_EXE_redis-conformance")])
+        .args(arguments.split(' '));
     let output = command.current_dir(folder.path()).output().expect("sh starts");
     let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
     assert_eq!(output.status.code(), Some(exit), "{text}");
@@ -52,15 +57,28 @@ fn run(machine: &str, files: &[(&str, &str)], arguments: &str, exit: i32) -> Str
 }
 
 #[rstest]
-#[case::enough("resources: {limits: {memory: 32Mi}}\n        readinessProbe: {exec: {command: [redis-cli, ping]}}", "", 0)]
+#[case::enough(
+    "resources: {limits: {memory: 32Mi}}\n        readinessProbe: {exec: {command: [redis-cli, ping]}}",
+    "",
+    0
+)]
 #[case::redis_needs_more("resources: {limits: {memory: 2Mi}}", "", 1)]
 #[case::an_init_container_needs_more(
     "",
     "initContainers: [{name: seed, image: 'redis:7', resources: {limits: {memory: 8Mi}}, command: [sh, -c, 'all=`seq 4000000`; sleep 9']}]",
     1
 )]
-fn memory_limits_hold_without_a_cgroup(#[case] container: &str, #[case] pod: &str, #[case] exit: i32) {
-    let output = run(WITHOUT_CGROUP, &[("redis.yaml", &redis(container, pod))], "verify --event pod-deleted,rollout", exit);
+fn memory_limits_hold_without_a_cgroup(
+    #[case] container: &str,
+    #[case] pod: &str,
+    #[case] exit: i32,
+) {
+    let output = run(
+        WITHOUT_CGROUP,
+        &[("redis.yaml", &redis(container, pod))],
+        "verify --event pod-deleted,rollout",
+        exit,
+    );
     assert_eq!(output.contains("OOMKilled"), exit == 1, "{output}");
     assert_eq!(output.matches("Memory limits were only polled").count(), 1, "{output}");
 }
@@ -71,9 +89,17 @@ fn memory_limits_hold_without_a_cgroup(#[case] container: &str, #[case] pod: &st
 #[case("fix", true)]
 #[case("demo --tour", false)]
 fn without_namespaces_the_files_are_still_checked(#[case] arguments: &str, #[case] predicts: bool) {
-    let files = [CONFIG, ("shop.feature", &feature(PING)), ("redis.yaml", &redis("args: [--apendonly, 'yes']", ""))];
+    let files = [
+        CONFIG,
+        ("shop.feature", &feature(PING)),
+        ("redis.yaml", &redis("args: [--apendonly, 'yes']", "")),
+    ];
     let output = run(WITHOUT_NAMESPACES, &files, arguments, 3);
-    assert!(output.contains("no namespaces") && output.contains("Nothing was tested. `redis-conformance check`"), "{output}");
+    assert!(
+        output.contains("no namespaces")
+            && output.contains("Nothing was tested. `redis-conformance check`"),
+        "{output}"
+    );
     assert_eq!(output.matches("[misspelt-setting]").count(), usize::from(predicts), "{output}");
 }
 
@@ -82,15 +108,22 @@ fn without_namespaces_the_files_are_still_checked(#[case] arguments: &str, #[cas
 #[case::rejected("1", 0)]
 #[case::reached("8379", 1)]
 fn a_rejected_connection_has_reached_no_pod(#[case] port: &str, #[case] exit: i32) {
-    let container =
-        "env: [{name: PATH, value: '/tools:/usr/local/bin:/usr/bin:/bin'}]\n        volumeMounts: [{name: a, mountPath: /tools}]";
-    let script = format!(r"#!/bin/sh\nexec /usr/local/bin/redis-cli `echo $* | sed s/8379/{port}/`");
+    let container = "env: [{name: PATH, value: '/tools:/usr/local/bin:/usr/bin:/bin'}]\n        volumeMounts: [{name: a, mountPath: /tools}]";
+    let script =
+        format!(r"#!/bin/sh\nexec /usr/local/bin/redis-cli `echo $* | sed s/8379/{port}/`");
     let manifests = format!(
         "{}---\n{{apiVersion: v1, kind: ConfigMap, metadata: {{name: a}}, data: {{redis-cli: \"{script}\"}}}}",
         redis(container, "volumes: [{name: a, configMap: {name: a, defaultMode: 365}}]")
     );
-    let feature = feature(r#"Then no Redis pod reaches a pod in namespace "default" with the label "app: web""#);
-    let output = run(r#"exec "$@""#, &[CONFIG, ("shop.feature", &feature), ("redis.yaml", &manifests)], "verify shop", exit);
+    let feature = feature(
+        r#"Then no Redis pod reaches a pod in namespace "default" with the label "app: web""#,
+    );
+    let output = run(
+        r#"exec "$@""#,
+        &[CONFIG, ("shop.feature", &feature), ("redis.yaml", &manifests)],
+        "verify shop",
+        exit,
+    );
     assert_eq!(output.contains("redis-0 reaches a pod"), exit == 1, "{output}");
 }
 
@@ -104,9 +137,17 @@ fn a_sound_redis_passes_with_few_open_files(#[case] limit: &str) {
 
 #[rstest]
 #[case::the_run_lacks_files(32, PING, 3)]
-#[case::redis_lacks_files(1024, r#"Then the setting "maxclients" of each Redis is at least 5000"#, 3)]
+#[case::redis_lacks_files(
+    1024,
+    r#"Then the setting "maxclients" of each Redis is at least 5000"#,
+    3
+)]
 #[case::another_cause(1024, r#"Then the setting "appendonly" of each Redis is "yes""#, 1)]
-fn a_failure_for_want_of_files_is_no_verdict(#[case] limit: u32, #[case] check: &str, #[case] exit: i32) {
+fn a_failure_for_want_of_files_is_no_verdict(
+    #[case] limit: u32,
+    #[case] check: &str,
+    #[case] exit: i32,
+) {
     let files = [CONFIG, ("shop.feature", &feature(check)), ("redis.yaml", &redis("", ""))];
     let output = run(&format!(r#"ulimit -n {limit}; exec "$@""#), &files, "verify shop", exit);
     assert_eq!(output.contains(&format!("limit of {limit} open files")), exit == 3, "{output}");
@@ -144,7 +185,12 @@ Scenario: another one
 Given Redis runs
 {PING}"#
     );
-    let output = run(r#"exec "$@""#, &[CONFIG, ("shop.feature", &feature(&steps)), ("redis.yaml", &redis("", ""))], "verify shop", exit);
+    let output = run(
+        r#"exec "$@""#,
+        &[CONFIG, ("shop.feature", &feature(&steps)), ("redis.yaml", &redis("", ""))],
+        "verify shop",
+        exit,
+    );
     assert!(output.contains("clients could not write for"), "{output}");
     assert_eq!(output.contains("it ran again alone"), exit == 0, "{output}");
 }

@@ -53,7 +53,10 @@ fn keys(set: &ManifestSet) -> Vec<String> {
 async fn a_folder_is_read_with_its_sub_folders_in_order_and_without_hidden_ones() {
     let folder = folder(&[
         ("b/second.yml", "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: second}\n"),
-        ("a.json", "{\"apiVersion\": \"v1\", \"kind\": \"ConfigMap\", \"metadata\": {\"name\": \"first\", \"namespace\": \"x\"}}"),
+        (
+            "a.json",
+            "{\"apiVersion\": \"v1\", \"kind\": \"ConfigMap\", \"metadata\": {\"name\": \"first\", \"namespace\": \"x\"}}",
+        ),
         (".git/third.yaml", "]"),
         ("README.md", "]"),
     ]);
@@ -71,8 +74,11 @@ async fn what_is_no_manifest_is_left_out_with_a_remark() {
     ]);
     let set = load(&folder).await;
     assert_eq!(keys(&set), ["Deployment default/redis"]);
-    let remarked: Vec<String> =
-        set.remarks.iter().map(|(place, _)| place.file.file_name().unwrap().to_string_lossy().into_owned()).collect();
+    let remarked: Vec<String> = set
+        .remarks
+        .iter()
+        .map(|(place, _)| place.file.file_name().unwrap().to_string_lossy().into_owned())
+        .collect();
     assert_eq!(remarked, ["Chart.yaml", "docker-compose.yml", "kind.yaml", "list.yaml"]);
 }
 
@@ -134,8 +140,15 @@ async fn rendered_fields_are_placed_where_they_were_written() {
     assert_eq!(at("/metadata/namespace"), "prod/kustomization.yaml:1:1");
     assert_eq!(at("/spec/replicas"), "prod/more.yaml:5:3");
     assert_eq!(at("/spec/strategy/type"), "prod/kustomization.yaml:13");
-    let env: Vec<String> = redis.items_at(&format!("{container}/env")).map(|(pointer, _)| at(&format!("{pointer}/value"))).collect();
-    assert!(env.contains(&"prod/more.yaml:12:11".to_owned()) && env.contains(&"base/redis.yaml:15:15".to_owned()), "{env:?}");
+    let env: Vec<String> = redis
+        .items_at(&format!("{container}/env"))
+        .map(|(pointer, _)| at(&format!("{pointer}/value")))
+        .collect();
+    assert!(
+        env.contains(&"prod/more.yaml:12:11".to_owned())
+            && env.contains(&"base/redis.yaml:15:15".to_owned()),
+        "{env:?}"
+    );
     let conf = set.of_kind("ConfigMap").next().unwrap();
     assert_eq!(place(&folder, conf, "/data/redis.conf"), "base/redis.conf");
     assert_eq!(place(&folder, conf, "/data/a"), "base/kustomization.yaml:7:5");
@@ -143,17 +156,24 @@ async fn rendered_fields_are_placed_where_they_were_written() {
 
 #[tokio::test]
 async fn a_kustomization_that_does_not_build_speaks_in_its_own_words() {
-    let folder = folder(&[("kustomization.yaml", "resources:\n- redis.yaml\n- missing.yaml\n"), ("redis.yaml", REDIS)]);
+    let folder = folder(&[
+        ("kustomization.yaml", "resources:\n- redis.yaml\n- missing.yaml\n"),
+        ("redis.yaml", REDIS),
+    ]);
     let error = refused(folder.path()).await;
     assert!(error.is_a_finding());
     let words = error.to_string();
-    assert!(words.contains("kustomization.yaml does not build") && words.contains("missing.yaml"), "{words}");
+    assert!(
+        words.contains("kustomization.yaml does not build") && words.contains("missing.yaml"),
+        "{words}"
+    );
     assert!(!words.contains("redis-conformance-kustomize"), "{words}");
 }
 
 #[tokio::test]
 async fn nothing_is_written_into_the_users_tree() {
-    let folder = folder(&[("kustomization.yaml", "resources: [redis.yaml]\n"), ("redis.yaml", REDIS)]);
+    let folder =
+        folder(&[("kustomization.yaml", "resources: [redis.yaml]\n"), ("redis.yaml", REDIS)]);
     load(&folder).await;
     assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 2);
 }
@@ -168,9 +188,19 @@ async fn one_kustomization_in_a_plain_folder_is_rendered_beside_the_files_outsid
         ("client.yaml", "apiVersion: v1\nkind: Pod\nmetadata: {name: client}\n"),
     ]);
     let error = refused(folder.path()).await;
-    assert!(error.to_string().contains("security"), "kustomize refuses files above its root: {error}");
-    fs::write(folder.path().join("base/kustomization.yaml"), "resources: [redis.yaml]\nnamePrefix: my-\n").unwrap();
-    assert_eq!(keys(&load(&folder).await), ["Deployment default/my-redis", "Pod default/client", "ConfigMap default/shared"]);
+    assert!(
+        error.to_string().contains("security"),
+        "kustomize refuses files above its root: {error}"
+    );
+    fs::write(
+        folder.path().join("base/kustomization.yaml"),
+        "resources: [redis.yaml]\nnamePrefix: my-\n",
+    )
+    .unwrap();
+    assert_eq!(
+        keys(&load(&folder).await),
+        ["Deployment default/my-redis", "Pod default/client", "ConfigMap default/shared"]
+    );
 }
 
 #[tokio::test]
@@ -183,7 +213,10 @@ async fn several_kustomizations_are_listed_to_choose_from() {
     ]);
     match refused(folder.path()).await {
         ManifestError::Several { candidates, .. } => {
-            let names: Vec<_> = candidates.iter().map(|path| path.strip_prefix(folder.path()).unwrap().display().to_string()).collect();
+            let names: Vec<_> = candidates
+                .iter()
+                .map(|path| path.strip_prefix(folder.path()).unwrap().display().to_string())
+                .collect();
             assert_eq!(names, ["overlays/dev", "overlays/prod"]);
         }
         other => panic!("{other}"),
@@ -196,7 +229,10 @@ async fn a_chart_that_cannot_be_rendered_is_left_out_where_there_are_other_manif
     let folder = folder(&[
         ("chart/Chart.yaml", "apiVersion: v2\nname: x\nversion: 0.1.0\n"),
         ("chart/values.yaml", "a: 1\n"),
-        ("chart/templates/redis.yaml", "apiVersion: v1\nkind: Pod\nmetadata:\n  name: {{ .Values.no.name }}\n"),
+        (
+            "chart/templates/redis.yaml",
+            "apiVersion: v1\nkind: Pod\nmetadata:\n  name: {{ .Values.no.name }}\n",
+        ),
     ]);
     let words = refused(folder.path()).await.to_string();
     assert!(words.contains("templates/redis.yaml:4:"), "{words}");
@@ -213,23 +249,40 @@ async fn an_export_is_read_without_what_its_cluster_added() {
             "- apiVersion: v1\n  kind: Pod\n  metadata: {{name: a, uid: x, ownerReferences: [{{kind: ReplicaSet, name: {owner}, controller: true}}]}}\n"
         )
     };
-    let redis = REDIS.lines().zip(0..).map(|(line, number)| format!("{}{line}\n", if number == 0 { "- " } else { "  " }));
-    let list =
-        format!("apiVersion: v1\nkind: List\nitems:\n{}{}{}", redis.collect::<String>(), pod("redis-6c8f9d7b5d"), pod("other-6c8f9d7b5d"));
+    let redis = REDIS
+        .lines()
+        .zip(0..)
+        .map(|(line, number)| format!("{}{line}\n", if number == 0 { "- " } else { "  " }));
+    let list = format!(
+        "apiVersion: v1\nkind: List\nitems:\n{}{}{}",
+        redis.collect::<String>(),
+        pod("redis-6c8f9d7b5d"),
+        pod("other-6c8f9d7b5d")
+    );
     // As PowerShell's `>` writes it.
-    let utf16: Vec<u8> = format!("\u{feff}{}", list.replace('\n', "\r\n")).encode_utf16().flat_map(u16::to_le_bytes).collect();
+    let utf16: Vec<u8> = format!("\u{feff}{}", list.replace('\n', "\r\n"))
+        .encode_utf16()
+        .flat_map(u16::to_le_bytes)
+        .collect();
     let folder = tempfile::tempdir().unwrap();
     fs::write(folder.path().join("all.yaml"), utf16).unwrap();
     let set = load(&folder).await;
     assert_eq!(keys(&set), ["Deployment default/redis", "Pod default/a"]);
-    assert_eq!(set.objects[1].at("/metadata/uid").or(set.objects[1].at("/metadata/ownerReferences")), None);
+    assert_eq!(
+        set.objects[1].at("/metadata/uid").or(set.objects[1].at("/metadata/ownerReferences")),
+        None
+    );
     assert_eq!(set.remarks.len(), 1, "{:?}", set.remarks);
     assert!(set.remarks[0].1.ends_with("Pod default/a"), "{:?}", set.remarks);
 }
 
 #[tokio::test]
 async fn files_in_subfolders_are_read_and_one_remark_says_that_kubectl_skips_them() {
-    let folder = folder(&[("redis.yaml", REDIS), ("a/b.yaml", &REDIS.replace("redis", "b")), ("a/c.yaml", &REDIS.replace("redis", "c"))]);
+    let folder = folder(&[
+        ("redis.yaml", REDIS),
+        ("a/b.yaml", &REDIS.replace("redis", "b")),
+        ("a/c.yaml", &REDIS.replace("redis", "c")),
+    ]);
     let set = load(&folder).await;
     assert_eq!(set.objects.len(), 3);
     let words: Vec<&str> = set.remarks.iter().map(|(_, words)| words.as_str()).collect();
@@ -252,7 +305,9 @@ async fn a_secret_that_is_defined_twice_is_named_but_not_shown() {
     let words = refused(folder.path()).await.to_string();
     assert!(!words.contains("not-to-be-shown") && !words.contains("bm90LXRvLWJl"), "{words}");
     assert!(
-        words.contains("Secret queue-auth is defined at ") && words.contains("kustomization.yaml:4:") && words.contains("secret.yaml:1:1"),
+        words.contains("Secret queue-auth is defined at ")
+            && words.contains("kustomization.yaml:4:")
+            && words.contains("secret.yaml:1:1"),
         "{words}"
     );
 }
@@ -290,5 +345,7 @@ async fn bytes_that_are_no_text_are_refused_at_their_line() {
 #[tokio::test]
 async fn an_object_without_its_version_is_refused_as_kubectl_does() {
     let folder = folder(&[("a.yaml", "kind: Pod\nmetadata: {name: x}\n")]);
-    assert!(refused(folder.path()).await.to_string().ends_with("a.yaml:1:1: Pod: apiVersion not set"));
+    assert!(
+        refused(folder.path()).await.to_string().ends_with("a.yaml:1:1: Pod: apiVersion not set")
+    );
 }

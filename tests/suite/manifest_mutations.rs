@@ -75,7 +75,12 @@ fn mutated() -> impl Strategy<Value = String> {
 #[test]
 fn no_change_to_a_manifest_brings_a_panic() {
     let (read, refused) = (Cell::new(0), Cell::new(0));
-    let config = ProptestConfig { cases: 3000, rng_seed: RngSeed::Fixed(36), failure_persistence: None, ..ProptestConfig::default() };
+    let config = ProptestConfig {
+        cases: 3000,
+        rng_seed: RngSeed::Fixed(36),
+        failure_persistence: None,
+        ..ProptestConfig::default()
+    };
     proptest!(config, |(text in mutated())| {
         match ManifestSet::parse(&text, Path::new("a.yaml")) {
             Err(error) => {
@@ -93,5 +98,8 @@ fn no_change_to_a_manifest_brings_a_panic() {
             }
         }
     });
-    assert!(read.get() > 0 && refused.get() > 0, "{read:?} read, {refused:?} refused: the changes are too weak or too strong");
+    assert!(
+        read.get() > 0 && refused.get() > 0,
+        "{read:?} read, {refused:?} refused: the changes are too weak or too strong"
+    );
 }

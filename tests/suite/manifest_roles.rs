@@ -93,15 +93,24 @@ fn a_container_is_what_it_runs(#[case] container: &str, #[case] role: &str) {
         (roles.exporters.len(), "exporter"),
         (roles.others.len(), "other"),
     ];
-    let seen: Vec<&str> = seen.into_iter().filter(|(count, _)| *count > 0).map(|(_, role)| role).collect();
+    let seen: Vec<&str> =
+        seen.into_iter().filter(|(count, _)| *count > 0).map(|(_, role)| role).collect();
     assert_eq!(seen, [role]);
 }
 
 #[rstest]
 #[case("volumeMounts: [{name: claim, mountPath: /data}]", "/data", "kept")]
 #[case("volumeMounts: [{name: claim, mountPath: /}]", "/data", "kept")]
-#[case("volumeMounts: [{name: claim, mountPath: /data}]\nargs: [--dir, /data/sub]", "/data/sub", "kept")]
-#[case("volumeMounts: [{name: claim, mountPath: /data}]\nargs: [--dir, /elsewhere]", "/elsewhere", "container")]
+#[case(
+    "volumeMounts: [{name: claim, mountPath: /data}]\nargs: [--dir, /data/sub]",
+    "/data/sub",
+    "kept"
+)]
+#[case(
+    "volumeMounts: [{name: claim, mountPath: /data}]\nargs: [--dir, /elsewhere]",
+    "/elsewhere",
+    "container"
+)]
 #[case("volumeMounts: [{name: claim, mountPath: /database}]", "/data", "container")]
 #[case(
     "volumeMounts: [{name: empty, mountPath: /data/sub}, {name: claim, mountPath: /data}]\nargs: [--dir, /data/sub]",
@@ -109,15 +118,31 @@ fn a_container_is_what_it_runs(#[case] container: &str, #[case] role: &str) {
     "empty"
 )]
 #[case("volumeMounts: [{name: claim, mountPath: /srv}]\nworkingDir: /srv", "/srv", "kept")]
-#[case("volumeMounts: [{name: claim, mountPath: /srv/x}]\nworkingDir: /srv\nargs: [--dir, ./x]", "/srv/x", "kept")]
-#[case("volumeMounts: [{name: claim, mountPath: /srv}]\ncommand: [sh, -c, 'cd /srv && exec redis-server']", "/srv", "kept")]
+#[case(
+    "volumeMounts: [{name: claim, mountPath: /srv/x}]\nworkingDir: /srv\nargs: [--dir, ./x]",
+    "/srv/x",
+    "kept"
+)]
+#[case(
+    "volumeMounts: [{name: claim, mountPath: /srv}]\ncommand: [sh, -c, 'cd /srv && exec redis-server']",
+    "/srv",
+    "kept"
+)]
 #[case(
     "volumeMounts: [{name: claim, mountPath: /data}]\ncommand: [sh, -c, 'mkdir -p in && cd in; redis-server --dir ./x']",
     "/data/in/x",
     "kept"
 )]
-#[case("volumeMounts: [{name: claim, mountPath: /data}]\ncommand: [sh, -c, 'redis-server & cd /tmp; wait']", "/data", "kept")]
-fn data_is_where_redis_really_writes(#[case] container: &str, #[case] dir: &str, #[case] volume: &str) {
+#[case(
+    "volumeMounts: [{name: claim, mountPath: /data}]\ncommand: [sh, -c, 'redis-server & cd /tmp; wait']",
+    "/data",
+    "kept"
+)]
+fn data_is_where_redis_really_writes(
+    #[case] container: &str,
+    #[case] dir: &str,
+    #[case] volume: &str,
+) {
     let redis = redis(&format!("image: redis:7\n{container}"));
     assert_eq!(redis.data.dir, dir);
     let seen = match redis.data.volume {
@@ -134,18 +159,25 @@ fn data_is_where_redis_really_writes(#[case] container: &str, #[case] dir: &str,
 
 #[test]
 fn a_mount_below_the_data_directory_is_no_place_for_the_data() {
-    let redis = redis("image: redis:7\nvolumeMounts: [{name: claim, mountPath: /data/appendonlydir}]");
+    let redis =
+        redis("image: redis:7\nvolumeMounts: [{name: claim, mountPath: /data/appendonlydir}]");
     assert_eq!(redis.data.volume, Volume::Container);
     assert_eq!(redis.data.below.len(), 1);
 }
 
 #[rstest]
 #[case::file_as_argument("image: redis:7\nargs: [/etc/redis/redis.conf, --port, '7000']")]
-#[case::script_in_the_manifest("image: redis:7\ncommand: [sh, -c]\nargs: ['redis-server /etc/redis/redis.conf --port 7000']")]
+#[case::script_in_the_manifest(
+    "image: redis:7\ncommand: [sh, -c]\nargs: ['redis-server /etc/redis/redis.conf --port 7000']"
+)]
 #[case::script_in_a_config_map("image: redis:7\ncommand: [sh, /etc/redis/start.sh]")]
-#[case::script_that_hands_on("image: redis:7\ncommand: [/etc/redis/wrap.sh, redis-server, /etc/redis/redis.conf, --port, '7000']")]
+#[case::script_that_hands_on(
+    "image: redis:7\ncommand: [/etc/redis/wrap.sh, redis-server, /etc/redis/redis.conf, --port, '7000']"
+)]
 fn the_configuration_is_read_wherever_it_is(#[case] container: &str) {
-    let container = format!("{container}\nvolumeMounts: [{{name: conf, mountPath: /etc/redis}}, {{name: claim, mountPath: /data}}]");
+    let container = format!(
+        "{container}\nvolumeMounts: [{{name: conf, mountPath: /etc/redis}}, {{name: claim, mountPath: /data}}]"
+    );
     let redis = redis(&container);
     assert_eq!(redis.server.port, 7000);
     assert_eq!(redis.data.dir, "/data/inner");
@@ -153,7 +185,10 @@ fn the_configuration_is_read_wherever_it_is(#[case] container: &str) {
     assert!(redis.server.config.is_on("appendonly", false));
     assert_eq!(redis.server.config.bytes("maxmemory"), Some(100 << 20));
     assert_eq!(redis.server.config.files, ["/etc/redis/redis.conf", "/etc/redis/more.conf"]);
-    let line = deployment(&container).lines().position(|line| line.contains("appendonly yes")).unwrap() as u64 + 1;
+    let line =
+        deployment(&container).lines().position(|line| line.contains("appendonly yes")).unwrap()
+            as u64
+            + 1;
     assert_eq!(redis.server.config.setting("appendonly").unwrap().place.line, line);
 }
 
@@ -168,11 +203,15 @@ fn the_configuration_is_read_wherever_it_is(#[case] container: &str) {
 )]
 #[case("args: [--requirepass, literal]", false)]
 fn a_password_leads_back_to_its_secret(#[case] start: &str, #[case] is_secret: bool) {
-    let redis =
-        redis(&format!("image: redis:7\nenv: [{{name: PASSWORD, valueFrom: {{secretKeyRef: {{name: auth, key: password}}}}}}]\n{start}"));
+    let redis = redis(&format!(
+        "image: redis:7\nenv: [{{name: PASSWORD, valueFrom: {{secretKeyRef: {{name: auth, key: password}}}}}}]\n{start}"
+    ));
     let password = redis.password.unwrap();
     assert_eq!(password.value.as_deref(), Some(if is_secret { "p/w+=" } else { "literal" }));
-    assert_eq!(password.source.map(|(key, entry)| format!("{key} {entry}")), is_secret.then(|| "Secret default/auth password".to_owned()));
+    assert_eq!(
+        password.source.map(|(key, entry)| format!("{key} {entry}")),
+        is_secret.then(|| "Secret default/auth password".to_owned())
+    );
 }
 
 #[test]
@@ -278,7 +317,12 @@ fn everything_that_belongs_to_redis_is_found_around_it() {
     assert_eq!(redis.server.replicas, Some(3));
     assert_eq!(redis.data.volume, Volume::Template { name: "data".to_owned() });
     assert_eq!(
-        redis.server.services.iter().map(|service| (service.key.to_string(), service.port, service.headless)).collect::<Vec<_>>(),
+        redis
+            .server
+            .services
+            .iter()
+            .map(|service| (service.key.to_string(), service.port, service.headless))
+            .collect::<Vec<_>>(),
         [("Service default/redis".to_owned(), 6379, true)]
     );
     assert_eq!((redis.budgets.len(), redis.policies.len()), (1, 1));
@@ -299,8 +343,13 @@ fn everything_that_belongs_to_redis_is_found_around_it() {
 fn clients_are_known_by_the_addresses_that_they_are_given() {
     let roles = roles(SENTINEL);
     let app = roles.clients.iter().find(|client| client.id.name == "app").unwrap();
-    let seen: Vec<_> =
-        app.addresses.iter().map(|address| (address.variable.as_str(), address.host.as_str(), address.port, address.database)).collect();
+    let seen: Vec<_> = app
+        .addresses
+        .iter()
+        .map(|address| {
+            (address.variable.as_str(), address.host.as_str(), address.port, address.database)
+        })
+        .collect();
     assert_eq!(
         seen,
         [
@@ -363,7 +412,9 @@ EOF"
 #[case::a_branch_that_the_secret_decides(
     "if [ -n \"$PASSWORD\" ]; then\n  exec \"$@\" --requirepass \"$PASSWORD\"\nelse\n  exec redis-server --port 1\nfi"
 )]
-#[case::a_list_of_options("OPTIONS='--appendonly yes'\nOPTIONS=\"$OPTIONS --requirepass $PASSWORD\"\nexec docker-entrypoint.sh $OPTIONS")]
+#[case::a_list_of_options(
+    "OPTIONS='--appendonly yes'\nOPTIONS=\"$OPTIONS --requirepass $PASSWORD\"\nexec docker-entrypoint.sh $OPTIONS"
+)]
 fn a_start_script_is_followed_to_its_server(#[case] script: &str) {
     let roles = roles(&scripted(script));
     assert_eq!(roles.redis.len(), 1, "{roles:#?}");
@@ -372,21 +423,41 @@ fn a_start_script_is_followed_to_its_server(#[case] script: &str) {
     assert_eq!((redis.server.port, redis.server.config.unknown("port")), (6379, None));
     let password = redis.password.as_ref().unwrap();
     assert_eq!(password.value.as_deref(), Some("p/w+="));
-    assert_eq!(password.source.as_ref().map(|(key, entry)| format!("{key} {entry}")).as_deref(), Some("Secret default/auth password"));
-    assert!(matches!(&redis.data.volume, Volume::Claim { name, .. } if name == "kept") && redis.unknown_dir.is_none());
+    assert_eq!(
+        password.source.as_ref().map(|(key, entry)| format!("{key} {entry}")).as_deref(),
+        Some("Secret default/auth password")
+    );
+    assert!(
+        matches!(&redis.data.volume, Volume::Claim { name, .. } if name == "kept")
+            && redis.unknown_dir.is_none()
+    );
 }
 
 #[test]
 fn words_that_a_script_hands_on_keep_their_lines() {
     let manifest = scripted("program=$1\nshift\nexec \"$program\" --port 7000 \"$@\"");
     let redis = roles(&manifest).redis.remove(0);
-    assert_eq!(redis.server.config.setting("port").unwrap().place.line, line_of(&manifest, "--port 7000"));
-    assert_eq!(redis.server.config.setting("appendonly").unwrap().place.line, line_of(&manifest, "args: [redis-server"));
+    assert_eq!(
+        redis.server.config.setting("port").unwrap().place.line,
+        line_of(&manifest, "--port 7000")
+    );
+    assert_eq!(
+        redis.server.config.setting("appendonly").unwrap().place.line,
+        line_of(&manifest, "args: [redis-server")
+    );
 }
 
 #[rstest]
-#[case::the_address_of_the_pod("exec redis-server --port \"$ADDRESS\"", "port", "--port \"$ADDRESS\"")]
-#[case::what_a_program_prints("exec redis-server --port $(redis-cli -h other get port)", "port", "exec redis-server")]
+#[case::the_address_of_the_pod(
+    "exec redis-server --port \"$ADDRESS\"",
+    "port",
+    "--port \"$ADDRESS\""
+)]
+#[case::what_a_program_prints(
+    "exec redis-server --port $(redis-cli -h other get port)",
+    "port",
+    "exec redis-server"
+)]
 #[case::options_of_the_cluster("exec redis-server $(get-options)", "port", "exec redis-server")]
 #[case::a_file_of_the_image("exec redis-server /image.conf", "requirepass", "/image.conf")]
 #[case::a_folder_of_the_cluster("cd \"/data/$ADDRESS\"\nexec redis-server", "dir", "cd \"/data")]
@@ -395,21 +466,39 @@ fn words_that_a_script_hands_on_keep_their_lines() {
     "port",
     "# a comment"
 )]
-fn what_only_the_running_container_knows_is_told_with_its_line(#[case] script: &str, #[case] setting: &str, #[case] at: &str) {
+fn what_only_the_running_container_knows_is_told_with_its_line(
+    #[case] script: &str,
+    #[case] setting: &str,
+    #[case] at: &str,
+) {
     let manifest = scripted(script);
     let redis = roles(&manifest).redis.remove(0);
-    let unknown = if setting == "dir" { redis.unknown_dir } else { redis.server.config.unknown(setting) };
-    let unknown = unknown.unwrap_or_else(|| panic!("{setting} is thought to be known: {:#?}", redis.server.config));
+    let unknown =
+        if setting == "dir" { redis.unknown_dir } else { redis.server.config.unknown(setting) };
+    let unknown = unknown
+        .unwrap_or_else(|| panic!("{setting} is thought to be known: {:#?}", redis.server.config));
     // A file of a ConfigMap is told by the line above it, a command by its own.
-    assert!((line_of(&manifest, at) - 1..=line_of(&manifest, at)).contains(&unknown.place.line), "{unknown:?}");
+    assert!(
+        (line_of(&manifest, at) - 1..=line_of(&manifest, at)).contains(&unknown.place.line),
+        "{unknown:?}"
+    );
 }
 
 /// The running Redis tells the rest.
 #[rstest]
 #[case::a_program_of_the_cluster("exec \"$ADDRESS\"", 6379)]
-#[case::a_sentinel_beside_it("if grep -q x /etc/hosts; then\n  exec redis-sentinel /s.conf\nelse\n  exec redis-server\nfi", 6379)]
-#[case::a_replica_beside_it("if grep -q x /h; then exec redis-server --port 2; else exec redis-server --replicaof a 1; fi", 2)]
-#[case::the_usual_way("if grep -q x /h; then exec redis-server --port 1; fi\nexec redis-server --port 2", 2)]
+#[case::a_sentinel_beside_it(
+    "if grep -q x /etc/hosts; then\n  exec redis-sentinel /s.conf\nelse\n  exec redis-server\nfi",
+    6379
+)]
+#[case::a_replica_beside_it(
+    "if grep -q x /h; then exec redis-server --port 2; else exec redis-server --replicaof a 1; fi",
+    2
+)]
+#[case::the_usual_way(
+    "if grep -q x /h; then exec redis-server --port 1; fi\nexec redis-server --port 2",
+    2
+)]
 fn of_several_ways_the_likely_one_is_taken(#[case] script: &str, #[case] port: u16) {
     let roles = roles(&scripted(script));
     assert!(roles.sentinels.is_empty(), "{roles:#?}");
@@ -448,27 +537,46 @@ spec: {{ports: [{{port: 6379}}]}}
 
 #[tokio::test]
 async fn redis_of_the_overlay_with_a_password_is_found_with_its_password() {
-    let overlay = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("k8s/mcp/overlays/password");
+    let overlay =
+        std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("k8s/mcp/overlays/password");
     let set = ManifestSet::load(&overlay).await.unwrap();
     let roles = Roles::of(&set);
     let [redis] = &roles.redis[..] else { panic!("{roles:#?}") };
-    assert_eq!((redis.server.port, redis.server.services.len(), redis.server.config.value("appendfsync")), (6379, 1, Some("always")));
-    let (source, key) = redis.password.as_ref().and_then(|password| password.source.clone()).unwrap();
-    assert!(source.kind == "Secret" && source.name.starts_with("redis-password-") && key == "password", "{source}");
-    assert!(redis.server.config.unknown("port").is_none() && redis.unknown_dir.is_none() && redis.hidden_start.is_none());
+    assert_eq!(
+        (redis.server.port, redis.server.services.len(), redis.server.config.value("appendfsync")),
+        (6379, 1, Some("always"))
+    );
+    let (source, key) =
+        redis.password.as_ref().and_then(|password| password.source.clone()).unwrap();
+    assert!(
+        source.kind == "Secret" && source.name.starts_with("redis-password-") && key == "password",
+        "{source}"
+    );
+    assert!(
+        redis.server.config.unknown("port").is_none()
+            && redis.unknown_dir.is_none()
+            && redis.hidden_start.is_none()
+    );
 }
 
 #[tokio::test]
 async fn whoever_speaks_tls_alone_is_reached_by_it_and_names_its_authority() {
-    let overlay = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("k8s/aikernel/overlays/tls");
+    let overlay =
+        std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("k8s/aikernel/overlays/tls");
     let set = ManifestSet::load(&overlay).await.unwrap();
     let roles = Roles::of(&set);
-    let ([redis], [sentinel]) = (&roles.redis[..], &roles.sentinels[..]) else { panic!("{roles:#?}") };
-    for ((port, tls), services, expected) in
-        [(redis.server.entrance(), &redis.server.services, 6379), (sentinel.server.entrance(), &sentinel.server.services, 26379)]
-    {
+    let ([redis], [sentinel]) = (&roles.redis[..], &roles.sentinels[..]) else {
+        panic!("{roles:#?}")
+    };
+    for ((port, tls), services, expected) in [
+        (redis.server.entrance(), &redis.server.services, 6379),
+        (sentinel.server.entrance(), &sentinel.server.services, 26379),
+    ] {
         let (authority, key) = tls.and_then(|tls| tls.authority.clone()).unwrap();
-        assert_eq!((port, authority.kind.as_str(), authority.name.as_str(), key.as_str()), (expected, "Secret", "redis-tls", "ca.crt"));
+        assert_eq!(
+            (port, authority.kind.as_str(), authority.name.as_str(), key.as_str()),
+            (expected, "Secret", "redis-tls", "ca.crt")
+        );
         assert!(services.len() == 2 && services.iter().all(|service| service.tls), "{services:?}");
     }
     assert_eq!((redis.server.port, sentinel.server.port), (0, 0));

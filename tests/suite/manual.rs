@@ -21,7 +21,8 @@ const MOST_WORDS: usize = 1200;
 /// The pages and folders of the book that serve no task of a user.
 const NO_TASK: [&str; 5] = ["SUMMARY.md", "index.md", "reference", "contributing", "decisions"];
 /// The task pages whose opening example no test can run, and why.
-const WITHOUT_EXAMPLE: [(&str, &str); 1] = [("manifests/images.md", "it needs a public registry and another machine")];
+const WITHOUT_EXAMPLE: [(&str, &str); 1] =
+    [("manifests/images.md", "it needs a public registry and another machine")];
 
 fn pages_in(folder: &Path) -> Vec<(PathBuf, String)> {
     let mut pages = Vec::new();
@@ -57,7 +58,8 @@ fn own_test(page: &str) -> Option<&str> {
 fn a_page_with_its_own_test_is_named_there() {
     for (path, page) in pages_in(&book()) {
         let Some(test) = own_test(&page) else { continue };
-        let name = format!("\"docs/{}\"", path.strip_prefix(book()).expect("in the book").display());
+        let name =
+            format!("\"docs/{}\"", path.strip_prefix(book()).expect("in the book").display());
         assert!(read(test).contains(&name), "{test} does not run {name}");
     }
 }
@@ -69,7 +71,9 @@ fn every_example_of_the_manual_does_what_its_page_says() {
     let mut wrong = Vec::new();
     let mut ran = 0;
     for (path, page) in pages() {
-        if own_test(&page).is_none() && wanted.split(',').any(|part| path.to_string_lossy().contains(part)) {
+        if own_test(&page).is_none()
+            && wanted.split(',').any(|part| path.to_string_lossy().contains(part))
+        {
             let folder = tempfile::tempdir().expect("a temporary folder");
             wrong.extend(try_page(&path, folder.path(), None));
             ran += blocks(&page).iter().filter_map(|block| block.word("exit")).count();
@@ -84,7 +88,8 @@ fn every_example_of_the_manual_does_what_its_page_says() {
 fn opens_with_example(page: &str) -> bool {
     let all = blocks(page);
     let Some(first) = all.first() else { return false };
-    let end = first.line + page.lines().skip(first.line).take_while(|line| !line.starts_with("## ")).count();
+    let end = first.line
+        + page.lines().skip(first.line).take_while(|line| !line.starts_with("## ")).count();
     // A file alone tests nothing.
     let runs_commands = all.iter().any(|block| block.word("exit").is_some());
     let marks: &[&str] = if runs_commands { &["from", "exit", "file"] } else { &["from"] };
@@ -105,7 +110,10 @@ fn every_task_page_opens_with_a_tested_example() {
     for (name, reason) in WITHOUT_EXAMPLE {
         assert!(without.remove(name), "{name} no longer needs its exception: {reason}");
     }
-    assert!(without.is_empty(), "open these pages with an example that has `exit=` or `from=`: {without:#?}");
+    assert!(
+        without.is_empty(),
+        "open these pages with an example that has `exit=` or `from=`: {without:#?}"
+    );
 }
 
 #[test]
@@ -114,8 +122,15 @@ fn every_quotation_is_in_its_source() {
     for (path, page) in pages() {
         for block in blocks(&page) {
             let Some(source) = block.word("from").map(read) else { continue };
-            let strange = block.text.lines().filter(|line| !source.lines().any(|known| known == *line));
-            wrong.extend(strange.map(|line| format!("{}:{} repeats a line that is not there: {line}", path.display(), block.line)));
+            let strange =
+                block.text.lines().filter(|line| !source.lines().any(|known| known == *line));
+            wrong.extend(strange.map(|line| {
+                format!(
+                    "{}:{} repeats a line that is not there: {line}",
+                    path.display(),
+                    block.line
+                )
+            }));
         }
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
@@ -129,26 +144,52 @@ fn prose(page: &str) -> String {
 /// How many headings of a page have this anchor.
 fn headings(page: &Path, anchor: &str) -> usize {
     let prose = prose(&fs::read_to_string(page).expect("a page")).to_lowercase();
-    let titles = prose.lines().filter(|line| line.starts_with('#')).map(|line| line.trim_start_matches('#').trim().replace(' ', "-"));
-    titles.filter(|title| title.chars().filter(|letter| letter.is_alphanumeric() || "-_".contains(*letter)).eq(anchor.chars())).count()
+    let titles = prose
+        .lines()
+        .filter(|line| line.starts_with('#'))
+        .map(|line| line.trim_start_matches('#').trim().replace(' ', "-"));
+    titles
+        .filter(|title| {
+            title
+                .chars()
+                .filter(|letter| letter.is_alphanumeric() || "-_".contains(*letter))
+                .eq(anchor.chars())
+        })
+        .count()
 }
 
 #[test]
 fn every_link_of_the_manual_leads_to_a_file_and_to_one_heading() {
     let mut wrong = Vec::new();
-    let for_contributors = ["ARCHITECTURE.md", "CHANGELOG.md", "CONTRIBUTING.md"].map(|name| (Path::new(ROOT).join(name), read(name)));
+    let for_contributors = ["ARCHITECTURE.md", "CHANGELOG.md", "CONTRIBUTING.md"]
+        .map(|name| (Path::new(ROOT).join(name), read(name)));
     for (path, page) in pages().into_iter().chain(for_contributors) {
-        for link in prose(&page).split("](").skip(1).filter_map(|rest| rest.split(')').next()).filter(|link| !link.contains("://")) {
+        for link in prose(&page)
+            .split("](")
+            .skip(1)
+            .filter_map(|rest| rest.split(')').next())
+            .filter(|link| !link.contains("://"))
+        {
             let (file, anchor) = link.split_once('#').unwrap_or((link, ""));
-            let file = if file.is_empty() { path.clone() } else { path.parent().expect("a folder").join(file) };
+            let file = if file.is_empty() {
+                path.clone()
+            } else {
+                path.parent().expect("a folder").join(file)
+            };
             if !file.exists() || (!anchor.is_empty() && headings(&file, anchor) != 1) {
                 wrong.push(format!("{}: {link}", path.display()));
-            } else if path.starts_with(book()) && !file.canonicalize().expect("a file").starts_with(book()) {
+            } else if path.starts_with(book())
+                && !file.canonicalize().expect("a file").starts_with(book())
+            {
                 wrong.push(format!("{}: {link} is not in the built book", path.display()));
             }
         }
     }
-    assert!(wrong.is_empty(), "these links lead nowhere, or to several headings:\n{}", wrong.join("\n"));
+    assert!(
+        wrong.is_empty(),
+        "these links lead nowhere, or to several headings:\n{}",
+        wrong.join("\n")
+    );
 }
 
 #[test]
@@ -156,7 +197,10 @@ fn the_index_lists_every_page() {
     let index = read("docs/SUMMARY.md");
     for (path, _) in pages_in(&book()) {
         let link = format!("({})", path.strip_prefix(book()).expect("in the book").display());
-        assert!(link == "(SUMMARY.md)" || index.contains(&link), "docs/SUMMARY.md has no link {link}");
+        assert!(
+            link == "(SUMMARY.md)" || index.contains(&link),
+            "docs/SUMMARY.md has no link {link}"
+        );
     }
 }
 
@@ -174,14 +218,20 @@ fn every_written_page_is_short() {
             long.push((path, words));
         }
     }
-    assert!(long.is_empty(), "shorten or split the pages with more than {MOST_WORDS} words: {long:#?}");
+    assert!(
+        long.is_empty(),
+        "shorten or split the pages with more than {MOST_WORDS} words: {long:#?}"
+    );
 }
 
 #[test]
 fn the_front_pages_for_contributors_are_short() {
     for (name, most) in [("CONTRIBUTING.md", 800), ("ARCHITECTURE.md", 2400)] {
         let words = words(&read(name));
-        assert!(words <= most, "{name} has {words} words, and may have {most}: move details to docs/contributing/");
+        assert!(
+            words <= most,
+            "{name} has {words} words, and may have {most}: move details to docs/contributing/"
+        );
     }
 }
 
@@ -198,17 +248,39 @@ fn the_manual_has_two_terms_for_no_answer() {
     for (path, page) in pages() {
         // Names in JSON are in backticks.
         let text = prose(&page).split('`').step_by(2).collect::<String>().to_lowercase();
-        for term in ["untested", "not tried", "not proven", "*not here*", "*broken*", "*skipped*", "is undecided", "is unsupported"] {
-            assert!(!text.contains(term), "{} says {term:?}; write \"not tested\" or \"no verdict\"", path.display());
+        for term in [
+            "untested",
+            "not tried",
+            "not proven",
+            "*not here*",
+            "*broken*",
+            "*skipped*",
+            "is undecided",
+            "is unsupported",
+        ] {
+            assert!(
+                !text.contains(term),
+                "{} says {term:?}; write \"not tested\" or \"no verdict\"",
+                path.display()
+            );
         }
     }
 }
 
 /// The program's sources with single spaces, and without Rust's line ends within a text.
 fn sources(folder: &Path) -> String {
-    let paths = fs::read_dir(folder).expect("a folder").map(|entry| entry.expect("an entry").path());
-    let text = |path: PathBuf| if path.is_dir() { sources(&path) } else { fs::read_to_string(path).unwrap_or_default() };
-    paths.map(text).collect::<String>().replace("\\\n", "").split_whitespace().collect::<Vec<_>>().join(" ")
+    let paths =
+        fs::read_dir(folder).expect("a folder").map(|entry| entry.expect("an entry").path());
+    let text = |path: PathBuf| {
+        if path.is_dir() { sources(&path) } else { fs::read_to_string(path).unwrap_or_default() }
+    };
+    paths
+        .map(text)
+        .collect::<String>()
+        .replace("\\\n", "")
+        .split_whitespace()
+        .collect::<Vec<_>>()
+        .join(" ")
 }
 
 /// Blocks of the language `text` are messages of the program; others come from other programs.
@@ -216,10 +288,22 @@ fn sources(folder: &Path) -> String {
 fn every_message_in_troubleshooting_is_one_of_the_program_s() {
     let said = sources(&Path::new(ROOT).join("src"));
     let page = read("docs/targets/troubleshooting.md");
-    let messages: Vec<Block> = blocks(&page).into_iter().filter(|block| block.info == "text").collect();
-    let strange = |block: &Block| block.text.split('…').map(str::trim).find(|part| !said.contains(part)).map(ToOwned::to_owned);
-    let strange: Vec<_> = messages.iter().filter_map(|block| Some((block.line, strange(block)?))).collect();
-    assert!(strange.is_empty(), "docs/targets/troubleshooting.md quotes, by line, what the program does not say: {strange:#?}");
+    let messages: Vec<Block> =
+        blocks(&page).into_iter().filter(|block| block.info == "text").collect();
+    let strange = |block: &Block| {
+        block
+            .text
+            .split('…')
+            .map(str::trim)
+            .find(|part| !said.contains(part))
+            .map(ToOwned::to_owned)
+    };
+    let strange: Vec<_> =
+        messages.iter().filter_map(|block| Some((block.line, strange(block)?))).collect();
+    assert!(
+        strange.is_empty(),
+        "docs/targets/troubleshooting.md quotes, by line, what the program does not say: {strange:#?}"
+    );
     assert!(messages.len() > 10, "only {} messages were found", messages.len());
 }
 
@@ -231,16 +315,26 @@ fn keys(value: &serde_json::Value, all: &mut BTreeSet<String>) {
 
 #[test]
 fn the_pages_on_json_have_every_field_of_the_json_report() {
-    let page = ["json", "json-survival", "json-guarantees"].map(|name| read(format!("docs/reference/{name}.md"))).concat();
+    let page = ["json", "json-survival", "json-guarantees"]
+        .map(|name| read(format!("docs/reference/{name}.md")))
+        .concat();
     let mut all = BTreeSet::new();
     for report in ["faults", "not-proven", "violated"] {
-        let text = fs::read_to_string(Path::new(ROOT).join(format!("tests/snapshots/{report}.json"))).expect("a snapshot");
+        let text =
+            fs::read_to_string(Path::new(ROOT).join(format!("tests/snapshots/{report}.json")))
+                .expect("a snapshot");
         keys(&serde_json::from_str(&text).expect("JSON"), &mut all);
     }
     // The snapshots have no `survival`, and none is of `gate`.
-    for released in [include_str!("../released/report.tsv"), include_str!("../released/survival.tsv"), include_str!("../released/gate.tsv")]
-    {
-        let paths = released.lines().filter(|line| !line.starts_with('#')).filter_map(|line| line.split_whitespace().next());
+    for released in [
+        include_str!("../released/report.tsv"),
+        include_str!("../released/survival.tsv"),
+        include_str!("../released/gate.tsv"),
+    ] {
+        let paths = released
+            .lines()
+            .filter(|line| !line.starts_with('#'))
+            .filter_map(|line| line.split_whitespace().next());
         all.extend(paths.flat_map(|path| path.split('.')).map(ToOwned::to_owned));
     }
     // The keys of `results` are events, which another page lists.

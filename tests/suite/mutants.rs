@@ -39,15 +39,24 @@ const SETS: &[(&str, &[&str])] = &[
 async fn loaded() -> BTreeMap<&'static str, ManifestSet> {
     let mut loaded = BTreeMap::new();
     for path in SETS.iter().flat_map(|(_, paths)| *paths) {
-        let set = ManifestSet::load(&Path::new(env!("CARGO_MANIFEST_DIR")).join(path)).await.expect("a set");
+        let set = ManifestSet::load(&Path::new(env!("CARGO_MANIFEST_DIR")).join(path))
+            .await
+            .expect("a set");
         loaded.insert(*path, set);
     }
     loaded
 }
 
 /// The reference set that the mutant changes, before and after.
-fn tried(loaded: &BTreeMap<&str, ManifestSet>, mutant: &Mutant, change: fn(&mut ManifestSet) -> bool) -> (ManifestSet, ManifestSet) {
-    let (_, paths) = SETS.iter().find(|(document, _)| mutant.guarantee.starts_with(document)).expect("a document");
+fn tried(
+    loaded: &BTreeMap<&str, ManifestSet>,
+    mutant: &Mutant,
+    change: fn(&mut ManifestSet) -> bool,
+) -> (ManifestSet, ManifestSet) {
+    let (_, paths) = SETS
+        .iter()
+        .find(|(document, _)| mutant.guarantee.starts_with(document))
+        .expect("a document");
     for set in paths.iter().map(|path| &loaded[path]) {
         let mut changed = set.clone();
         if change(&mut changed) {
@@ -58,7 +67,11 @@ fn tried(loaded: &BTreeMap<&str, ManifestSet>, mutant: &Mutant, change: fn(&mut 
 }
 
 fn refusals(set: &ManifestSet) -> Vec<String> {
-    set.objects.iter().flat_map(redis_conformance::manifest::Object::refusals).map(|refusal| refusal.reason).collect()
+    set.objects
+        .iter()
+        .flat_map(redis_conformance::manifest::Object::refusals)
+        .map(|refusal| refusal.reason)
+        .collect()
 }
 
 fn told(differences: &[Difference]) -> String {
@@ -77,18 +90,38 @@ async fn a_mutant_is_one_change_that_is_still_accepted_and_of_one_guarantee() {
         // A volume and its mount, what goes and what comes in its place, or two guards of one thing are two fields of one object; so are its old
         // and its new name.
         let is_renamed = differences.iter().all(|difference| difference.pointer.is_empty());
-        let one_object = differences
-            .iter()
-            .all(|difference| difference.key == differences[0].key || is_renamed && difference.key.kind == differences[0].key.kind);
-        assert!((1..=2).contains(&differences.len()) && one_object, "{} changes {}: {change}", mutant.name, differences.len());
-        assert_eq!(refusals(&after), Vec::<String>::new(), "{} would not be taken by an API server", mutant.name);
+        let one_object = differences.iter().all(|difference| {
+            difference.key == differences[0].key
+                || is_renamed && difference.key.kind == differences[0].key.kind
+        });
+        assert!(
+            (1..=2).contains(&differences.len()) && one_object,
+            "{} changes {}: {change}",
+            mutant.name,
+            differences.len()
+        );
+        assert_eq!(
+            refusals(&after),
+            Vec::<String>::new(),
+            "{} would not be taken by an API server",
+            mutant.name
+        );
         // The generic features speak of the same sets, and their promises are the manifests' own.
         if mutant.guarantee.starts_with("GEN-") {
             continue;
         }
-        if let Some(other) = known.insert(change.clone(), mutant).filter(|other| other.guarantee != mutant.guarantee) {
+        if let Some(other) =
+            known.insert(change.clone(), mutant).filter(|other| other.guarantee != mutant.guarantee)
+        {
             let pair = [other.guarantee, mutant.guarantee];
-            assert!(SHARED.contains(&pair), "{} and {} are one mutant of {} and {}: {change}", other.name, mutant.name, pair[0], pair[1]);
+            assert!(
+                SHARED.contains(&pair),
+                "{} and {} are one mutant of {} and {}: {change}",
+                other.name,
+                mutant.name,
+                pair[0],
+                pair[1]
+            );
         }
     }
 }

@@ -10,26 +10,39 @@ const CLAIM: &str = "persistentVolumeClaim: { claimName: data }";
 /// The exit code and standard output.
 fn verify(folder: &Path, arguments: &str) -> (i32, String) {
     let mut command = Command::new(env!("CARGO_BIN_EXE_redis-conformance"));
-    let output = command.arg("verify").args(arguments.split(' ')).current_dir(folder).output().expect("the program starts");
-    (output.status.code().expect("an exit code"), String::from_utf8_lossy(&output.stdout).into_owned())
+    let output = command
+        .arg("verify")
+        .args(arguments.split(' '))
+        .current_dir(folder)
+        .output()
+        .expect("the program starts");
+    (
+        output.status.code().expect("an exit code"),
+        String::from_utf8_lossy(&output.stdout).into_owned(),
+    )
 }
 
 /// The exit code and the JSON report of each shard.
 fn shards(folder: &Path, arguments: &str, count: usize) -> Vec<(i32, Value)> {
-    let runs = (1..=count).map(|number| verify(folder, &format!("{arguments} --format json --shard {number}/{count}")));
+    let runs = (1..=count).map(|number| {
+        verify(folder, &format!("{arguments} --format json --shard {number}/{count}"))
+    });
     runs.map(|(code, report)| (code, serde_json::from_str(&report).expect("JSON"))).collect()
 }
 
 fn folder_with(files: &[(&str, &str)]) -> TempDir {
     let folder = tempfile::tempdir().expect("a folder");
-    files.iter().for_each(|(name, text)| fs::write(folder.path().join(name), text).expect("written"));
+    files
+        .iter()
+        .for_each(|(name, text)| fs::write(folder.path().join(name), text).expect("written"));
     folder
 }
 
 #[test]
 fn a_dry_run_counts_each_scenario_in_one_shard() {
     let count = |flag: &str| -> usize {
-        let (code, text) = verify(Path::new(env!("CARGO_MANIFEST_DIR")), &format!("mcp --dry-run{flag}"));
+        let (code, text) =
+            verify(Path::new(env!("CARGO_MANIFEST_DIR")), &format!("mcp --dry-run{flag}"));
         assert_eq!(code, 0, "{text}");
         text.split(' ').find_map(|word| word.parse().ok()).expect("a number")
     };
@@ -44,15 +57,29 @@ fn a_required_event_fails_the_shard_that_loses_and_no_other() {
         ("redis.yaml", &REDIS.replace(CLAIM, "emptyDir: {}")),
         ("redis-conformance.yaml", "limits: {redis.yaml: {require: [container-killed]}}"),
     ]);
-    let runs = shards(folder.path(), "redis.yaml --event container-killed,pod-deleted --require pod-deleted --max-outage 1h", 3);
+    let runs = shards(
+        folder.path(),
+        "redis.yaml --event container-killed,pod-deleted --require pod-deleted --max-outage 1h",
+        3,
+    );
     let mut seen: Vec<(i32, Vec<&str>)> = Vec::new();
     for (code, report) in &runs {
-        let events = report["survival"][0]["results"].as_object().into_iter().flat_map(|results| results.keys().map(String::as_str));
+        let events = report["survival"][0]["results"]
+            .as_object()
+            .into_iter()
+            .flat_map(|results| results.keys().map(String::as_str));
         seen.push((*code, events.collect()));
     }
     seen.sort();
-    assert_eq!(seen, [(0, vec![]), (0, vec!["container-killed"]), (1, vec!["pod-deleted"])], "{runs:#?}");
-    assert_eq!(runs[2].1["exit"]["reason"], "nothing ran here: there are more shards than tests (shard 3/3)");
+    assert_eq!(
+        seen,
+        [(0, vec![]), (0, vec!["container-killed"]), (1, vec!["pod-deleted"])],
+        "{runs:#?}"
+    );
+    assert_eq!(
+        runs[2].1["exit"]["reason"],
+        "nothing ran here: there are more shards than tests (shard 3/3)"
+    );
 }
 
 #[test]
@@ -61,9 +88,16 @@ fn an_error_that_only_check_finds_fails_a_shard() {
     let folder = folder_with(&[
         ("redis.yaml", &REDIS.replace("mountPath: /data", "mountPath: /elsewhere")),
         ("shop.feature", feature),
-        ("redis-conformance.yaml", "systems: {shop: {features: shop.feature, manifests: redis.yaml}}"),
+        (
+            "redis-conformance.yaml",
+            "systems: {shop: {features: shop.feature, manifests: redis.yaml}}",
+        ),
     ]);
-    assert_eq!(verify(folder.path(), "shop --guarantee SHOP-1").0, 0, "another narrowed run only warns");
+    assert_eq!(
+        verify(folder.path(), "shop --guarantee SHOP-1").0,
+        0,
+        "another narrowed run only warns"
+    );
     let (code, text) = verify(folder.path(), "shop --shard 1/2");
     assert!(code == 1 && text.contains("the manifests have errors"), "{text}");
 }

@@ -26,19 +26,32 @@ const CONFIG: &str = "systems:
 
 #[rstest::rstest]
 #[case::own("the manifests", "Set `spec.minAvailable`")]
-#[case::scaled("the manifests of the variant 'five'", "Use `minAvailable: 2` only with `replicas: 5`")]
+#[case::scaled(
+    "the manifests of the variant 'five'",
+    "Use `minAvailable: 2` only with `replicas: 5`"
+)]
 #[case::shared("the manifests of the variant 'eu'", "The variant eu shares this file")]
 fn advice_names_the_manifests_that_it_is_for(#[case] given: &str, #[case] expected: &str) {
     let folder = tempfile::tempdir().expect("a folder");
-    let write = |name: &str, text: &str| fs::write(folder.path().join(name), text).expect("written");
+    let write =
+        |name: &str, text: &str| fs::write(folder.path().join(name), text).expect("written");
     let check = "the field '/spec/minAvailable' of the object 'pdb/redis' is 2";
-    write("shop.feature", &format!("Feature: Shop\n@S-1\nRule: Two stay\nScenario: it is read\nGiven {given}\nThen {check}\n"));
+    write(
+        "shop.feature",
+        &format!(
+            "Feature: Shop\n@S-1\nRule: Two stay\nScenario: it is read\nGiven {given}\nThen {check}\n"
+        ),
+    );
     write("redis.yaml", REDIS);
     write("five.yaml", &REDIS.replace("replicas: 3", "replicas: 5"));
     write("budget.yaml", BUDGET);
     write("redis-conformance.yaml", CONFIG);
 
     let mut verify = Command::new(env!("CARGO_BIN_EXE_redis-conformance"));
-    let output = verify.args(["verify", "shop", "--format", "json"]).current_dir(folder.path()).output().expect("the program");
+    let output = verify
+        .args(["verify", "shop", "--format", "json"])
+        .current_dir(folder.path())
+        .output()
+        .expect("the program");
     assert!(String::from_utf8_lossy(&output.stdout).contains(expected), "{output:?}");
 }

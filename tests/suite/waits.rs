@@ -35,25 +35,38 @@ spec:
     let folder = tempfile::tempdir().expect("a folder");
     fs::write(folder.path().join("redis.yaml"), manifests).expect("written");
     let mut command = Command::new(env!("CARGO_BIN_EXE_redis-conformance"));
-    command.args(["verify", "--format", "json"]).args(arguments.split_whitespace()).current_dir(folder.path());
+    command
+        .args(["verify", "--format", "json"])
+        .args(arguments.split_whitespace())
+        .current_dir(folder.path());
     (command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("the program"), folder)
 }
 
 fn report((child, _folder): (Child, TempDir)) -> Value {
     let output = child.wait_with_output().expect("it ends");
-    serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("{}", String::from_utf8_lossy(&output.stderr)))
+    serde_json::from_slice(&output.stdout)
+        .unwrap_or_else(|_| panic!("{}", String::from_utf8_lossy(&output.stderr)))
 }
 
 #[test]
 fn the_delay_of_a_probe_is_in_the_outage_and_not_in_the_run() {
-    let report = report(verify(300, "", "--event container-killed,pod-deleted,rollout --max-outage 200s"));
+    let report =
+        report(verify(300, "", "--event container-killed,pod-deleted,rollout --max-outage 200s"));
     let results = report["survival"][0]["results"].as_object().expect("results");
-    let minutes: Vec<_> = results.values().map(|result| result["down_ms"].as_u64().map(|ms| (ms + 1000) / 60_000)).collect();
+    let minutes: Vec<_> = results
+        .values()
+        .map(|result| result["down_ms"].as_u64().map(|ms| (ms + 1000) / 60_000))
+        .collect();
     assert_eq!(json!([minutes, report["exit"]["code"]]), json!([[5, 5, 5], 1]), "{results:#?}");
     assert!(report["run"]["took_ms"].as_u64().is_some_and(|ms| ms < 300_000));
     for guarantee in report["guarantees"].as_array().expect("guarantees") {
-        let ms = |pointer: &str| guarantee["scenarios"][0].pointer(pointer).and_then(Value::as_f64).expect("a time");
-        let (chart, table) = (ms("/history/outage/until_ms") - ms("/history/outage/from_ms"), ms("/survival/down_ms"));
+        let ms = |pointer: &str| {
+            guarantee["scenarios"][0].pointer(pointer).and_then(Value::as_f64).expect("a time")
+        };
+        let (chart, table) = (
+            ms("/history/outage/until_ms") - ms("/history/outage/from_ms"),
+            ms("/survival/down_ms"),
+        );
         assert!((chart - table).abs() < 1.0, "the chart has {chart} ms, the table {table} ms");
     }
 }
@@ -64,29 +77,58 @@ fn a_probe_that_kills_redis_before_it_is_ready_is_not_skipped() {
     let liveness = "livenessProbe: {tcpSocket: {port: 1}, initialDelaySeconds: 3, periodSeconds: 1, failureThreshold: 1}";
     let report = report(verify(300, liveness, "--event pod-deleted"));
     let fate = &report["survival"][0]["results"]["pod-deleted"]["fate"];
-    assert_eq!(json!([fate, report["findings"][0]["id"]]), json!(["never-starts", "probe-kills-redis"]), "{report:#}");
+    assert_eq!(
+        json!([fate, report["findings"][0]["id"]]),
+        json!(["never-starts", "probe-kills-redis"]),
+        "{report:#}"
+    );
 }
 
 #[rstest::rstest]
 #[case::it_crashes("args: [--apendonly, 'yes']", "--jobs 1", "misspelt-setting")]
 #[ignore = "slow: waits for the end of a start"]
 #[case::it_hangs("command: [sh, -c, 'sleep 3600; exec redis-server']", "--jobs 8", "cause-unknown")]
-fn a_redis_that_does_not_start_is_deployed_for_one_event_and_fails_all(#[case] fault: &str, #[case] jobs: &str, #[case] finding: &str) {
+fn a_redis_that_does_not_start_is_deployed_for_one_event_and_fails_all(
+    #[case] fault: &str,
+    #[case] jobs: &str,
+    #[case] finding: &str,
+) {
     let report = report(verify(0, fault, jobs));
-    let scenarios =
-        || report["guarantees"].as_array().into_iter().flatten().filter_map(|guarantee| guarantee["scenarios"].as_array()).flatten();
-    let deployed = scenarios().filter(|scenario| !scenario["notes"].to_string().contains("it did not start for the event")).count();
-    let failed = scenarios().filter(|scenario| scenario["survival"]["fate"] == "never-starts").count();
-    assert_eq!(json!([deployed, failed, report["findings"][0]["id"]]), json!([1, 8, finding]), "{report:#}");
+    let scenarios = || {
+        report["guarantees"]
+            .as_array()
+            .into_iter()
+            .flatten()
+            .filter_map(|guarantee| guarantee["scenarios"].as_array())
+            .flatten()
+    };
+    let deployed = scenarios()
+        .filter(|scenario| {
+            !scenario["notes"].to_string().contains("it did not start for the event")
+        })
+        .count();
+    let failed =
+        scenarios().filter(|scenario| scenario["survival"]["fate"] == "never-starts").count();
+    assert_eq!(
+        json!([deployed, failed, report["findings"][0]["id"]]),
+        json!([1, 8, finding]),
+        "{report:#}"
+    );
 }
 
 #[test]
 #[ignore = "slow: waits 15 s for a line of progress"]
 fn in_real_time_the_log_says_what_is_awaited_and_sigterm_gives_a_report() {
     let (mut child, folder) = verify(300, "", "--event pod-deleted --real-time");
-    let mut lines = BufReader::new(child.stderr.take().expect("a pipe")).lines().map_while(Result::ok);
-    assert!(lines.any(|line| line.contains("waits for redis-0 to be ready, ") && line.ends_with(" s left)")));
-    let terminate = || kill(Pid::from_raw(child.id().cast_signed()), Signal::SIGTERM).expect("it runs");
+    let mut lines =
+        BufReader::new(child.stderr.take().expect("a pipe")).lines().map_while(Result::ok);
+    assert!(
+        lines
+            .any(|line| line.contains("waits for redis-0 to be ready, ")
+                && line.ends_with(" s left)"))
+    );
+    let terminate =
+        || kill(Pid::from_raw(child.id().cast_signed()), Signal::SIGTERM).expect("it runs");
     terminate();
     assert!(lines.any(|line| line.starts_with("interrupted")));
     // `timeout` sends it twice.

@@ -14,10 +14,15 @@ const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 const LIBRARIES: &str = concat!(env!("CARGO_TARGET_TMPDIR"), "/worker-libraries");
 /// Scripts of workers: one that tries for ever, and one that ends with its first connection.
 const LOOPS: &str = "while :; do redis-cli -u $$REDIS_URL blpop jobs 0; sleep 1; done";
-const ONCE: &str = "until redis-cli -u $$REDIS_URL ping; do sleep 1; done; redis-cli -u $$REDIS_URL blpop jobs 0";
+const ONCE: &str =
+    "until redis-cli -u $$REDIS_URL ping; do sleep 1; done; redis-cli -u $$REDIS_URL blpop jobs 0";
 
 fn run(folder: &Path, arguments: &[&str]) -> (Option<i32>, String) {
-    let output = Command::new(env!("CARGO_BIN_EXE_redis-conformance")).args(arguments).current_dir(folder).output().expect("it starts");
+    let output = Command::new(env!("CARGO_BIN_EXE_redis-conformance"))
+        .args(arguments)
+        .current_dir(folder)
+        .output()
+        .expect("it starts");
     let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
     println!("{text}");
     (output.status.code(), text.split_whitespace().collect::<Vec<_>>().join(" "))
@@ -29,8 +34,11 @@ fn read(path: PathBuf) -> Value {
 
 /// Whether the worker did one of the last jobs that went to the new Redis, by its own log.
 fn did_a_job(evidence: &Path, name: &str) -> bool {
-    let logs = fs::read_dir(evidence.join("logs")).expect("logs").map(|entry| entry.expect("an entry").path());
-    let own = logs.filter(|path| path.file_name().is_some_and(|file| file.to_string_lossy().contains(name)));
+    let logs = fs::read_dir(evidence.join("logs"))
+        .expect("logs")
+        .map(|entry| entry.expect("an entry").path());
+    let own = logs
+        .filter(|path| path.file_name().is_some_and(|file| file.to_string_lossy().contains(name)));
     let log: String = own.map(|path| fs::read_to_string(path).expect("a log")).collect();
     let sent: Vec<&str> = log.lines().filter_map(|line| line.strip_prefix("sent ")).collect();
     let last: Vec<_> = sent.iter().rev().take(3).filter(|job| job[..8] != sent[0][..8]).collect();
@@ -40,7 +48,11 @@ fn did_a_job(evidence: &Path, name: &str) -> bool {
 
 /// `UPDATE=1` records the first trial for the tests of the check.
 #[rstest]
-#[case::down("libraries", "pod-deleted", "bullmq-old celery-old node-redis-gives-up stream-once subscriber-plain")]
+#[case::down(
+    "libraries",
+    "pod-deleted",
+    "bullmq-old celery-old node-redis-gives-up stream-once subscriber-plain"
+)]
 #[case::empty("libraries", "container-killed", "stream-once subscriber-plain")]
 #[case::half_open("libraries", "node-lost", "subscriber-handler")]
 #[case::failover("sentinel", "failover", "asks-once")]
@@ -51,27 +63,58 @@ fn each_verdict_agrees_with_a_real_job(
     #[case] always_stuck: &str,
     #[values(1, 2, 3, 4, 5)] trial: u8,
 ) {
-    assert!(Command::new(format!("{ROOT}/ci/worker-libraries")).arg(LIBRARIES).status().expect("it starts").success());
+    assert!(
+        Command::new(format!("{ROOT}/ci/worker-libraries"))
+            .arg(LIBRARIES)
+            .status()
+            .expect("it starts")
+            .success()
+    );
     let folder = tempfile::tempdir().expect("a folder");
     let config = json!({"images": {"registry.example/workers:1": format!("{LIBRARIES}/run")}, "run-applications": true});
     fs::write(folder.path().join("redis-conformance.yaml"), config.to_string()).expect("written");
     let manifests = format!("{ROOT}/fixtures/workers/{set}");
-    let (code, _) = run(folder.path(), &["verify", &manifests, "--event", event, "--guarantee=GEN-21", "--report=json=report.json"]);
+    let (code, _) = run(
+        folder.path(),
+        &[
+            "verify",
+            &manifests,
+            "--event",
+            event,
+            "--guarantee=GEN-21",
+            "--report=json=report.json",
+        ],
+    );
     let report = read(folder.path().join("report.json"));
     let scenario = &report["guarantees"][0]["scenarios"][0];
     assert_eq!(code, Some(1));
-    let (evidence, mut jobs) = (folder.path().join(scenario["evidence"].as_str().expect("a folder")), BTreeMap::new());
+    let (evidence, mut jobs) =
+        (folder.path().join(scenario["evidence"].as_str().expect("a folder")), BTreeMap::new());
     for worker in scenario["survival"]["workers"].as_array().expect("workers") {
-        let name = worker["workload"].as_str().and_then(|workload| workload.rsplit('/').next()).expect("a name");
+        let name = worker["workload"]
+            .as_str()
+            .and_then(|workload| workload.rsplit('/').next())
+            .expect("a name");
         jobs.insert(name, did_a_job(&evidence, name));
-        assert_eq!(worker["result"], if jobs[name] { "listens-again" } else { "never-listens-again" }, "{worker}");
+        assert_eq!(
+            worker["result"],
+            if jobs[name] { "listens-again" } else { "never-listens-again" },
+            "{worker}"
+        );
     }
     let stuck: BTreeSet<&str> = jobs.keys().copied().filter(|name| !jobs[name]).collect();
     println!("{event}: all {} verdicts agree; stuck: {stuck:?}", jobs.len());
-    assert!(always_stuck.split(' ').all(|name| stuck.contains(name)) && stuck.len() < jobs.len(), "{stuck:?}");
+    assert!(
+        always_stuck.split(' ').all(|name| stuck.contains(name)) && stuck.len() < jobs.len(),
+        "{stuck:?}"
+    );
     if trial == 1 && env::var_os("UPDATE").is_some() {
         let recording = json!([jobs, read(evidence.join("observation.json"))["listening"]]);
-        fs::write(format!("{ROOT}/fixtures/workers/observations/{event}.json"), recording.to_string()).expect("written");
+        fs::write(
+            format!("{ROOT}/fixtures/workers/observations/{event}.json"),
+            recording.to_string(),
+        )
+        .expect("written");
     }
 }
 
@@ -87,8 +130,11 @@ fn changed(mut service: Value, field: &str, value: Value) -> Value {
 fn write_project(folder: &Path, options: &str, mut services: Value) {
     let command = format!("redis-server --appendonly yes {options}");
     services["redis"] = json!({"image": "redis:7", "restart": "always", "command": command, "volumes": ["data:/data"]});
-    fs::write(folder.join("compose.yaml"), format!("services: {services:#}\nvolumes: {{data: }}\n").replace("\n}", "\n }"))
-        .expect("written");
+    fs::write(
+        folder.join("compose.yaml"),
+        format!("services: {services:#}\nvolumes: {{data: }}\n").replace("\n}", "\n }"),
+    )
+    .expect("written");
 }
 
 fn project(options: &str, services: Value) -> TempDir {
@@ -98,7 +144,10 @@ fn project(options: &str, services: Value) -> TempDir {
 }
 
 fn verify(options: &str, services: Value, code: i32, expected: &[&str]) -> String {
-    let (exit, text) = run(project(options, services).path(), &["verify", "--run-applications", ".", "--event", "pod-deleted"]);
+    let (exit, text) = run(
+        project(options, services).path(),
+        &["verify", "--run-applications", ".", "--event", "pod-deleted"],
+    );
     for part in expected.iter().chain(&["keeps all 300 writes"]) {
         assert!(text.contains(part), "{part:?} is missing");
     }
@@ -126,9 +175,14 @@ fn without_an_image_or_client_list_nothing_is_guessed() {
 #[case::never_by_default(&[], 0, "no acknowledged write is lost")]
 #[case::a_wrong_name(&["--run-applications=wroker"], 4, "no application wroker")]
 #[cfg_attr(feature = "kind", case::on_a_cluster(&["--run-applications", "--target=kind"], 2, "name the workloads"))]
-fn applications_run_only_as_asked(#[case] arguments: &[&str], #[case] code: i32, #[case] expected: &str) {
+fn applications_run_only_as_asked(
+    #[case] arguments: &[&str],
+    #[case] code: i32,
+    #[case] expected: &str,
+) {
     let folder = project("", json!({"worker": service(LOOPS)}));
-    let (exit, text) = run(folder.path(), &[&["verify", ".", "--event", "pod-deleted"], arguments].concat());
+    let (exit, text) =
+        run(folder.path(), &[&["verify", ".", "--event", "pod-deleted"], arguments].concat());
     assert!(exit == Some(code) && text.contains(expected) && !text.contains("listen"));
 }
 
@@ -144,22 +198,39 @@ fn one_that_crashes_polls_or_is_behind_a_proxy_is_not_tested() {
         "relay": {"image": "busybox", "expose": [6379], "command": ["sh", "-c", format!("printf '{config}' >/tmp/a; exec haproxy -f /tmp/a")]},
     });
     let folder = project("", services);
-    let (code, text) = run(folder.path(), &["verify", ".", "--run-applications=crashes,polls,hidden", "--event", "pod-deleted"]);
-    for part in
-        ["crashes not tested: it does not start", "its log: cannot reach", "polls not tested: it polls", "a proxy may hide", "keeps all"]
-    {
+    let (code, text) = run(
+        folder.path(),
+        &["verify", ".", "--run-applications=crashes,polls,hidden", "--event", "pod-deleted"],
+    );
+    for part in [
+        "crashes not tested: it does not start",
+        "its log: cannot reach",
+        "polls not tested: it polls",
+        "a proxy may hide",
+        "keeps all",
+    ] {
         assert!(text.contains(part), "{part:?} is missing");
     }
     assert!(code == Some(4) && !text.contains("swordfish") && !text.contains("fishsword"));
-    let in_evidence = Command::new("grep").args(["-rE", "swordfish|fishsword"]).arg(folder.path()).status().expect("it starts");
+    let in_evidence = Command::new("grep")
+        .args(["-rE", "swordfish|fishsword"])
+        .arg(folder.path())
+        .status()
+        .expect("it starts");
     assert_eq!(in_evidence.code(), Some(1));
 }
 
 #[test]
 #[ignore = "slow: waits for a back-off"]
 fn a_restart_is_a_recovery_and_a_web_server_is_no_worker() {
-    let services = json!({"worker": service(&format!("{ONCE}; exit 7")), "web": service("sleep 999")});
-    verify("", services, 0, &["worker listens again after", "exited with code 7 and was restarted", "web not tested"]);
+    let services =
+        json!({"worker": service(&format!("{ONCE}; exit 7")), "web": service("sleep 999")});
+    verify(
+        "",
+        services,
+        0,
+        &["worker listens again after", "exited with code 7 and was restarted", "web not tested"],
+    );
 }
 
 #[test]
@@ -180,19 +251,40 @@ fn a_service_without_a_restart_policy_stays_down() {
 #[case::a_missing_image([true, true], "missing", 4, "not available")]
 #[case::a_good_image([true, true], "better", 0, "nothing got worse")]
 #[ignore = "slow: runs the worker before and after the change"]
-fn gate_tests_the_new_image_of_a_worker(#[case] are_on: [bool; 2], #[case] tag: &str, #[case] code: i32, #[case] expected: &str) {
+fn gate_tests_the_new_image_of_a_worker(
+    #[case] are_on: [bool; 2],
+    #[case] tag: &str,
+    #[case] code: i32,
+    #[case] expected: &str,
+) {
     let folder = tempfile::tempdir().expect("a folder");
     let shop = folder.path();
     for (name, script) in [("good", LOOPS), ("stuck", &format!("{ONCE}; sleep 999"))] {
-        fs::write(shop.join(name), format!("#!/bin/sh\n{}\n", script.replace("$$", "$"))).expect("written");
+        fs::write(shop.join(name), format!("#!/bin/sh\n{}\n", script.replace("$$", "$")))
+            .expect("written");
     }
     for (is_on, tag) in are_on.into_iter().zip(["good", tag]) {
-        let images = json!({"worker:good": "./good", "worker:better": "./good", "worker:stuck": "./stuck"});
-        fs::write(shop.join("redis-conformance.yaml"), json!({"run-applications": is_on, "images": images}).to_string()).expect("written");
-        write_project(shop, "", json!({"worker": {"image": format!("worker:{tag}"), "environment": service("")["environment"]}}));
-        let commit =
-            "chmod +x good stuck && git init -q && git add . && git -c user.name=Shop -c user.email=shop@example.com commit -qm Change";
-        assert!(Command::new("sh").args(["-c", commit]).current_dir(shop).status().expect("it starts").success());
+        let images =
+            json!({"worker:good": "./good", "worker:better": "./good", "worker:stuck": "./stuck"});
+        fs::write(
+            shop.join("redis-conformance.yaml"),
+            json!({"run-applications": is_on, "images": images}).to_string(),
+        )
+        .expect("written");
+        write_project(
+            shop,
+            "",
+            json!({"worker": {"image": format!("worker:{tag}"), "environment": service("")["environment"]}}),
+        );
+        let commit = "chmod +x good stuck && git init -q && git add . && git -c user.name=Shop -c user.email=shop@example.com commit -qm Change";
+        assert!(
+            Command::new("sh")
+                .args(["-c", commit])
+                .current_dir(shop)
+                .status()
+                .expect("it starts")
+                .success()
+        );
     }
     let (exit, text) = run(shop, &["gate", "--base", "HEAD~", "--event", "pod-deleted"]);
     assert!(exit == Some(code) && text.contains(expected));

@@ -22,8 +22,12 @@ pub(crate) fn blocks(page: &str) -> Vec<Block> {
     for (number, line) in page.lines().enumerate() {
         match (line.trim_start().strip_prefix("```"), open.take()) {
             (Some(_), Some(block)) => blocks.push(block),
-            (Some(info), None) => open = Some(Block { line: number + 1, info: info.to_owned(), text: String::new() }),
-            (None, Some(block)) => open = Some(Block { text: format!("{}{line}\n", block.text), ..block }),
+            (Some(info), None) => {
+                open = Some(Block { line: number + 1, info: info.to_owned(), text: String::new() })
+            }
+            (None, Some(block)) => {
+                open = Some(Block { text: format!("{}{line}\n", block.text), ..block })
+            }
             (None, None) => {}
         }
     }
@@ -37,8 +41,14 @@ pub(crate) fn read(path: impl AsRef<Path>) -> String {
 
 /// Runs the commands of a block under the built program; standard error is part of the output, as on a terminal.
 fn run(commands: &str, folder: &Path, like: Option<&Command>) -> (Option<i32>, String) {
-    let program = Path::new(env!("CARGO_BIN_EXE_redis-conformance")).parent().expect("a folder").to_path_buf();
-    let path = env::join_paths([program].into_iter().chain(env::split_paths(&env::var_os("PATH").unwrap_or_default()))).expect("a PATH");
+    let program = Path::new(env!("CARGO_BIN_EXE_redis-conformance"))
+        .parent()
+        .expect("a folder")
+        .to_path_buf();
+    let path = env::join_paths(
+        [program].into_iter().chain(env::split_paths(&env::var_os("PATH").unwrap_or_default())),
+    )
+    .expect("a PATH");
     let mut bash = Command::new("bash");
     for (name, value) in like.into_iter().flat_map(Command::get_envs) {
         match value {
@@ -46,7 +56,10 @@ fn run(commands: &str, folder: &Path, like: Option<&Command>) -> (Option<i32>, S
             None => bash.env_remove(name),
         };
     }
-    bash.args(["-c", &format!("exec 2>&1\n{commands}")]).current_dir(folder).env("PATH", path).env("CHECKOUT", ROOT);
+    bash.args(["-c", &format!("exec 2>&1\n{commands}")])
+        .current_dir(folder)
+        .env("PATH", path)
+        .env("CHECKOUT", ROOT);
     let output = bash.output().expect("bash is installed");
     (output.status.code(), String::from_utf8_lossy(&output.stdout).into_owned())
 }
@@ -56,9 +69,15 @@ fn plain(line: &str) -> String {
     let words: Vec<&str> = line.split_whitespace().collect();
     let is_time = |at: usize| {
         let unit = words.get(at + 1).map(|unit| unit.trim_end_matches([',', ';', ')']));
-        matches!(unit, Some("s" | "ms")) && words[at].trim_start_matches('(').starts_with(|letter: char| letter.is_ascii_digit())
+        matches!(unit, Some("s" | "ms"))
+            && words[at].trim_start_matches('(').starts_with(|letter: char| letter.is_ascii_digit())
     };
-    words.iter().enumerate().map(|(at, word)| if is_time(at) { "0" } else { word }).collect::<Vec<_>>().join(" ")
+    words
+        .iter()
+        .enumerate()
+        .map(|(at, word)| if is_time(at) { "0" } else { word })
+        .collect::<Vec<_>>()
+        .join(" ")
 }
 
 fn fits(line: &str, expected: &str) -> bool {
@@ -71,16 +90,28 @@ fn fits(line: &str, expected: &str) -> bool {
 }
 
 /// Runs one block; the error says what differs.
-fn try_example(block: &Block, exit: &str, folder: &Path, like: Option<&Command>) -> Result<(), String> {
-    let (commands, expected): (Vec<&str>, Vec<&str>) = block.text.lines().partition(|line| line.starts_with("$ "));
+fn try_example(
+    block: &Block,
+    exit: &str,
+    folder: &Path,
+    like: Option<&Command>,
+) -> Result<(), String> {
+    let (commands, expected): (Vec<&str>, Vec<&str>) =
+        block.text.lines().partition(|line| line.starts_with("$ "));
     let commands: String = commands.iter().map(|line| format!("{}\n", &line[2..])).collect();
     let (code, output) = run(&commands, folder, like);
     if code.map(|code| code.to_string()).as_deref() != Some(exit) {
         return Err(format!("ends with {code:?} and not with {exit}:\n{output}"));
     }
     let mut lines = output.lines();
-    match expected.into_iter().filter(|line| !matches!(line.trim(), "" | "…")).find(|line| !lines.any(|seen| fits(seen, line))) {
-        Some(missing) => Err(format!("does not print this line, or not in this place:\n{missing}\nIt prints:\n{output}")),
+    match expected
+        .into_iter()
+        .filter(|line| !matches!(line.trim(), "" | "…"))
+        .find(|line| !lines.any(|seen| fits(seen, line)))
+    {
+        Some(missing) => Err(format!(
+            "does not print this line, or not in this place:\n{missing}\nIt prints:\n{output}"
+        )),
         None => Ok(()),
     }
 }
@@ -88,19 +119,27 @@ fn try_example(block: &Block, exit: &str, folder: &Path, like: Option<&Command>)
 /// Runs the examples of a page in a folder, and returns what differs. They get the environment variables of `like`.
 pub(crate) fn try_page(path: &Path, folder: &Path, like: Option<&Command>) -> Vec<String> {
     let page = read(path);
-    let earlier = page.lines().find_map(|line| line.strip_prefix("<!-- continues ")?.strip_suffix(" -->"));
-    let mut wrong = earlier.map_or_else(Vec::new, |earlier| try_page(Path::new(earlier), folder, like));
+    let earlier =
+        page.lines().find_map(|line| line.strip_prefix("<!-- continues ")?.strip_suffix(" -->"));
+    let mut wrong =
+        earlier.map_or_else(Vec::new, |earlier| try_page(Path::new(earlier), folder, like));
     for block in blocks(&page) {
         if let Some(name) = block.word("file") {
             let file = folder.join(name);
-            fs::create_dir_all(file.parent().expect("a folder")).and_then(|()| fs::write(&file, &block.text)).expect("written");
+            fs::create_dir_all(file.parent().expect("a folder"))
+                .and_then(|()| fs::write(&file, &block.text))
+                .expect("written");
         }
         if let Some(name) = block.word("append") {
             let file = folder.join(name);
             fs::write(&file, format!("{}\n{}", read(&file), block.text)).expect("written");
         }
         if let Some(exit) = block.word("exit") {
-            wrong.extend(try_example(&block, exit, folder, like).err().map(|why| format!("{}:{} {why}", path.display(), block.line)));
+            wrong.extend(
+                try_example(&block, exit, folder, like)
+                    .err()
+                    .map(|why| format!("{}:{} {why}", path.display(), block.line)),
+            );
         }
     }
     wrong

@@ -11,7 +11,9 @@ use std::{
     sync::{Arc, Mutex},
     thread,
 };
-use tokio_rustls::rustls::{ServerConfig, ServerConnection, StreamOwned, crypto::ring, pki_types::PrivateKeyDer};
+use tokio_rustls::rustls::{
+    ServerConfig, ServerConnection, StreamOwned, crypto::ring, pki_types::PrivateKeyDer,
+};
 
 const TOKEN: &str = "a-token-of-the-hub";
 /// Where blobs are served, without a token.
@@ -38,17 +40,24 @@ struct Front {
 
 impl Hub {
     pub(crate) fn start(cuts: impl Fn(&str, usize) -> bool + Send + Sync + 'static) -> Self {
-        let own = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).expect("a certificate");
+        let own =
+            rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).expect("a certificate");
         let key = PrivateKeyDer::Pkcs8(own.signing_key.serialize_der().into());
         let tls = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()));
         let tls = tls.with_safe_default_protocol_versions().expect("TLS").with_no_client_auth();
-        let tls = Arc::new(tls.with_single_cert(vec![own.cert.der().clone()], key).expect("its key"));
+        let tls =
+            Arc::new(tls.with_single_cert(vec![own.cert.der().clone()], key).expect("its key"));
 
         let registry = Registry::start(false);
         let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
         let host = listener.local_addr().expect("an address").to_string();
-        let front =
-            Arc::new(Front { host: host.clone(), registry: registry.host.clone(), tls, cuts: Box::new(cuts), asked: Mutex::default() });
+        let front = Arc::new(Front {
+            host: host.clone(),
+            registry: registry.host.clone(),
+            tls,
+            cuts: Box::new(cuts),
+            asked: Mutex::default(),
+        });
         thread::spawn(move || {
             for stream in listener.incoming().flatten() {
                 let front = Arc::clone(&front);
@@ -68,14 +77,24 @@ impl Hub {
 
 impl Front {
     fn serve(&self, stream: TcpStream) -> io::Result<()> {
-        let mut stream = StreamOwned::new(ServerConnection::new(Arc::clone(&self.tls)).map_err(io::Error::other)?, stream);
-        let head: Vec<String> = BufReader::new(&mut stream).lines().map_while(Result::ok).take_while(|line| !line.is_empty()).collect();
+        let mut stream = StreamOwned::new(
+            ServerConnection::new(Arc::clone(&self.tls)).map_err(io::Error::other)?,
+            stream,
+        );
+        let head: Vec<String> = BufReader::new(&mut stream)
+            .lines()
+            .map_while(Result::ok)
+            .take_while(|line| !line.is_empty())
+            .collect();
         let Some((request, headers)) = head.split_first() else { return Ok(()) };
         let mut words = request.split(' ');
         let (method, path) = (words.next().unwrap_or_default(), words.next().unwrap_or_default());
 
         let response = self.respond(method, path, headers)?;
-        let body = 4 + response.windows(4).position(|bytes| bytes == b"\r\n\r\n").expect("the end of the head");
+        let body = 4 + response
+            .windows(4)
+            .position(|bytes| bytes == b"\r\n\r\n")
+            .expect("the end of the head");
         if response.len() > body && (self.cuts)(path, self.count(path)) {
             stream.write_all(&response[..body + (response.len() - body) / 2])?;
         } else {
@@ -95,24 +114,39 @@ impl Front {
 
     fn respond(&self, method: &str, path: &str, headers: &[String]) -> io::Result<Vec<u8>> {
         if path.starts_with("/token") {
-            return Ok(response("200 OK", "Content-Type: application/json", &json!({ "token": TOKEN }).to_string()));
+            return Ok(response(
+                "200 OK",
+                "Content-Type: application/json",
+                &json!({ "token": TOKEN }).to_string(),
+            ));
         }
         if let Some(path) = path.strip_prefix(STORAGE) {
             return self.forward(method, path, headers);
         }
         if !headers.iter().any(|header| header.ends_with(&format!("Bearer {TOKEN}"))) {
-            let challenge = format!("WWW-Authenticate: Bearer realm=\"https://{}/token\",service=\"hub\"", self.host);
+            let challenge = format!(
+                "WWW-Authenticate: Bearer realm=\"https://{}/token\",service=\"hub\"",
+                self.host
+            );
             return Ok(response("401 Unauthorized", &challenge, ""));
         }
         if path.contains("/blobs/") {
-            return Ok(response("307 Temporary Redirect", &format!("Location: {STORAGE}{path}"), ""));
+            return Ok(response(
+                "307 Temporary Redirect",
+                &format!("Location: {STORAGE}{path}"),
+                "",
+            ));
         }
         self.forward(method, path, headers)
     }
 
     fn forward(&self, method: &str, path: &str, headers: &[String]) -> io::Result<Vec<u8>> {
         let mut registry = TcpStream::connect(&self.registry)?;
-        write!(registry, "{method} {path} HTTP/1.1\r\nConnection: close\r\n{}\r\n\r\n", headers.join("\r\n"))?;
+        write!(
+            registry,
+            "{method} {path} HTTP/1.1\r\nConnection: close\r\n{}\r\n\r\n",
+            headers.join("\r\n")
+        )?;
         let mut response = Vec::new();
         registry.read_to_end(&mut response)?;
         Ok(response)
@@ -120,5 +154,9 @@ impl Front {
 }
 
 fn response(status: &str, header: &str, body: &str) -> Vec<u8> {
-    format!("HTTP/1.1 {status}\r\nConnection: close\r\n{header}\r\nContent-Length: {}\r\n\r\n{body}", body.len()).into_bytes()
+    format!(
+        "HTTP/1.1 {status}\r\nConnection: close\r\n{header}\r\nContent-Length: {}\r\n\r\n{body}",
+        body.len()
+    )
+    .into_bytes()
 }

@@ -7,13 +7,16 @@ use std::collections::BTreeMap;
 pub(crate) fn outcomes(report: &Value) -> BTreeMap<String, Vec<(String, String)>> {
     let mut outcomes: BTreeMap<String, Vec<(String, String)>> = BTreeMap::new();
     let guarantees = report["guarantees"].as_array().expect("guarantees");
-    for scenario in guarantees.iter().flat_map(|guarantee| guarantee["scenarios"].as_array().expect("scenarios")) {
+    for scenario in guarantees
+        .iter()
+        .flat_map(|guarantee| guarantee["scenarios"].as_array().expect("scenarios"))
+    {
         let text = |field: &str| scenario[field].as_str().unwrap_or_default().to_owned();
         let lacks = scenario.get("capability").map(Value::to_string).unwrap_or_default();
-        outcomes
-            .entry(text("guarantee"))
-            .or_default()
-            .push((text("outcome"), format!("{} {}{}{}", text("scenario"), text("message"), text("reason"), lacks)));
+        outcomes.entry(text("guarantee")).or_default().push((
+            text("outcome"),
+            format!("{} {}{}{}", text("scenario"), text("message"), text("reason"), lacks),
+        ));
     }
     outcomes
 }

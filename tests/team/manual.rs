@@ -23,7 +23,10 @@ async fn has_everything(shop: &mut Scenario<Shop>, customer: String) -> anyhow::
 }
 
 fn main() -> std::process::ExitCode {
-    Steps::new().given("{word} has put {string} into the basket", adds).then("{word} still has everything", has_everything).cargo_test(&[])
+    Steps::new()
+        .given("{word} has put {string} into the basket", adds)
+        .then("{word} still has everything", has_everything)
+        .cargo_test(&[])
 }
 
 /// With this variable, the team's test program is that of the page.
@@ -42,7 +45,9 @@ const FEATURE: &str = r#"Feature: Shop
 "#;
 
 pub(super) fn the_steps_pass_with_a_claim_and_fail_without() {
-    for (volume, code, text) in [(CLAIM, 0, "SHOP-1 ... ok"), ("emptyDir: {}", 101, "tests/team/manual.rs:")] {
+    for (volume, code, text) in
+        [(CLAIM, 0, "SHOP-1 ... ok"), ("emptyDir: {}", 101, "tests/team/manual.rs:")]
+    {
         let team = Team::new(SYSTEM, &REDIS.replace(CLAIM, volume));
         fs::write(team.0.path().join("shop.feature"), FEATURE).expect("written");
         expect(team.test(&["local::shop"]).env(VARIABLE, "1"), code, &[text]);

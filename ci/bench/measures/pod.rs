@@ -136,7 +136,10 @@ async fn how_long_a_pod_takes() -> Result<()> {
 }
 
 /// Prints the median and the 95th percentile of what `once` measures, twenty times.
-async fn measure<F: Future<Output = Result<Duration>>>(what: &str, mut once: impl FnMut(usize) -> F) -> Result<()> {
+async fn measure<F: Future<Output = Result<Duration>>>(
+    what: &str,
+    mut once: impl FnMut(usize) -> F,
+) -> Result<()> {
     let mut times = Vec::new();
     for number in 0..20 {
         times.push(once(number).await?);

@@ -36,10 +36,17 @@ pub(crate) fn of(scenario: &Scenario) -> Chain {
     let set = fs::read_to_string(&file).ok().and_then(|text| ManifestSet::parse(&text, &file).ok());
     let Some(set) = set else { return Chain::default() };
     let roles = Roles::of(&set);
-    let Some(id) = roles.redis.first().map(|redis| &redis.server.id) else { return Chain::default() };
+    let Some(id) = roles.redis.first().map(|redis| &redis.server.id) else {
+        return Chain::default();
+    };
     let Some(object) = set.get(&id.workload) else { return Chain::default() };
     let container = object.json.pointer(&id.pointer).cloned().unwrap_or_default();
-    let pod = id.pointer.rsplit_once("/containers/").and_then(|(pod, _)| object.json.pointer(pod)).cloned().unwrap_or_default();
+    let pod = id
+        .pointer
+        .rsplit_once("/containers/")
+        .and_then(|(pod, _)| object.json.pointer(pod))
+        .cloned()
+        .unwrap_or_default();
     let steps: Vec<&str> = scenario.steps.iter().map(|(step, _)| step.as_str()).collect();
     chain(&steps, &container, &pod)
 }
@@ -49,7 +56,10 @@ fn chain(steps: &[&str], container: &Value, pod: &Value) -> Chain {
     // The probes of a frozen container run side by side: the later of both counts.
     let mut leaves = None;
     for step in steps {
-        if ["Redis runs", "Redis is ready", "Redis is rolled out"].iter().any(|words| step.contains(words)) {
+        if ["Redis runs", "Redis is ready", "Redis is rolled out"]
+            .iter()
+            .any(|words| step.contains(words))
+        {
             waits.extend(leaves.take());
             waits.push(ready(container));
         } else if step.contains("the pod leaves the Service within") {
@@ -58,11 +68,13 @@ fn chain(steps: &[&str], container: &Value, pod: &Value) -> Chain {
             let liveness = seen(container, "livenessProbe");
             let earlier = leaves.take();
             waits.extend([earlier, liveness].into_iter().flatten().max_by_key(|wait| wait.least));
-            let grace = Duration::from_secs(pod["terminationGracePeriodSeconds"].as_u64().unwrap_or(30));
+            let grace =
+                Duration::from_secs(pod["terminationGracePeriodSeconds"].as_u64().unwrap_or(30));
             waits.push(Wait {
                 least: grace,
                 most: grace,
-                why: "terminationGracePeriodSeconds: a frozen process does not follow SIGTERM".into(),
+                why: "terminationGracePeriodSeconds: a frozen process does not follow SIGTERM"
+                    .into(),
             });
         }
     }
@@ -85,7 +97,8 @@ fn ready(container: &Value) -> Wait {
     for name in ["startupProbe", "readinessProbe"] {
         let Some(probe) = container.get(name).filter(|probe| probe.is_object()) else { continue };
         let delay = field(probe, "initialDelaySeconds", 0);
-        let more = field(probe, "periodSeconds", 10) * count(probe, "successThreshold", 1).saturating_sub(1);
+        let more = field(probe, "periodSeconds", 10)
+            * count(probe, "successThreshold", 1).saturating_sub(1);
         least += delay + more;
         parts.push(format!("{name}.initialDelaySeconds {}", delay.as_secs()));
         if !more.is_zero() {
@@ -98,8 +111,11 @@ fn ready(container: &Value) -> Wait {
 /// From the freeze until a probe gives the container up: the first look comes at once at best, after a whole period at worst.
 fn seen(container: &Value, name: &str) -> Option<Wait> {
     let probe = container.get(name).filter(|probe| probe.is_object())?;
-    let (period, timeout, failures) =
-        (field(probe, "periodSeconds", 10), field(probe, "timeoutSeconds", 1), count(probe, "failureThreshold", 3));
+    let (period, timeout, failures) = (
+        field(probe, "periodSeconds", 10),
+        field(probe, "timeoutSeconds", 1),
+        count(probe, "failureThreshold", 3),
+    );
     let least = period * failures.saturating_sub(1) + timeout;
     let why = format!(
         "{name}: periodSeconds {} × (failureThreshold {failures} − 1) + timeoutSeconds {}, and up to one period before",
@@ -128,7 +144,10 @@ mod tests {
             "And Redis is ready within 60 seconds",
         ];
         let chain = chain(&steps, &container, &json!({}));
-        assert_eq!((chain.least().as_secs(), chain.most().as_secs()), (5 + 33 + 30 + 5, 5 + 48 + 30 + 5));
+        assert_eq!(
+            (chain.least().as_secs(), chain.most().as_secs()),
+            (5 + 33 + 30 + 5, 5 + 48 + 30 + 5)
+        );
     }
 
     #[test]

@@ -22,7 +22,9 @@ fn main() -> ExitCode {
         [kind, reports] if kind == "--kind" => of_kind(Path::new(reports)),
         [failover, reports] if failover == "--failover" => failovers::tables(Path::new(reports)),
         _ => {
-            eprintln!("usage: bench [--kind | --failover] DIRECTORY (ci/bench/run, kind or failover makes it)");
+            eprintln!(
+                "usage: bench [--kind | --failover] DIRECTORY (ci/bench/run, kind or failover makes it)"
+            );
             return ExitCode::from(2);
         }
     };
@@ -43,16 +45,28 @@ fn tables(reports: &Path) -> Result<String> {
     let persistence = Report::read(&reports.join("persistence.json"))?;
     let pod = reports.join("pod.txt");
     let pod = fs::read_to_string(&pod).with_context(|| pod.display().to_string())?;
-    Ok([the_whole(&whole), the_persistence_scenario(&persistence), the_start_of_a_pod(&pod), the_scenarios(&whole)].join("\n"))
+    Ok([
+        the_whole(&whole),
+        the_persistence_scenario(&persistence),
+        the_start_of_a_pod(&pod),
+        the_scenarios(&whole),
+    ]
+    .join("\n"))
 }
 
 fn of_kind(reports: &Path) -> Result<String> {
-    let read = |name: &str| fs::read_to_string(reports.join(name)).with_context(|| reports.join(name).display().to_string());
+    let read = |name: &str| {
+        fs::read_to_string(reports.join(name))
+            .with_context(|| reports.join(name).display().to_string())
+    };
     let (mut text, mut times) = (String::new(), Vec::new());
     for lane in ["local", "kind"] {
         let took: f64 = read(&format!("{lane}.seconds"))?.trim().parse()?;
         let reason = Report::read(&reports.join(format!("{lane}.json")))?.reason;
-        text += &format!("{lane}: {took} s ({reason})\n{}\n", processes::table(&read(&format!("{lane}.processes"))?));
+        text += &format!(
+            "{lane}: {took} s ({reason})\n{}\n",
+            processes::table(&read(&format!("{lane}.processes"))?)
+        );
         times.push(took);
     }
     text += &format!("kind takes {:.1} times as long as local; budget 6\n\n", times[1] / times[0]);
@@ -66,7 +80,9 @@ fn the_whole(report: &Report) -> String {
         seconds(report.took)
     );
     let chains = report.scenarios.iter().map(|scenario| (chain::of(scenario), scenario));
-    let Some((chain, scenario)) = chains.max_by_key(|(chain, _)| chain.least()) else { return text };
+    let Some((chain, scenario)) = chains.max_by_key(|(chain, _)| chain.least()) else {
+        return text;
+    };
     text += &format!(
         "  longest chain that the fields impose, at least {:>6}, at most {} by the phase of its probes\n",
         seconds(chain.least()),
@@ -74,15 +90,20 @@ fn the_whole(report: &Report) -> String {
     );
     text += &format!("    {} {}\n", scenario.guarantee, scenario.name);
     for wait in &chain.waits {
-        text += &format!("    {:>6}..{:<6} {}\n", seconds(wait.least), seconds(wait.most), wait.why);
+        text +=
+            &format!("    {:>6}..{:<6} {}\n", seconds(wait.least), seconds(wait.most), wait.why);
     }
     let beyond = report.took.saturating_sub(chain.least());
-    text += &format!("  beyond the least of it                       {:>8}   budget 60 s\n", seconds(beyond));
+    text += &format!(
+        "  beyond the least of it                       {:>8}   budget 60 s\n",
+        seconds(beyond)
+    );
     text
 }
 
 fn the_persistence_scenario(report: &Report) -> String {
-    let runs: Vec<&Scenario> = report.scenarios.iter().filter(|scenario| scenario.name == PERSISTENCE).collect();
+    let runs: Vec<&Scenario> =
+        report.scenarios.iter().filter(|scenario| scenario.name == PERSISTENCE).collect();
     let passed = runs.iter().filter(|run| run.outcome == "passed").count();
     let mut text = format!("{PERSISTENCE}, alone, {} times, {passed} passed\n", runs.len());
     text += &row("in all, budget 300 ms", runs.iter().map(|run| run.took).collect());
@@ -96,28 +117,44 @@ fn the_persistence_scenario(report: &Report) -> String {
     for (step, times) in steps {
         text += &row(&format!("  {step}"), times);
     }
-    let rest = runs.iter().map(|run| run.took.saturating_sub(run.steps.iter().map(|(_, took)| *took).sum())).collect();
+    let rest = runs
+        .iter()
+        .map(|run| run.took.saturating_sub(run.steps.iter().map(|(_, took)| *took).sum()))
+        .collect();
     text += &row("  before and after: evidence, the cluster's end", rest);
     text
 }
 
 fn row(what: &str, mut times: Vec<Duration>) -> String {
     times.sort();
-    let at = |percent: usize| times.get((times.len() * percent / 100).min(times.len().saturating_sub(1))).copied().unwrap_or_default();
+    let at = |percent: usize| {
+        times
+            .get((times.len() * percent / 100).min(times.len().saturating_sub(1)))
+            .copied()
+            .unwrap_or_default()
+    };
     let ms = |time: Duration| format!("{:.1} ms", time.as_secs_f64() * 1000.0);
     format!("  {what:<56} p50 {:>9}  p95 {:>9}  worst {:>9}\n", ms(at(50)), ms(at(95)), ms(at(100)))
 }
 
 /// The runtime's own measures, and the difference between a Redis in a pod and a bare one.
 fn the_start_of_a_pod(measured: &str) -> String {
-    let lines: BTreeMap<&str, &str> =
-        measured.lines().filter_map(|line| line.trim().split_once(" p50 ")).map(|(what, times)| (what.trim(), times)).collect();
-    let median = |what: &str| lines.get(what).and_then(|times| report::duration(times.split_whitespace().next()?));
+    let lines: BTreeMap<&str, &str> = measured
+        .lines()
+        .filter_map(|line| line.trim().split_once(" p50 "))
+        .map(|(what, times)| (what.trim(), times))
+        .collect();
+    let median = |what: &str| {
+        lines.get(what).and_then(|times| report::duration(times.split_whitespace().next()?))
+    };
     let mut text = "a pod's start\n".to_owned();
     for (what, times) in &lines {
         text += &format!("  {what:<56} p50 {times}\n");
     }
-    if let (Some(bare), Some(pod)) = (median("bare Redis, start to PONG"), median("Redis in a new pod, start to PONG from the node")) {
+    if let (Some(bare), Some(pod)) = (
+        median("bare Redis, start to PONG"),
+        median("Redis in a new pod, start to PONG from the node"),
+    ) {
         let over = pod.saturating_sub(bare);
         text += &format!("  {:<56} p50 {over:.1?}   budget 60 ms\n", "over the bare process");
     }
@@ -127,7 +164,9 @@ fn the_start_of_a_pod(measured: &str) -> String {
 fn the_scenarios(report: &Report) -> String {
     let mut scenarios: Vec<&Scenario> = report.scenarios.iter().collect();
     scenarios.sort_by_key(|scenario| std::cmp::Reverse(scenario.took));
-    let mut text = "every scenario, imposed: at least, by its manifests' fields; and its slowest steps\n".to_owned();
+    let mut text =
+        "every scenario, imposed: at least, by its manifests' fields; and its slowest steps\n"
+            .to_owned();
     for scenario in scenarios {
         text += &format!(
             "  {:>8}  imposed {:>6}  {:<8} {} ({})\n",
@@ -139,7 +178,9 @@ fn the_scenarios(report: &Report) -> String {
         );
         let mut steps: Vec<_> = scenario.steps.iter().collect();
         steps.sort_by_key(|(_, took)| std::cmp::Reverse(*took));
-        for (step, took) in steps.into_iter().take(SLOWEST).filter(|(_, took)| *took > Duration::from_millis(20)) {
+        for (step, took) in
+            steps.into_iter().take(SLOWEST).filter(|(_, took)| *took > Duration::from_millis(20))
+        {
             text += &format!("  {:>19}  {step}\n", seconds(*took));
         }
     }

@@ -27,18 +27,25 @@ fn of(scenario: &Scenario) -> Option<Way> {
 
 fn way(pod: &Value) -> Option<Way> {
     let statuses = json::list(pod, "/status/containerStatuses");
-    let container = statuses.iter().find(|status| json::text(status, "/image").contains("redis:"))?;
+    let container =
+        statuses.iter().find(|status| json::text(status, "/image").contains("redis:"))?;
     if container["restartCount"] != 0 {
         return None;
     }
     let since = |kind: &str| {
-        let condition = json::condition(pod, kind).filter(|condition| condition["status"] == "True")?;
+        let condition =
+            json::condition(pod, kind).filter(|condition| condition["status"] == "True")?;
         moment(&condition["lastTransitionTime"])
     };
-    let (created, scheduled) = (moment(&pod["metadata"]["creationTimestamp"])?, since("PodScheduled")?);
+    let (created, scheduled) =
+        (moment(&pod["metadata"]["creationTimestamp"])?, since("PodScheduled")?);
     let (started, ready) = (moment(&container["state"]["running"]["startedAt"])?, since("Ready")?);
     let between = |from: SystemTime, to: SystemTime| to.duration_since(from).unwrap_or_default();
-    Some(Way { scheduled: between(created, scheduled), started: between(scheduled, started), ready: between(started, ready) })
+    Some(Way {
+        scheduled: between(created, scheduled),
+        started: between(scheduled, started),
+        ready: between(started, ready),
+    })
 }
 
 fn moment(value: &Value) -> Option<SystemTime> {
@@ -47,14 +54,20 @@ fn moment(value: &Value) -> Option<SystemTime> {
 
 /// The table of all scenarios that ran a pod.
 pub(crate) fn table(scenarios: &[Scenario]) -> String {
-    let mut text =
-        format!("every scenario, and the way of its last Redis pod: {:>9} {:>9} {:>9} {:>9}\n", "in all", "scheduled", "started", "ready");
-    let mut rows: Vec<(&Scenario, Option<Way>)> = scenarios.iter().map(|scenario| (scenario, of(scenario))).collect();
+    let mut text = format!(
+        "every scenario, and the way of its last Redis pod: {:>9} {:>9} {:>9} {:>9}\n",
+        "in all", "scheduled", "started", "ready"
+    );
+    let mut rows: Vec<(&Scenario, Option<Way>)> =
+        scenarios.iter().map(|scenario| (scenario, of(scenario))).collect();
     rows.sort_by_key(|(scenario, _)| std::cmp::Reverse(scenario.took));
     for (scenario, way) in rows {
-        let name: String = format!("{} {}", scenario.guarantee, scenario.name).chars().take(48).collect();
+        let name: String =
+            format!("{} {}", scenario.guarantee, scenario.name).chars().take(48).collect();
         let took = seconds(scenario.took);
-        let part = |part: fn(&Way) -> Duration| way.as_ref().map_or("-".to_owned(), |way| format!("{} s", part(way).as_secs()));
+        let part = |part: fn(&Way) -> Duration| {
+            way.as_ref().map_or("-".to_owned(), |way| format!("{} s", part(way).as_secs()))
+        };
         text += &format!(
             "  {name:<50} {took:>9} {:>9} {:>9} {:>9}\n",
             part(|way| way.scheduled),
@@ -83,7 +96,10 @@ mod tests {
             },
         });
         let seconds = Duration::from_secs;
-        assert_eq!(way(&pod), Some(Way { scheduled: seconds(6), started: seconds(2), ready: seconds(11) }));
+        assert_eq!(
+            way(&pod),
+            Some(Way { scheduled: seconds(6), started: seconds(2), ready: seconds(11) })
+        );
         let mut restarted = pod;
         restarted["status"]["containerStatuses"][0]["restartCount"] = 1.into();
         assert_eq!(way(&restarted), None);

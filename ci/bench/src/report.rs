@@ -31,9 +31,14 @@ pub(crate) struct Scenario {
 impl Report {
     pub(crate) fn read(path: &Path) -> Result<Self> {
         let text = fs::read(path).with_context(|| path.display().to_string())?;
-        let report: Value = serde_json::from_slice(&text).with_context(|| path.display().to_string())?;
-        let guarantees = report["guarantees"].as_array().with_context(|| format!("{} is no report of verify", path.display()))?;
-        let scenarios = guarantees.iter().flat_map(|guarantee| guarantee["scenarios"].as_array().into_iter().flatten());
+        let report: Value =
+            serde_json::from_slice(&text).with_context(|| path.display().to_string())?;
+        let guarantees = report["guarantees"]
+            .as_array()
+            .with_context(|| format!("{} is no report of verify", path.display()))?;
+        let scenarios = guarantees
+            .iter()
+            .flat_map(|guarantee| guarantee["scenarios"].as_array().into_iter().flatten());
         Ok(Self {
             took: milliseconds(&report["run"]["took_ms"]),
             reason: text_of(&report["exit"]["reason"]),
@@ -50,9 +55,12 @@ impl Scenario {
             name: text_of(&scenario["scenario"]),
             outcome: text_of(&scenario["outcome"]),
             took: milliseconds(&scenario["took_ms"]),
-            steps: steps.map(|step| (text_of(&step["text"]), milliseconds(&step["took_ms"]))).collect(),
+            steps: steps
+                .map(|step| (text_of(&step["text"]), milliseconds(&step["took_ms"])))
+                .collect(),
             evidence: scenario["evidence"].as_str().map(PathBuf::from),
-            history: Option::<History>::deserialize(&scenario["history"]).context("a history that this version does not read")?,
+            history: Option::<History>::deserialize(&scenario["history"])
+                .context("a history that this version does not read")?,
         })
     }
 }

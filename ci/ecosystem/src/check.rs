@@ -33,7 +33,8 @@ pub(crate) fn run(arguments: &Arguments, repositories: &[Repository]) -> Result<
         eprintln!("checking {}", repository.name);
         found.extend(rows(arguments, repository).with_context(|| repository.name.clone())?);
     }
-    let (before, mut all): (Vec<Row>, Vec<Row>) = known.into_iter().partition(|row| arguments.chooses(&row.repository));
+    let (before, mut all): (Vec<Row>, Vec<Row>) =
+        known.into_iter().partition(|row| arguments.chooses(&row.repository));
     let difference = snapshot::compare(before, &mut found);
     let totals = Totals::of(&found).to_string();
     all.append(&mut found);
@@ -46,19 +47,31 @@ pub(crate) fn run(arguments: &Arguments, repositories: &[Repository]) -> Result<
 
 /// The exit code and the findings.
 fn rows(arguments: &Arguments, repository: &Repository) -> Result<Vec<Row>> {
-    let (code, report) = program::run(&arguments.program, &["check", "."], &repository.checkout(&arguments.checkouts)?)?;
-    let row = |entry| Row { repository: repository.name.clone(), entry, label: Label::Unlabelled, reason: String::new() };
+    let (code, report) = program::run(
+        &arguments.program,
+        &["check", "."],
+        &repository.checkout(&arguments.checkouts)?,
+    )?;
+    let row = |entry| Row {
+        repository: repository.name.clone(),
+        entry,
+        label: Label::Unlabelled,
+        reason: String::new(),
+    };
     Ok(entries(code, &report)?.into_iter().map(row).collect())
 }
 
 fn entries(code: i32, report: &[u8]) -> Result<Vec<Entry>> {
     let mut entries = vec![Entry::Exit(code)];
     if WITH_REPORT.contains(&code) {
-        let report: Report = serde_json::from_slice(report).context("the report of `check` cannot be read")?;
-        entries.extend(report.findings.into_iter().map(|Finding { id, severity, file, line }| Entry::Finding {
-            severity,
-            rule: id,
-            place: format!("{}:{}", file.unwrap_or_default(), line.unwrap_or_default()),
+        let report: Report =
+            serde_json::from_slice(report).context("the report of `check` cannot be read")?;
+        entries.extend(report.findings.into_iter().map(|Finding { id, severity, file, line }| {
+            Entry::Finding {
+                severity,
+                rule: id,
+                place: format!("{}:{}", file.unwrap_or_default(), line.unwrap_or_default()),
+            }
         }));
     }
     Ok(entries)
@@ -71,7 +84,11 @@ mod tests {
     #[test]
     fn only_a_crash_may_come_without_a_report() -> Result<()> {
         let report = br#"{"findings": [{"id": "no-master", "severity": "error", "file": "a.yaml", "line": 3}], "hints": [{}]}"#;
-        let finding = Entry::Finding { severity: Severity::Error, rule: "no-master".into(), place: "a.yaml:3".into() };
+        let finding = Entry::Finding {
+            severity: Severity::Error,
+            rule: "no-master".into(),
+            place: "a.yaml:3".into(),
+        };
         assert_eq!(entries(1, report)?, [Entry::Exit(1), finding]);
         assert_eq!(entries(70, b"")?, [Entry::Exit(70)]);
         assert!(entries(0, b"").is_err());

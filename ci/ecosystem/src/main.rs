@@ -19,7 +19,10 @@ use std::{
 
 /// Run `check .` in public repositories and `gate` on their commits, and print the difference from the snapshots.
 #[derive(Parser)]
-#[command(bin_name = "ci/ecosystem/run", after_help = "Exits with 1 for a difference or a missed goal, and with 3 if it cannot run.")]
+#[command(
+    bin_name = "ci/ecosystem/run",
+    after_help = "Exits with 1 for a difference or a missed goal, and with 3 if it cannot run."
+)]
 struct Arguments {
     /// Repositories of the list. Default: all.
     #[arg(value_name = "OWNER/NAME")]
@@ -81,7 +84,11 @@ fn run(arguments: &Arguments) -> Result<bool> {
     let list = arguments.data.join("repositories.tsv");
     let repositories = table::read(&list, Repository::parse)?;
     for name in &arguments.only {
-        ensure!(repositories.iter().any(|listed| listed.name == *name), "{name} is not in {}; add it with a commit", list.display());
+        ensure!(
+            repositories.iter().any(|listed| listed.name == *name),
+            "{name} is not in {}; add it with a commit",
+            list.display()
+        );
     }
     let mut passes = true;
     for command in &arguments.command {
@@ -89,8 +96,10 @@ fn run(arguments: &Arguments) -> Result<bool> {
             Command::Check => check::run(arguments, &repositories)?,
             Command::Gate => replay::run(arguments)?,
         };
-        let goals: String = missed_goals.iter().flat_map(|goal| ["missed goal: ", *goal, "\n"]).collect();
-        write!(io::stdout(), "{difference}{totals}{goals}").context("standard output cannot be written")?;
+        let goals: String =
+            missed_goals.iter().flat_map(|goal| ["missed goal: ", *goal, "\n"]).collect();
+        write!(io::stdout(), "{difference}{totals}{goals}")
+            .context("standard output cannot be written")?;
         passes &= missed_goals.is_empty() && (arguments.update || difference.is_empty());
     }
     Ok(passes)
@@ -110,11 +119,20 @@ mod tests {
         let listed = table::read(&data.join("repositories.tsv"), Repository::parse)?;
         let mut listed: Vec<&String> = listed.iter().map(|repository| &repository.name).collect();
         listed.sort();
-        assert_eq!(rows.iter().filter(|row| matches!(row.entry, Entry::Exit(_))).map(|row| &row.repository).collect::<Vec<_>>(), listed);
+        assert_eq!(
+            rows.iter()
+                .filter(|row| matches!(row.entry, Entry::Exit(_)))
+                .map(|row| &row.repository)
+                .collect::<Vec<_>>(),
+            listed
+        );
         let totals = Totals::of(&rows);
         assert_eq!(totals.missed_goals(), [""; 0]);
         let page = fs::read_to_string(data.join("../../docs/reference/accuracy.md"))?;
-        assert!(page.contains(&totals.to_string()), "docs/reference/accuracy.md must show these totals:\n{totals}");
+        assert!(
+            page.contains(&totals.to_string()),
+            "docs/reference/accuracy.md must show these totals:\n{totals}"
+        );
         Ok(())
     }
 }

@@ -23,10 +23,23 @@ pub(crate) fn run(program: &Path, arguments: &[&str], checkout: &Path) -> Result
     command.args((home.path().metadata()?.uid() != 0).then_some("--map-current-user"));
     command.args(["--net", "timeout", TIMEOUT]).arg(program);
     command.args(arguments).args(["--format=json", "--config"]).arg(config).current_dir(checkout);
-    command.env_clear().env("PATH", env::var_os("PATH").unwrap_or_default()).env("HOME", home.path());
-    let output = command.env("REDIS_CONFORMANCE_WITHOUT_REGISTRY", "1").output().context("unshare does not start; install util-linux")?;
+    command
+        .env_clear()
+        .env("PATH", env::var_os("PATH").unwrap_or_default())
+        .env("HOME", home.path());
+    let output = command
+        .env("REDIS_CONFORMANCE_WITHOUT_REGISTRY", "1")
+        .output()
+        .context("unshare does not start; install util-linux")?;
     let errors = String::from_utf8_lossy(&output.stderr);
-    ensure!(!errors.starts_with("unshare:"), "{}; `redis-conformance doctor` says how to allow namespaces", errors.trim());
+    ensure!(
+        !errors.starts_with("unshare:"),
+        "{}; `redis-conformance doctor` says how to allow namespaces",
+        errors.trim()
+    );
     eprint!("{errors}");
-    Ok((output.status.code().unwrap_or_else(|| 128 + output.status.signal().unwrap_or_default()), output.stdout))
+    Ok((
+        output.status.code().unwrap_or_else(|| 128 + output.status.signal().unwrap_or_default()),
+        output.stdout,
+    ))
 }

@@ -16,13 +16,21 @@ pub(crate) struct Repository {
 
 impl Repository {
     pub(crate) fn parse(columns: &[&str]) -> Result<Self> {
-        let &[name, commit, _contents] = columns else { bail!("write OWNER/NAME, a commit and the contents, separated by tabs") };
+        let &[name, commit, _contents] = columns else {
+            bail!("write OWNER/NAME, a commit and the contents, separated by tabs")
+        };
         Self::new(name, commit)
     }
 
     pub(crate) fn new(name: &str, commit: &str) -> Result<Self> {
-        ensure!(name.split('/').map(|part| part.trim_matches('.').is_empty()).eq([false; 2]), "write {name} as OWNER/NAME");
-        ensure!(commit.len() == 40 && commit.bytes().all(|byte| byte.is_ascii_hexdigit()), "write all 40 digits of the commit {commit}");
+        ensure!(
+            name.split('/').map(|part| part.trim_matches('.').is_empty()).eq([false; 2]),
+            "write {name} as OWNER/NAME"
+        );
+        ensure!(
+            commit.len() == 40 && commit.bytes().all(|byte| byte.is_ascii_hexdigit()),
+            "write all 40 digits of the commit {commit}"
+        );
         Ok(Self { name: name.into(), commit: commit.into() })
     }
 
@@ -35,7 +43,10 @@ impl Repository {
     pub(crate) fn clone_with_parent(&self, checkouts: &Path, scratch: &Path) -> Result<PathBuf> {
         let checkout = std::path::absolute(checkouts.join(&self.name))?;
         let has_parent = git(&checkout, &["cat-file", "-e", &format!("{}^", self.commit)]).is_ok();
-        self.checkout_from(&if has_parent { checkout.display().to_string() } else { self.url() }, scratch)
+        self.checkout_from(
+            &if has_parent { checkout.display().to_string() } else { self.url() },
+            scratch,
+        )
     }
 
     fn url(&self) -> String {
@@ -45,10 +56,16 @@ impl Repository {
     fn checkout_from(&self, url: &str, checkouts: &Path) -> Result<PathBuf> {
         let folder = checkouts.join(&self.name);
         if !folder.exists() {
-            self.clone_to(url, &folder).with_context(|| format!("it cannot be cloned to {}", folder.display()))?;
+            self.clone_to(url, &folder)
+                .with_context(|| format!("it cannot be cloned to {}", folder.display()))?;
         }
         let head = git(&folder, &["rev-parse", "HEAD"])?;
-        ensure!(head == self.commit, "{} is at {head}; check out {}, or remove the folder", folder.display(), self.commit);
+        ensure!(
+            head == self.commit,
+            "{} is at {head}; check out {}, or remove the folder",
+            folder.display(),
+            self.commit
+        );
         Ok(folder)
     }
 
@@ -74,8 +91,19 @@ impl fmt::Display for Repository {
 
 fn git(folder: &Path, arguments: &[&str]) -> Result<String> {
     let variables = [("GIT_TERMINAL_PROMPT", "0"), ("GIT_LFS_SKIP_SMUDGE", "1")];
-    let output = Command::new("git").arg("-C").arg(folder).args(arguments).envs(variables).output().context("git does not start")?;
-    ensure!(output.status.success(), "git {}: {}", arguments.join(" "), String::from_utf8_lossy(&output.stderr).trim());
+    let output = Command::new("git")
+        .arg("-C")
+        .arg(folder)
+        .args(arguments)
+        .envs(variables)
+        .output()
+        .context("git does not start")?;
+    ensure!(
+        output.status.success(),
+        "git {}: {}",
+        arguments.join(" "),
+        String::from_utf8_lossy(&output.stderr).trim()
+    );
     Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
 }
 
@@ -84,7 +112,20 @@ mod tests {
     use super::*;
 
     fn commit(origin: &Path) -> Result<Repository> {
-        git(origin, &["-c", "user.name=a", "-c", "user.email=a@example.com", "commit", "--no-gpg-sign", "--allow-empty", "-m", "a"])?;
+        git(
+            origin,
+            &[
+                "-c",
+                "user.name=a",
+                "-c",
+                "user.email=a@example.com",
+                "commit",
+                "--no-gpg-sign",
+                "--allow-empty",
+                "-m",
+                "a",
+            ],
+        )?;
         Repository::parse(&["team/shop", &git(origin, &["rev-parse", "HEAD"])?, "Compose"])
     }
 
@@ -96,8 +137,16 @@ mod tests {
         let url = format!("file://{}", origin.path().display());
         let missing = format!("{url}/missing");
         assert!(old.checkout_from(&missing, checkouts.path()).is_err());
-        assert_eq!(old.checkout_from(&url, checkouts.path())?, old.checkout_from(&missing, checkouts.path())?);
-        assert!(new.checkout_from(&url, checkouts.path()).unwrap_err().to_string().contains(&format!("is at {}", old.commit)));
+        assert_eq!(
+            old.checkout_from(&url, checkouts.path())?,
+            old.checkout_from(&missing, checkouts.path())?
+        );
+        assert!(
+            new.checkout_from(&url, checkouts.path())
+                .unwrap_err()
+                .to_string()
+                .contains(&format!("is at {}", old.commit))
+        );
         Ok(())
     }
 

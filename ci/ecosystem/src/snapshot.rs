@@ -46,15 +46,30 @@ impl Row {
         match *columns {
             [repository, "exit", code] => {
                 let entry = Entry::Exit(code.parse().context("write the exit code as a number")?);
-                Ok(Self { repository: repository.into(), entry, label: Label::Unlabelled, reason: String::new() })
+                Ok(Self {
+                    repository: repository.into(),
+                    entry,
+                    label: Label::Unlabelled,
+                    reason: String::new(),
+                })
             }
             [repository, severity, rule, place, label, ref reason @ ..] => {
-                let entry = Entry::Finding { severity: serde_json::from_value(severity.into())?, rule: rule.into(), place: place.into() };
-                let (label, reason): (Label, String) = (serde_json::from_value(label.into())?, reason.join(" "));
-                ensure!(label == Label::Unlabelled || !reason.is_empty(), "add a tab and the reason for the label");
+                let entry = Entry::Finding {
+                    severity: serde_json::from_value(severity.into())?,
+                    rule: rule.into(),
+                    place: place.into(),
+                };
+                let (label, reason): (Label, String) =
+                    (serde_json::from_value(label.into())?, reason.join(" "));
+                ensure!(
+                    label == Label::Unlabelled || !reason.is_empty(),
+                    "add a tab and the reason for the label"
+                );
                 Ok(Self { repository: repository.into(), entry, label, reason })
             }
-            _ => bail!("write repository, severity, rule, place, label and reason, separated by tabs"),
+            _ => bail!(
+                "write repository, severity, rule, place, label and reason, separated by tabs"
+            ),
         }
     }
 }
@@ -82,14 +97,19 @@ pub(crate) fn text(rows: &[Row]) -> String {
 pub(crate) fn compare(mut before: Vec<Row>, after: &mut [Row]) -> String {
     let mut changes = Vec::new();
     for row in after {
-        match before.iter().position(|old| old.repository == row.repository && old.entry == row.entry) {
+        match before
+            .iter()
+            .position(|old| old.repository == row.repository && old.entry == row.entry)
+        {
             Some(index) => *row = before.remove(index),
             None => changes.push((row.clone(), "+ ")),
         }
     }
     changes.extend(before.into_iter().map(|row| (row, "- ")));
     changes.sort();
-    changes.into_iter().fold(String::new(), |text, (row, sign)| text + sign + &row.to_string() + "\n")
+    changes
+        .into_iter()
+        .fold(String::new(), |text, (row, sign)| text + sign + &row.to_string() + "\n")
 }
 
 #[cfg(test)]
@@ -106,8 +126,14 @@ pub(crate) mod tests {
 
     #[test]
     fn a_label_stays_with_one_unchanged_finding() {
-        let before = rows(&["a exit 0", "a warning x f:1 useful jobs", "a warning y f:2 noise cache"]);
-        let mut after = rows(&["a exit 1", "a warning x f:1 unlabelled", "a warning x f:1 unlabelled", "a error y f:2 unlabelled"]);
+        let before =
+            rows(&["a exit 0", "a warning x f:1 useful jobs", "a warning y f:2 noise cache"]);
+        let mut after = rows(&[
+            "a exit 1",
+            "a warning x f:1 unlabelled",
+            "a warning x f:1 unlabelled",
+            "a error y f:2 unlabelled",
+        ]);
         let difference = compare(before.clone(), &mut after).replace('\t', " ");
         assert_eq!(
             difference,
@@ -118,7 +144,10 @@ pub(crate) mod tests {
     }
 
     #[rstest::rstest]
-    #[case("a\twarning\tx\tf:1\tgood\tjobs", ":3: unknown variant `good`, expected one of `useful`")]
+    #[case(
+        "a\twarning\tx\tf:1\tgood\tjobs",
+        ":3: unknown variant `good`, expected one of `useful`"
+    )]
     #[case("a\twarning\tx\tf:1\tuseful", ":3: add a tab and the reason")]
     #[case("a exit 0", ":3: write repository, severity")]
     fn a_bad_row_is_named_by_its_line(#[case] line: &str, #[case] expected: &str) {

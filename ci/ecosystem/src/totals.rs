@@ -34,7 +34,8 @@ impl Totals {
 
     /// How many errors and warnings are noise, and how many there are.
     fn noise(&self) -> (usize, usize) {
-        let noise = self.count(|severity, label| severity != Severity::Untested && label == Label::Noise);
+        let noise =
+            self.count(|severity, label| severity != Severity::Untested && label == Label::Noise);
         (noise, self.count(|severity, _| severity != Severity::Untested))
     }
 
@@ -44,7 +45,10 @@ impl Totals {
             (self.crashes == 0, "no crash"),
             (self.count(|_, label| label == Label::False) == 0, "no false finding"),
             (noise * 5 <= all, "at most a fifth of errors and warnings are noise"),
-            (self.count(|_, label| label == Label::Unlabelled) == 0, "every finding has a label in snapshot.tsv"),
+            (
+                self.count(|_, label| label == Label::Unlabelled) == 0,
+                "every finding has a label in snapshot.tsv",
+            ),
         ];
         goals.into_iter().filter(|(is_met, _)| !is_met).map(|(_, goal)| goal).collect()
     }
@@ -53,13 +57,22 @@ impl Totals {
 impl fmt::Display for Totals {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(out, "model-labelled  useful  noise  false  unlabelled")?;
-        for (name, row) in [("errors", Severity::Error), ("warnings", Severity::Warning), ("not tested", Severity::Untested)] {
-            let [useful, noise, wrong, unlabelled] = [Label::Useful, Label::Noise, Label::False, Label::Unlabelled]
-                .map(|column| self.count(|severity, label| severity == row && label == column));
+        for (name, row) in [
+            ("errors", Severity::Error),
+            ("warnings", Severity::Warning),
+            ("not tested", Severity::Untested),
+        ] {
+            let [useful, noise, wrong, unlabelled] =
+                [Label::Useful, Label::Noise, Label::False, Label::Unlabelled]
+                    .map(|column| self.count(|severity, label| severity == row && label == column));
             writeln!(out, "{name:14}{useful:8}{noise:7}{wrong:7}{unlabelled:12}")?;
         }
         let (noise, all) = self.noise();
-        writeln!(out, "repositories: {}, crashes: {}, noise: {noise} of {all} errors and warnings", self.repositories, self.crashes)
+        writeln!(
+            out,
+            "repositories: {}, crashes: {}, noise: {noise} of {all} errors and warnings",
+            self.repositories, self.crashes
+        )
     }
 }
 
@@ -77,7 +90,8 @@ mod tests {
     #[case("a warning x f:1 unlabelled", Some("every finding has a label in snapshot.tsv"))]
     fn one_more_row_may_miss_a_goal(#[case] row: &str, #[case] missed: Option<&str>) {
         let useful = "a warning x f:1 useful why";
-        let totals = Totals::of(&rows(&[useful, useful, useful, useful, "a warning x f:1 noise why", row]));
+        let totals =
+            Totals::of(&rows(&[useful, useful, useful, useful, "a warning x f:1 noise why", row]));
         assert_eq!(totals.missed_goals(), Vec::from_iter(missed));
     }
 }

@@ -49,10 +49,16 @@ pub(crate) enum Judgement<'a> {
 }
 
 impl<'a> Pair<'a> {
-    fn of(part: Part, local: Option<&'a Entry>, kind: Option<&'a Entry>, reasons: &'a [Reason]) -> Self {
+    fn of(
+        part: Part,
+        local: Option<&'a Entry>,
+        kind: Option<&'a Entry>,
+        reasons: &'a [Reason],
+    ) -> Self {
         let mut pair = Self { part, local, kind, judgement: Judgement::Same };
         let [here, there] = pair.outcomes();
-        let lacking = |entry: Option<&'a Entry>| entry.map_or("", |entry| entry.capability.as_str());
+        let lacking =
+            |entry: Option<&'a Entry>| entry.map_or("", |entry| entry.capability.as_str());
         pair.judgement = if here == there && here != Outcome::Broken {
             Judgement::Same
         } else if here.is_unable() && there.proves() {
@@ -81,7 +87,8 @@ impl<'a> Pair<'a> {
     /// The steps by which the mutant was killed here and there, where both were and by different ones.
     pub(crate) fn killers(&self) -> Option<[&'a str; 2]> {
         let (local, kind) = (self.local?, self.kind?);
-        (self.outcomes() == [Outcome::Killed; 2] && local.step != kind.step).then_some([&local.step, &kind.step])
+        (self.outcomes() == [Outcome::Killed; 2] && local.step != kind.step)
+            .then_some([&local.step, &kind.step])
     }
 
     fn either(&self) -> Option<&'a Entry> {
@@ -89,7 +96,9 @@ impl<'a> Pair<'a> {
     }
 
     fn is_named_by(&self, reason: &Reason) -> bool {
-        reason.part == self.part && reason.guarantee == self.guarantee() && reason.name == self.name()
+        reason.part == self.part
+            && reason.guarantee == self.guarantee()
+            && reason.name == self.name()
     }
 
     fn is_explained_by(&self, reason: &Reason) -> bool {
@@ -111,16 +120,34 @@ impl<'a> Comparison<'a> {
                 part == kind.part && local.target == Target::Local && kind.target != Target::Local,
                 "these are no two reports of the same on local and elsewhere"
             );
-            ensure!(!local.entries.is_empty() || !kind.entries.is_empty(), "neither report has {part}");
+            ensure!(
+                !local.entries.is_empty() || !kind.entries.is_empty(),
+                "neither report has {part}"
+            );
             parts.push(part);
-            let of_kind = |wanted: &Entry| kind.entries.iter().find(|entry| entry.is_same_as(wanted));
-            pairs.extend(local.entries.iter().map(|entry| Pair::of(part, Some(entry), of_kind(entry), reasons)));
-            let only_kinds = kind.entries.iter().filter(|entry| !local.entries.iter().any(|known| known.is_same_as(entry)));
+            let of_kind =
+                |wanted: &Entry| kind.entries.iter().find(|entry| entry.is_same_as(wanted));
+            pairs.extend(
+                local
+                    .entries
+                    .iter()
+                    .map(|entry| Pair::of(part, Some(entry), of_kind(entry), reasons)),
+            );
+            let only_kinds = kind
+                .entries
+                .iter()
+                .filter(|entry| !local.entries.iter().any(|known| known.is_same_as(entry)));
             pairs.extend(only_kinds.map(|entry| Pair::of(part, None, Some(entry), reasons)));
         }
-        let is_used =
-            |reason: &Reason| pairs.iter().any(|pair| matches!(pair.judgement, Judgement::Differs(_)) && pair.is_explained_by(reason));
-        let stale = reasons.iter().filter(|reason| parts.contains(&reason.part) && !is_used(reason)).collect();
+        let is_used = |reason: &Reason| {
+            pairs.iter().any(|pair| {
+                matches!(pair.judgement, Judgement::Differs(_)) && pair.is_explained_by(reason)
+            })
+        };
+        let stale = reasons
+            .iter()
+            .filter(|reason| parts.contains(&reason.part) && !is_used(reason))
+            .collect();
         Ok(Self { parts, pairs, stale })
     }
 
@@ -160,7 +187,9 @@ impl<'a> Comparison<'a> {
 
     /// Whether parity is shown: whatever differs is explained, every explanation is needed, and local is able enough.
     pub(crate) fn holds(&self) -> bool {
-        self.unexplained() == 0 && self.stale.is_empty() && self.only_there().count() <= ONLY_THERE_AT_MOST
+        self.unexplained() == 0
+            && self.stale.is_empty()
+            && self.only_there().count() <= ONLY_THERE_AT_MOST
     }
 }
 
@@ -169,19 +198,27 @@ mod tests {
     use super::*;
     use crate::{
         reasons,
-        report::tests::{broken, failed, killed, mutated, passed, undecided, unsupported, verified},
+        report::tests::{
+            broken, failed, killed, mutated, passed, undecided, unsupported, verified,
+        },
     };
     use rstest::rstest;
     use serde_json::{Value, json};
 
     fn scenarios(local: &[(&str, Value)], kind: &[(&str, Value)]) -> [Report; 2] {
-        let report = |target: Target, scenarios| Report::of(&verified(&target.to_string(), scenarios), Part::Scenarios, target);
-        [report(Target::Local, local), report(Target::Kind, kind)].map(|report| report.expect("a report"))
+        let report = |target: Target, scenarios| {
+            Report::of(&verified(&target.to_string(), scenarios), Part::Scenarios, target)
+        };
+        [report(Target::Local, local), report(Target::Kind, kind)]
+            .map(|report| report.expect("a report"))
     }
 
     fn mutants(local: &[(&str, Value)], kind: &[(&str, Value)]) -> [Report; 2] {
-        let report = |target: Target, mutants| Report::of(&mutated(&target.to_string(), mutants), Part::Mutants, target);
-        [report(Target::Local, local), report(Target::Kind, kind)].map(|report| report.expect("a report"))
+        let report = |target: Target, mutants| {
+            Report::of(&mutated(&target.to_string(), mutants), Part::Mutants, target)
+        };
+        [report(Target::Local, local), report(Target::Kind, kind)]
+            .map(|report| report.expect("a report"))
     }
 
     fn all<'a>(names: &[&'a str], outcome: &Value) -> Vec<(&'a str, Value)> {
@@ -228,14 +265,32 @@ mod tests {
         false
     )]
     #[case::only_there(lacks_power(), passed(), NO_REASON, "only there: power-loss", true)]
-    #[case::only_here(passed(), unsupported("root-owned-volumes"), NO_REASON, "only here: root-owned-volumes", true)]
+    #[case::only_here(
+        passed(),
+        unsupported("root-owned-volumes"),
+        NO_REASON,
+        "only here: root-owned-volumes",
+        true
+    )]
     #[case::only_there_but_failed(lacks_power(), failed(), NO_REASON, "unexplained", false)]
     #[case::only_there_but_left_out(lacks_power(), skipped(), NO_REASON, "unexplained", false)]
     #[case::broken_there(passed(), broken(), NO_REASON, "unexplained", false)]
     #[case::broken_where_the_other_cannot(lacks_power(), broken(), NO_REASON, "unexplained", false)]
     #[case::broken_on_both(broken(), broken(), NO_REASON, "unexplained", false)]
-    #[case::broken_on_both_explained(broken(), broken(), "scenario\tA-1\ts\tbroken\tbroken\tRedis 7.0 hangs", "Redis 7.0 hangs", true)]
-    fn scenarios_are_judged(#[case] local: Value, #[case] kind: Value, #[case] reasons: &str, #[case] expected: &str, #[case] holds: bool) {
+    #[case::broken_on_both_explained(
+        broken(),
+        broken(),
+        "scenario\tA-1\ts\tbroken\tbroken\tRedis 7.0 hangs",
+        "Redis 7.0 hangs",
+        true
+    )]
+    fn scenarios_are_judged(
+        #[case] local: Value,
+        #[case] kind: Value,
+        #[case] reasons: &str,
+        #[case] expected: &str,
+        #[case] holds: bool,
+    ) {
         let reports = [scenarios(&[("s", local)], &[("s", kind)])];
         let reasons = reasons::parse(reasons).expect("reasons");
         let comparison = Comparison::of(&reports, &reasons).expect("a comparison");
@@ -252,7 +307,12 @@ mod tests {
     #[case::only_here(killed("Then x"), undecided(), "only here: power-loss", false)]
     #[case::neither_can(undecided(), undecided(), "same", false)]
     #[case::broken(json!({ "fate": "broken", "message": "lost" }), json!({ "fate": "broken", "message": "lost" }), "unexplained", false)]
-    fn mutants_are_judged(#[case] local: Value, #[case] kind: Value, #[case] expected: &str, #[case] at_another_step: bool) {
+    fn mutants_are_judged(
+        #[case] local: Value,
+        #[case] kind: Value,
+        #[case] expected: &str,
+        #[case] at_another_step: bool,
+    ) {
         let reports = [mutants(&[("m", local)], &[("m", kind)])];
         let comparison = Comparison::of(&reports, &[]).expect("a comparison");
         assert_eq!(told(comparison.pairs[0].judgement), expected);
@@ -271,7 +331,10 @@ mod tests {
     ) {
         let reports = [scenarios(&all(local, &passed()), &all(kind, &passed()))];
         let comparison = Comparison::of(&reports, &[]).expect("a comparison");
-        let differing: Vec<_> = comparison.differing().map(|(pair, reason)| (pair.name(), pair.outcomes(), reason)).collect();
+        let differing: Vec<_> = comparison
+            .differing()
+            .map(|(pair, reason)| (pair.name(), pair.outcomes(), reason))
+            .collect();
         assert_eq!(differing, [(name, outcomes, None)]);
         let explained = format!("scenario\tA-1\t{name}\t{}\t{}\tknown", outcomes[0], outcomes[1]);
         let reasons = reasons::parse(&explained).expect("reasons");
@@ -301,7 +364,8 @@ mod tests {
 
     #[test]
     fn reports_of_nothing_are_no_parity() {
-        let error = Comparison::of(&[scenarios(&[], &[])], &[]).map(drop).expect_err("no comparison");
+        let error =
+            Comparison::of(&[scenarios(&[], &[])], &[]).map(drop).expect_err("no comparison");
         assert_eq!(error.to_string(), "neither report has scenarios");
     }
 }

@@ -7,7 +7,8 @@ use std::collections::BTreeMap;
 
 /// The deployment takes the place of the guarantee in each entry.
 pub(crate) fn entries(report: &Value) -> Result<Vec<Entry>> {
-    let deployment = repository(text_of(&report["survival"][0], "system").context("it has tested no Redis")?);
+    let deployment =
+        repository(text_of(&report["survival"][0], "system").context("it has tested no Redis")?);
     let exit = match report["exit"]["code"].as_u64() {
         Some(0) => Outcome::Passed,
         Some(1) => Outcome::Failed,
@@ -22,14 +23,22 @@ pub(crate) fn entries(report: &Value) -> Result<Vec<Entry>> {
         }
     }
     // Two runs in which Redis never got any data have nothing to agree on.
-    if !entries.iter().any(|entry| matches!(entry.outcome, Outcome::Keeps | Outcome::Waits | Outcome::Loses)) {
+    if !entries
+        .iter()
+        .any(|entry| matches!(entry.outcome, Outcome::Keeps | Outcome::Waits | Outcome::Loses))
+    {
         entries[0].outcome = Outcome::Broken;
     }
     let mut findings = BTreeMap::new();
     for finding in report["findings"].as_array().into_iter().flatten() {
-        findings.insert(format!("{} {}", text_of(finding, "severity")?, text_of(finding, "id")?), &finding["text"]);
+        findings.insert(
+            format!("{} {}", text_of(finding, "severity")?, text_of(finding, "id")?),
+            &finding["text"],
+        );
     }
-    entries.extend(findings.into_iter().map(|(name, text)| entry(&deployment, name, Outcome::Found, text)));
+    entries.extend(
+        findings.into_iter().map(|(name, text)| entry(&deployment, name, Outcome::Found, text)),
+    );
     Ok(entries)
 }
 
@@ -78,7 +87,11 @@ mod tests {
     #[case::another_severity((1, "loses", "warning"), (1, "loses", "error"), false)]
     #[case::started_nowhere((1, "never-starts", "error"), (1, "never-starts", "error"), false)]
     #[case::tested_nowhere((4, "not-tried", "untested"), (4, "not-tried", "untested"), false)]
-    fn only_equal_verdicts_show_parity(#[case] local: (u8, &str, &str), #[case] kind: (u8, &str, &str), #[case] holds: bool) {
+    fn only_equal_verdicts_show_parity(
+        #[case] local: (u8, &str, &str),
+        #[case] kind: (u8, &str, &str),
+        #[case] holds: bool,
+    ) {
         let reports = [[report(Target::Local, local), report(Target::Kind, kind)]];
         assert_eq!(Comparison::of(&reports, &[]).expect("compared").holds(), holds);
     }

@@ -39,13 +39,20 @@ fn main() -> ExitCode {
 fn compare(part: Part, folder: &Path, reasons: &Path, page: &Path) -> Result<bool> {
     let text = fs::read_to_string(reasons).with_context(|| reasons.display().to_string())?;
     let reasons = reasons::parse(&text).with_context(|| reasons.display().to_string())?;
-    let against = |other| anyhow::Ok([Report::read(folder, part, Target::Local)?, Report::read(folder, part, other)?]);
+    let against = |other| {
+        anyhow::Ok([Report::read(folder, part, Target::Local)?, Report::read(folder, part, other)?])
+    };
     let reports = [against(Target::Kind)?];
     let comparison = Comparison::of(&reports, &reasons)?;
     // Only scenarios: in Docker the same program runs on the same kind of machine, only in a container.
-    let docker_reports = if part == Part::Scenarios { vec![against(Target::Docker)?] } else { Vec::new() };
+    let docker_reports =
+        if part == Part::Scenarios { vec![against(Target::Docker)?] } else { Vec::new() };
     let docker = Comparison::of(&docker_reports, &[])?;
-    let section = if part == Part::Deployments { page::deployments(&comparison) } else { page::page(&comparison, &docker) };
+    let section = if part == Part::Deployments {
+        page::deployments(&comparison)
+    } else {
+        page::page(&comparison, &docker)
+    };
     fs::write(page, section).with_context(|| page.display().to_string())?;
     let mut lines = page::lines(&comparison, &reports);
     if !docker_reports.is_empty() {

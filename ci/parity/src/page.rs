@@ -20,7 +20,10 @@ pub(crate) fn page(comparison: &Comparison<'_>, docker: &Comparison<'_>) -> Stri
             .chain(docker.differing().map(|differing| (differing, " in Docker")))
             .map(|((pair, reason), place)| difference(pair, reason, place)),
     );
-    let _ = write!(page, "\n### Only there\n\nWhat kind shows and local cannot; at most {ONLY_THERE_AT_MOST} rows.\n\n");
+    let _ = write!(
+        page,
+        "\n### Only there\n\nWhat kind shows and local cannot; at most {ONLY_THERE_AT_MOST} rows.\n\n"
+    );
     page += &table(
         "| guarantee | scenario or mutant | outcome there | what local lacks |\n|---|---|---|---|\n",
         comparison.only_there().map(|(pair, lacking)| one_sided(pair, pair.outcomes()[1], lacking)),
@@ -48,16 +51,19 @@ pub(crate) fn page(comparison: &Comparison<'_>, docker: &Comparison<'_>) -> Stri
 
 /// The section on deployments: what is the same for each, and the differences.
 pub(crate) fn deployments(comparison: &Comparison<'_>) -> String {
-    let same = table("| deployment | the same on both targets |\n|---|---|\n", guarantees(comparison));
+    let same =
+        table("| deployment | the same on both targets |\n|---|---|\n", guarantees(comparison));
     let rows = comparison.differing().map(|(pair, reason)| difference(pair, reason, ""));
-    let differences = table("| deployment | verdict | here | there | reason |\n|---|---|---|---|---|\n", rows);
+    let differences =
+        table("| deployment | verdict | here | there | reason |\n|---|---|---|---|---|\n", rows);
     let legend = "Compared are the exit code (`passed`, `failed`), the fate at each event of `ci/parity/deployments.tsv`, and each finding with its severity (`found`).";
     format!("\n{legend}\n\n{same}\n### Differences\n\n{differences}")
 }
 
 fn difference(pair: &Pair<'_>, reason: Option<&Reason>, place: &str) -> String {
     let [here, there] = pair.outcomes();
-    let reason = reason.map_or("**unexplained**".to_owned(), |reason| reason.words.replace('|', "\\|"));
+    let reason =
+        reason.map_or("**unexplained**".to_owned(), |reason| reason.words.replace('|', "\\|"));
     format!("| {} | {} | {here} | {there}{place} | {reason} |", pair.guarantee(), subject(pair))
 }
 
@@ -89,8 +95,13 @@ fn counts(comparison: &Comparison<'_>, docker: &Comparison<'_>) -> String {
         ("compared", |_| true),
     ];
     let mut text = String::from("| |");
-    let columns =
-        || comparison.parts.iter().map(|part| (comparison, part, "")).chain(docker.parts.iter().map(|part| (docker, part, " in Docker")));
+    let columns = || {
+        comparison
+            .parts
+            .iter()
+            .map(|part| (comparison, part, ""))
+            .chain(docker.parts.iter().map(|part| (docker, part, " in Docker")))
+    };
     for (_, part, place) in columns() {
         let _ = write!(text, " {part}{place} |");
     }
@@ -99,7 +110,11 @@ fn counts(comparison: &Comparison<'_>, docker: &Comparison<'_>) -> String {
     for (standing, is_counted) in standings {
         let _ = write!(text, "\n| {standing} |");
         for (comparison, part, _) in columns() {
-            let count = comparison.pairs.iter().filter(|pair| pair.part == *part && is_counted(&pair.judgement)).count();
+            let count = comparison
+                .pairs
+                .iter()
+                .filter(|pair| pair.part == *part && is_counted(&pair.judgement))
+                .count();
             let _ = write!(text, " {count} |");
         }
     }
@@ -117,10 +132,16 @@ fn guarantees(comparison: &Comparison<'_>) -> impl Iterator<Item = String> {
     }
     ids.retain(|id| comparison.same().any(|pair| pair.guarantee() == *id));
     ids.into_iter().map(|id| {
-        let of = |part| comparison.same().filter(move |pair| pair.part == part && pair.guarantee() == id);
-        let killers = of(Part::Mutants).filter_map(|pair| pair.killers().map(|steps| (pair, steps)));
-        let killers: Vec<String> =
-            killers.map(|(pair, [here, there])| format!("{}: “{}” here, “{}” there", subject(pair), plain(here), plain(there))).collect();
+        let of = |part| {
+            comparison.same().filter(move |pair| pair.part == part && pair.guarantee() == id)
+        };
+        let killers =
+            of(Part::Mutants).filter_map(|pair| pair.killers().map(|steps| (pair, steps)));
+        let killers: Vec<String> = killers
+            .map(|(pair, [here, there])| {
+                format!("{}: “{}” here, “{}” there", subject(pair), plain(here), plain(there))
+            })
+            .collect();
         let cells = comparison.parts.iter().map(|&part| match part {
             Part::Scenarios | Part::Deployments => format!(" {} |", outcomes(of(part))),
             Part::Mutants => format!(" {} | {} |", outcomes(of(part)), killers.join("; ")),
@@ -139,7 +160,11 @@ fn outcomes<'a>(pairs: impl Iterator<Item = &'a Pair<'a>>) -> String {
             None => counts.push((outcome, 1)),
         }
     }
-    counts.into_iter().map(|(outcome, count)| format!("{count} {outcome}")).collect::<Vec<_>>().join(", ")
+    counts
+        .into_iter()
+        .map(|(outcome, count)| format!("{count} {outcome}"))
+        .collect::<Vec<_>>()
+        .join(", ")
 }
 
 /// Text that is no Markdown, as a cell.
@@ -164,9 +189,13 @@ pub(crate) fn lines(comparison: &Comparison<'_>, reports: &[[Report; 2]]) -> Str
         let _ = writeln!(text, "{}: {here} here, {there} there: {reason}", named(pair));
         for (place, entry) in [("here", pair.local), ("there", pair.kind)] {
             let Some(entry) = entry else { continue };
-            let told: Vec<&str> = [entry.step.as_str(), entry.words.as_str()].into_iter().filter(|words| !words.is_empty()).collect();
+            let told: Vec<&str> = [entry.step.as_str(), entry.words.as_str()]
+                .into_iter()
+                .filter(|words| !words.is_empty())
+                .collect();
             if !told.is_empty() {
-                let _ = writeln!(text, "    {place}: {}", told.join(": ").replace('\n', "\n      "));
+                let _ =
+                    writeln!(text, "    {place}: {}", told.join(": ").replace('\n', "\n      "));
             }
             if let Some(evidence) = &entry.evidence {
                 let _ = writeln!(text, "    evidence {place}: {evidence}");
@@ -174,11 +203,21 @@ pub(crate) fn lines(comparison: &Comparison<'_>, reports: &[[Report; 2]]) -> Str
         }
     }
     for (pair, lacking) in comparison.only_there() {
-        let _ = writeln!(text, "{}: {} only there; local lacks {lacking}", named(pair), pair.outcomes()[1]);
+        let _ = writeln!(
+            text,
+            "{}: {} only there; local lacks {lacking}",
+            named(pair),
+            pair.outcomes()[1]
+        );
     }
     let other = reports.first().map(|[_, other]| other.target.to_string()).unwrap_or_default();
     for (pair, lacking) in comparison.only_here() {
-        let _ = writeln!(text, "{}: {} only here; {other} lacks {lacking}", named(pair), pair.outcomes()[0]);
+        let _ = writeln!(
+            text,
+            "{}: {} only here; {other} lacks {lacking}",
+            named(pair),
+            pair.outcomes()[0]
+        );
     }
     for reason in &comparison.stale {
         let [here, there] = reason.outcomes;
@@ -197,10 +236,19 @@ pub(crate) fn lines(comparison: &Comparison<'_>, reports: &[[Report; 2]]) -> Str
     }
     let only_there = comparison.only_there().count();
     if only_there > ONLY_THERE_AT_MOST {
-        let _ = writeln!(text, "too many: {only_there} are only there, and {ONLY_THERE_AT_MOST} may be");
+        let _ = writeln!(
+            text,
+            "too many: {only_there} are only there, and {ONLY_THERE_AT_MOST} may be"
+        );
     }
     for report in reports.iter().flatten() {
-        let _ = writeln!(text, "wall time: {} on {}: {:.1} s", report.part, report.target, report.took.as_secs_f64());
+        let _ = writeln!(
+            text,
+            "wall time: {} on {}: {:.1} s",
+            report.part,
+            report.target,
+            report.took.as_secs_f64()
+        );
     }
     let _ = writeln!(
         text,
@@ -235,8 +283,20 @@ mod tests {
     }
 
     fn example() -> [[Report; 2]; 2] {
-        let local = [("a", passed()), ("b | <c>", passed()), ("d", unsupported("power-loss")), ("e", passed()), ("f", failed())];
-        let kind = [("a", passed()), ("b | <c>", failed()), ("d", passed()), ("e", unsupported("root-owned-volumes")), ("f", failed())];
+        let local = [
+            ("a", passed()),
+            ("b | <c>", passed()),
+            ("d", unsupported("power-loss")),
+            ("e", passed()),
+            ("f", failed()),
+        ];
+        let kind = [
+            ("a", passed()),
+            ("b | <c>", failed()),
+            ("d", passed()),
+            ("e", unsupported("root-owned-volumes")),
+            ("f", failed()),
+        ];
         let mutants_local = [("m", killed("Then x")), ("n", killed("Then x")), ("o", undecided())];
         let mutants_kind = [("m", killed("And y")), ("n", killed("Then x"))];
         [
@@ -252,8 +312,16 @@ mod tests {
     }
 
     fn docker() -> [Report; 2] {
-        let [local, docker] = [("local", Target::Local, passed()), ("docker", Target::Docker, failed())]
-            .map(|(name, target, outcome)| report(&verified(name, &[("a", passed()), ("e", outcome)]), Part::Scenarios, target));
+        let [local, docker] =
+            [("local", Target::Local, passed()), ("docker", Target::Docker, failed())].map(
+                |(name, target, outcome)| {
+                    report(
+                        &verified(name, &[("a", passed()), ("e", outcome)]),
+                        Part::Scenarios,
+                        target,
+                    )
+                },
+            );
         [local, docker]
     }
 
@@ -263,7 +331,10 @@ mod tests {
     fn the_page_tells_counts_first_and_then_what_is_not_the_same() {
         let (reports, reasons) = (example(), reasons::parse(REASONS).expect("reasons"));
         let docker = [docker()];
-        let page = page(&Comparison::of(&reports, &reasons).expect("a comparison"), &Comparison::of(&docker, &[]).expect("a comparison"));
+        let page = page(
+            &Comparison::of(&reports, &reasons).expect("a comparison"),
+            &Comparison::of(&docker, &[]).expect("a comparison"),
+        );
         assert_eq!(page, EXPECTED);
     }
 
@@ -312,18 +383,31 @@ What local shows and another target cannot.
 
     #[test]
     fn what_docker_lacks_is_named() {
-        let reports = [[("local", Target::Local, passed()), ("docker", Target::Docker, unsupported("memory-limit"))]
-            .map(|(name, target, outcome)| report(&verified(name, &[("a", outcome)]), Part::Scenarios, target))];
+        let reports = [[
+            ("local", Target::Local, passed()),
+            ("docker", Target::Docker, unsupported("memory-limit")),
+        ]
+        .map(|(name, target, outcome)| {
+            report(&verified(name, &[("a", outcome)]), Part::Scenarios, target)
+        })];
         let docker = Comparison::of(&reports, &[]).expect("a comparison");
         let page = page(&Comparison::of(&[], &[]).expect("none"), &docker);
-        assert!(page.contains("what Docker lacks |\n|---|---|---|---|\n| A-1 | a | passed | memory-limit |"), "{page}");
+        assert!(
+            page.contains(
+                "what Docker lacks |\n|---|---|---|---|\n| A-1 | a | passed | memory-limit |"
+            ),
+            "{page}"
+        );
         assert!(lines(&docker, &reports).contains("docker lacks memory-limit"));
     }
 
     #[test]
     fn of_one_half_nothing_is_said_of_the_other() {
         let [_, mutants] = example();
-        let page = page(&Comparison::of(&[mutants], &[]).expect("a comparison"), &Comparison::of(&[], &[]).expect("none"));
+        let page = page(
+            &Comparison::of(&[mutants], &[]).expect("a comparison"),
+            &Comparison::of(&[], &[]).expect("none"),
+        );
         assert!(page.contains("| | mutants |\n|---|---:|\n| the same | 2 |\n"), "{page}");
         assert!(page.contains("| guarantee | mutants | killed there by another step |\n|---|---|---|\n| A-1 | 2 killed |"), "{page}");
     }
@@ -358,6 +442,9 @@ parity: 4 the same, 2 different (1 unexplained), 1 only there, 1 only here, 1 st
         let reasons = reasons::parse("scenario\tA-1\ta\tpassed\tfailed\tmended").expect("reasons");
         let reports = [scenarios];
         let lines = lines(&Comparison::of(&reports, &reasons).expect("a comparison"), &reports);
-        assert!(lines.contains("“a”, passed here, failed there: it is passed here, passed there now\n"), "{lines}");
+        assert!(
+            lines.contains("“a”, passed here, failed there: it is passed here, passed there now\n"),
+            "{lines}"
+        );
     }
 }

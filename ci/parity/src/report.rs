@@ -148,7 +148,12 @@ impl Outcome {
 
 impl fmt::Display for Outcome {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(WORDS.iter().find(|(outcome, ..)| outcome == self).map_or("unknown", |(_, word, _)| word))
+        f.write_str(
+            WORDS
+                .iter()
+                .find(|(outcome, ..)| outcome == self)
+                .map_or("unknown", |(_, word, _)| word),
+        )
     }
 }
 
@@ -157,7 +162,9 @@ impl FromStr for Outcome {
 
     fn from_str(text: &str) -> Result<Self> {
         let known = WORDS.iter().find(|(_, word, _)| *word == text);
-        known.map(|(outcome, ..)| *outcome).with_context(|| format!("{text:?} is no outcome that is known here"))
+        known
+            .map(|(outcome, ..)| *outcome)
+            .with_context(|| format!("{text:?} is no outcome that is known here"))
     }
 }
 
@@ -168,7 +175,8 @@ impl Report {
         let mut paths = Vec::new();
         for file in fs::read_dir(folder).with_context(|| folder.display().to_string())? {
             let file = file.with_context(|| folder.display().to_string())?;
-            let system = |name: &str| name.strip_prefix(&beginning)?.strip_suffix(".json").map(str::len);
+            let system =
+                |name: &str| name.strip_prefix(&beginning)?.strip_suffix(".json").map(str::len);
             if file.file_name().to_str().and_then(system).is_some() {
                 paths.push(file.path());
             }
@@ -178,8 +186,10 @@ impl Report {
         let mut whole = Self { part, target, took: Duration::ZERO, entries: Vec::new() };
         for path in paths {
             let text = fs::read(&path).with_context(|| path.display().to_string())?;
-            let report = serde_json::from_slice(&text).with_context(|| format!("{} is no JSON", path.display()))?;
-            let of_system = Self::of(&report, part, target).with_context(|| path.display().to_string())?;
+            let report = serde_json::from_slice(&text)
+                .with_context(|| format!("{} is no JSON", path.display()))?;
+            let of_system =
+                Self::of(&report, part, target).with_context(|| path.display().to_string())?;
             whole.took += of_system.took;
             whole.entries.extend(of_system.entries);
         }
@@ -193,22 +203,39 @@ impl Report {
         let (run, mut entries) = match part {
             Part::Deployments => (&report["run"], deployment::entries(report)?),
             Part::Scenarios => {
-                let guarantees = report["guarantees"].as_array().context("it is no report of verify")?;
-                let scenarios = guarantees.iter().flat_map(|guarantee| guarantee["scenarios"].as_array().into_iter().flatten());
-                (&report["run"], scenarios.map(|value| Entry::of(value, part, "outcome")).collect::<Result<_>>()?)
+                let guarantees =
+                    report["guarantees"].as_array().context("it is no report of verify")?;
+                let scenarios = guarantees
+                    .iter()
+                    .flat_map(|guarantee| guarantee["scenarios"].as_array().into_iter().flatten());
+                (
+                    &report["run"],
+                    scenarios
+                        .map(|value| Entry::of(value, part, "outcome"))
+                        .collect::<Result<_>>()?,
+                )
             }
             Part::Mutants => {
                 let mutants = report["mutants"].as_array().context("it is no report of mutate")?;
-                (report, mutants.iter().map(|value| Entry::of(value, part, "fate")).collect::<Result<_>>()?)
+                (
+                    report,
+                    mutants
+                        .iter()
+                        .map(|value| Entry::of(value, part, "fate"))
+                        .collect::<Result<_>>()?,
+                )
             }
         };
         let ran_on = text_of(run, "target")?;
         ensure!(ran_on == target.to_string(), "its target is {ran_on}, not {target}");
         ensure!(run["interrupted"].as_bool() == Some(false), "its run was interrupted");
-        let took = run["took_ms"].as_u64().map(Duration::from_millis).context("it tells no time")?;
+        let took =
+            run["took_ms"].as_u64().map(Duration::from_millis).context("it tells no time")?;
         let mut seen = BTreeMap::new();
         for entry in &mut entries {
-            let times = seen.entry((entry.system.clone(), entry.guarantee.clone(), entry.name.clone())).or_insert(0_usize);
+            let times = seen
+                .entry((entry.system.clone(), entry.guarantee.clone(), entry.name.clone()))
+                .or_insert(0_usize);
             *times += 1;
             if *times > 1 {
                 entry.name = format!("{} ({times})", entry.name);
@@ -347,37 +374,56 @@ pub(crate) mod tests {
     #[case::a_field(json!({ "field": "spec.tls at a.yaml:1:2" }), "spec.tls at a.yaml:1:2")]
     fn a_scenario_tells_what_the_target_lacks(#[case] told: Value, #[case] expected: &str) {
         let scenario = json!({ "outcome": "unsupported", "capability": told, "reason": "not here: no such disk" });
-        let report = Report::of(&verified("kind", &[("s", scenario)]), Part::Scenarios, Target::Kind).expect("a report");
+        let report =
+            Report::of(&verified("kind", &[("s", scenario)]), Part::Scenarios, Target::Kind)
+                .expect("a report");
         assert_eq!(report.entries[0].capability, expected);
     }
 
     #[test]
     fn a_mutants_reason_begins_with_what_the_target_lacks() {
-        let report = Report::of(&mutated("local", &[("m", undecided())]), Part::Mutants, Target::Local).expect("a report");
+        let report =
+            Report::of(&mutated("local", &[("m", undecided())]), Part::Mutants, Target::Local)
+                .expect("a report");
         assert_eq!(report.entries[0].capability, "power-loss");
     }
 
     #[test]
     fn the_reports_of_all_systems_are_one() {
         let folder = tempfile::tempdir().expect("a folder");
-        for (name, scenario) in
-            [("scenarios.local.shop", "s"), ("scenarios.local.mcp", "m"), ("scenarios.kind.mcp", "k"), ("mutants.local.mcp", "x")]
-        {
+        for (name, scenario) in [
+            ("scenarios.local.shop", "s"),
+            ("scenarios.local.mcp", "m"),
+            ("scenarios.kind.mcp", "k"),
+            ("mutants.local.mcp", "x"),
+        ] {
             let report = verified("local", &[(scenario, passed())]);
-            fs::write(folder.path().join(format!("{name}.json")), report.to_string()).expect("a file");
+            fs::write(folder.path().join(format!("{name}.json")), report.to_string())
+                .expect("a file");
         }
         let whole = Report::read(folder.path(), Part::Scenarios, Target::Local).expect("a report");
-        assert_eq!(whole.entries.iter().map(|entry| entry.name.as_str()).collect::<Vec<_>>(), ["m", "s"]);
+        assert_eq!(
+            whole.entries.iter().map(|entry| entry.name.as_str()).collect::<Vec<_>>(),
+            ["m", "s"]
+        );
         assert_eq!(whole.took, Duration::from_millis(2 * 84_200));
-        let error = Report::read(folder.path(), Part::Mutants, Target::Kind).expect_err("no report").to_string();
+        let error = Report::read(folder.path(), Part::Mutants, Target::Kind)
+            .expect_err("no report")
+            .to_string();
         assert!(error.ends_with("has no report mutants.kind.SYSTEM.json"), "{error}");
     }
 
     #[test]
     fn repetitions_are_told_apart_by_their_number() {
-        let report = verified("local", &[("s", passed()), ("t", passed()), ("s", failed()), ("s", passed())]);
+        let report = verified(
+            "local",
+            &[("s", passed()), ("t", passed()), ("s", failed()), ("s", passed())],
+        );
         let report = Report::of(&report, Part::Scenarios, Target::Local).expect("a report");
-        assert_eq!(report.entries.iter().map(|entry| entry.name.as_str()).collect::<Vec<_>>(), ["s", "t", "s (2)", "s (3)"]);
+        assert_eq!(
+            report.entries.iter().map(|entry| entry.name.as_str()).collect::<Vec<_>>(),
+            ["s", "t", "s (2)", "s (3)"]
+        );
     }
 
     #[rstest]
@@ -390,10 +436,17 @@ pub(crate) mod tests {
     #[case::a_mutants_fate("/guarantees/0/scenarios/0/outcome", json!("killed"), "no scenario is killed")]
     #[case::nothing_lacking("/guarantees/0/scenarios/0/outcome", json!("unsupported"), "what is lacking is not told")]
     #[case::no_name("/guarantees/0/scenarios/0/scenario", json!(null), "scenario is no text in {")]
-    fn what_cannot_be_compared_is_an_error(#[case] at: &str, #[case] value: Value, #[case] expected: &str) {
+    fn what_cannot_be_compared_is_an_error(
+        #[case] at: &str,
+        #[case] value: Value,
+        #[case] expected: &str,
+    ) {
         let mut report = verified("local", &[("s", passed())]);
         *report.pointer_mut(at).expect("a field") = value;
-        let error = format!("{:#}", Report::of(&report, Part::Scenarios, Target::Local).expect_err("no report"));
+        let error = format!(
+            "{:#}",
+            Report::of(&report, Part::Scenarios, Target::Local).expect_err("no report")
+        );
         assert!(error.contains(expected), "{error}");
     }
 }

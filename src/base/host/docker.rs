@@ -13,7 +13,8 @@ pub(crate) const NODE_IMAGE: &str = "REDIS_CONFORMANCE_NODE_IMAGE";
 /// The nodes of `ci/k3d.yaml`. `ci/kind.yaml` has one less.
 pub(crate) const NODES: u64 = 7;
 /// What one node and its pods need of each inotify limit, and the value that kind's manual recommends. All nodes share root's limits.
-const INOTIFY: [(&str, u64, u64); 2] = [("fs.inotify.max_user_instances", 32, 512), ("fs.inotify.max_user_watches", 2048, 524_288)];
+const INOTIFY: [(&str, u64, u64); 2] =
+    [("fs.inotify.max_user_instances", 32, 512), ("fs.inotify.max_user_watches", 2048, 524_288)];
 
 pub(crate) const CLIENT: Check = Check {
     name: "docker",
@@ -21,7 +22,8 @@ pub(crate) const CLIENT: Check = Check {
     run: |host| installed(host, "docker", &["--version"], host.os().install_docker()),
 };
 
-pub(crate) const DAEMON: Check = Check { name: "docker daemon", purpose: "runs the containers of those targets", run: daemon };
+pub(crate) const DAEMON: Check =
+    Check { name: "docker daemon", purpose: "runs the containers of those targets", run: daemon };
 
 pub(crate) const KIND: Check = Check {
     name: "kind",
@@ -53,7 +55,8 @@ pub(crate) const BR_NETFILTER: Check = Check {
     run: |host| of_docker_s_kernel(host, br_netfilter(host)),
 };
 
-pub(crate) const CGROUP_V2: Check = Check { name: "cgroup v2", purpose: "Kubernetes 1.35 and later on kind", run: cgroup_v2 };
+pub(crate) const CGROUP_V2: Check =
+    Check { name: "cgroup v2", purpose: "Kubernetes 1.35 and later on kind", run: cgroup_v2 };
 
 fn daemon(host: &dyn Host) -> Status {
     if host.find("docker").is_none() {
@@ -61,31 +64,42 @@ fn daemon(host: &dyn Host) -> Status {
     }
     match host.run("docker", &["version", "--format", "{{.Server.Version}}"]) {
         Ok(version) => Status::Works(version),
-        Err(reason) => Status::fails(format!("Docker does not answer ({reason})"), format!("start it with {}", host.os().start_docker())),
+        Err(reason) => Status::fails(
+            format!("Docker does not answer ({reason})"),
+            format!("start it with {}", host.os().start_docker()),
+        ),
     }
 }
 
 /// This machine's settings say nothing about a remote Docker, or one in a virtual machine.
 fn of_docker_s_kernel(host: &dyn Host, status: Status) -> Status {
-    let Some(ours) = host.read("/proc/sys/kernel/osrelease") else { return Status::Unknown("Docker runs on another kernel".into()) };
+    let Some(ours) = host.read("/proc/sys/kernel/osrelease") else {
+        return Status::Unknown("Docker runs on another kernel".into());
+    };
     if matches!(status, Status::Works(_)) {
         return status;
     }
     match docker_info(host, "KernelVersion") {
-        Some(theirs) if theirs != ours.trim() => Status::Unknown(format!("Docker runs on another kernel, {theirs}")),
+        Some(theirs) if theirs != ours.trim() => {
+            Status::Unknown(format!("Docker runs on another kernel, {theirs}"))
+        }
         _ => status,
     }
 }
 
 /// A field of `docker info`. Old clients print an empty one if the daemon does not answer.
 fn docker_info(host: &dyn Host, field: &str) -> Option<String> {
-    let output = host.run("docker", &["info", "--format", &format!("{field}={{{{.{field}}}}}")]).ok()?;
+    let output =
+        host.run("docker", &["info", "--format", &format!("{field}={{{{.{field}}}}}")]).ok()?;
     output.strip_prefix(&format!("{field}=")).filter(|value| !value.is_empty()).map(Into::into)
 }
 
 fn user_namespaces(host: &dyn Host) -> Status {
     match host.sysctl(MAX_NAMESPACES) {
-        Some(0) => Status::fails(format!("{MAX_NAMESPACES} is 0"), format!("run `sudo sysctl -w {MAX_NAMESPACES}=15000`")),
+        Some(0) => Status::fails(
+            format!("{MAX_NAMESPACES} is 0"),
+            format!("run `sudo sysctl -w {MAX_NAMESPACES}=15000`"),
+        ),
         Some(limit) => Status::Works(format!("{MAX_NAMESPACES} is {limit}")),
         None => Status::Unknown(format!("{MAX_NAMESPACES} cannot be read")),
     }
@@ -94,7 +108,9 @@ fn user_namespaces(host: &dyn Host) -> Status {
 fn inotify_limits(host: &dyn Host) -> Status {
     let (mut found, mut low, mut settings) = (Vec::new(), Vec::new(), Vec::new());
     for (name, per_node, recommended) in INOTIFY {
-        let Some(limit) = host.sysctl(name) else { return Status::Unknown(format!("{name} cannot be read")) };
+        let Some(limit) = host.sysctl(name) else {
+            return Status::Unknown(format!("{name} cannot be read"));
+        };
         found.push(format!("{name} is {limit}"));
         if limit < per_node * NODES {
             low.push(format!("{name} is {limit}, and {NODES} nodes need {}", per_node * NODES));
@@ -111,27 +127,42 @@ fn inotify_limits(host: &dyn Host) -> Status {
 fn br_netfilter(host: &dyn Host) -> Status {
     match host.sysctl("net.bridge.bridge-nf-call-iptables") {
         Some(_) => Status::Works("loaded".into()),
-        None => Status::fails("the kernel module br_netfilter is not loaded", "run `sudo modprobe br_netfilter`"),
+        None => Status::fails(
+            "the kernel module br_netfilter is not loaded",
+            "run `sudo modprobe br_netfilter`",
+        ),
     }
 }
 
 /// From 1.35 on the kubelet refuses cgroup v1. kind has such an image by default since 0.31.
 fn cgroup_v2(host: &dyn Host) -> Status {
-    let Some(cgroups) = docker_info(host, "CgroupVersion") else { return Status::Unknown("Docker names no cgroup version".into()) };
+    let Some(cgroups) = docker_info(host, "CgroupVersion") else {
+        return Status::Unknown("Docker names no cgroup version".into());
+    };
     if cgroups != "1" {
         return Status::Works(format!("Docker uses cgroup v{cgroups}"));
     }
     let needs_v2 = match host.variable(NODE_IMAGE) {
-        Some(image) => image.rsplit_once(":v").and_then(|(_, tag)| Version::find(tag)).map(|(version, _)| version >= Version(1, 35)),
-        None => host.run("kind", &["version"]).ok().and_then(|output| Some(Version::find(&output)?.0 >= Version(0, 31))),
+        Some(image) => image
+            .rsplit_once(":v")
+            .and_then(|(_, tag)| Version::find(tag))
+            .map(|(version, _)| version >= Version(1, 35)),
+        None => host
+            .run("kind", &["version"])
+            .ok()
+            .and_then(|output| Some(Version::find(&output)?.0 >= Version(0, 31))),
     };
     match needs_v2 {
         Some(true) => Status::fails(
             "Docker uses cgroup v1, on which Kubernetes 1.35 and later do not start",
-            format!("run `export {NODE_IMAGE}=kindest/node:v1.34.3`, or boot with `systemd.unified_cgroup_hierarchy=1`"),
+            format!(
+                "run `export {NODE_IMAGE}=kindest/node:v1.34.3`, or boot with `systemd.unified_cgroup_hierarchy=1`"
+            ),
         ),
         Some(false) => Status::Works("not needed: the nodes run a Kubernetes before 1.35".into()),
-        None => Status::Unknown("Docker uses cgroup v1, and the nodes' version of Kubernetes is unknown".into()),
+        None => Status::Unknown(
+            "Docker uses cgroup v1, and the nodes' version of Kubernetes is unknown".into(),
+        ),
     }
 }
 
@@ -145,14 +176,21 @@ mod tests {
     #[case::docker_desktop("6.10.14-linuxkit", true)]
     fn low_limits_stop_only_a_docker_on_this_kernel(#[case] kernel: &str, #[case] goes_on: bool) {
         let command = "docker info --format KernelVersion={{.KernelVersion}}";
-        let host = Recorded::load("ubuntu-24.04").with_command(command, &format!("KernelVersion={kernel}"));
-        assert_eq!(super::super::require(&host, &[&INOTIFY_LIMITS, &BR_NETFILTER]).is_ok(), goes_on);
+        let host = Recorded::load("ubuntu-24.04")
+            .with_command(command, &format!("KernelVersion={kernel}"));
+        assert_eq!(
+            super::super::require(&host, &[&INOTIFY_LIMITS, &BR_NETFILTER]).is_ok(),
+            goes_on
+        );
     }
 
     #[test]
     fn the_remedy_lowers_no_limit() {
-        let host = Recorded::load("hosted-runner").with_file("/proc/sys/fs/inotify/max_user_watches", "8192");
-        let Status::Fails(failure) = inotify_limits(&host) else { panic!("8192 watches are too few") };
+        let host = Recorded::load("hosted-runner")
+            .with_file("/proc/sys/fs/inotify/max_user_watches", "8192");
+        let Status::Fails(failure) = inotify_limits(&host) else {
+            panic!("8192 watches are too few")
+        };
         assert_eq!(failure.remedy, "run `sudo sysctl -w fs.inotify.max_user_watches=524288`");
     }
 
@@ -162,16 +200,23 @@ mod tests {
     #[case("kind v0.31.0 go1.25.5 linux/amd64", Some("kindest/node:v1.34.3@sha256:08"), true)]
     #[case("kind v0.30.0 go1.24.6 linux/amd64", Some("localhost:5000/node:v1.35.0"), false)]
     #[case("kind v0.31.0 go1.25.5 linux/amd64", Some("our-node"), true)]
-    fn cgroup_v1_stops_only_a_kubernetes_that_refuses_it(#[case] kind: &str, #[case] image: Option<&str>, #[case] goes_on: bool) {
+    fn cgroup_v1_stops_only_a_kubernetes_that_refuses_it(
+        #[case] kind: &str,
+        #[case] image: Option<&str>,
+        #[case] goes_on: bool,
+    ) {
         let command = "docker info --format CgroupVersion={{.CgroupVersion}}";
-        let mut host = Recorded::load("hosted-runner").with_command(command, "CgroupVersion=1").with_command("kind version", kind);
+        let mut host = Recorded::load("hosted-runner")
+            .with_command(command, "CgroupVersion=1")
+            .with_command("kind version", kind);
         host.variables.extend(image.map(|image| (NODE_IMAGE.into(), image.into())));
         assert_eq!(super::super::require(&host, &[&CGROUP_V2]).is_ok(), goes_on);
     }
 
     #[test]
     fn the_limits_are_for_the_nodes_of_both_clusters() {
-        let (kind, k3d) = (include_str!("../../../ci/kind.yaml"), include_str!("../../../ci/k3d.yaml"));
+        let (kind, k3d) =
+            (include_str!("../../../ci/kind.yaml"), include_str!("../../../ci/k3d.yaml"));
         assert_eq!(kind.matches("- role:").count() as u64, NODES - 1);
         assert!(k3d.contains(&format!("servers: 1\nagents: {}\n", NODES - 1)));
     }
@@ -180,7 +225,10 @@ mod tests {
     fn bootstrap_raises_the_same_limits() {
         for (name, per_node, recommended) in INOTIFY {
             let line = format!("raise_limit {name} {} {recommended}\n", per_node * NODES);
-            assert!(include_str!("../../../ci/bootstrap").contains(&line), "ci/bootstrap lacks: {line}");
+            assert!(
+                include_str!("../../../ci/bootstrap").contains(&line),
+                "ci/bootstrap lacks: {line}"
+            );
         }
     }
 }

@@ -9,14 +9,24 @@ pub(crate) const TOOLS: [&str; 2] = ["newuidmap", "newgidmap"];
 pub(crate) fn find(host: &dyn Host) -> Result<[(u32, u32); 2], Failure> {
     let (uid, user) = host.user();
     // A missing file gives no range.
-    let [uids, gids] = ["/etc/subuid", "/etc/subgid"].map(|file| host.read(file).unwrap_or_default());
+    let [uids, gids] =
+        ["/etc/subuid", "/etc/subgid"].map(|file| host.read(file).unwrap_or_default());
     let has_tools = TOOLS.iter().all(|tool| host.find(tool).is_some());
     match range(&uids, &user, uid).zip(range(&gids, &user, uid)) {
         Some(ranges) if has_tools => Ok(ranges.into()),
-        Some(_) => Err(Failure { reason: "newuidmap is not installed".into(), remedy: "run `sudo apt-get install uidmap`".into() }),
+        Some(_) => Err(Failure {
+            reason: "newuidmap is not installed".into(),
+            remedy: "run `sudo apt-get install uidmap`".into(),
+        }),
         None => {
-            let (install, uids, gids) = (if has_tools { "" } else { "sudo apt-get install uidmap && " }, unused(&uids), unused(&gids));
-            let remedy = format!("run `{install}sudo usermod --add-subuids {uids} --add-subgids {gids} {user}`");
+            let (install, uids, gids) = (
+                if has_tools { "" } else { "sudo apt-get install uidmap && " },
+                unused(&uids),
+                unused(&gids),
+            );
+            let remedy = format!(
+                "run `{install}sudo usermod --add-subuids {uids} --add-subgids {gids} {user}`"
+            );
             Err(Failure { reason: format!("{user} has no uid range"), remedy })
         }
     }
@@ -32,13 +42,16 @@ fn entries(text: &str) -> impl Iterator<Item = (&str, u32, u32)> {
 
 /// The first range of at least 65,534 ids that the file gives to the user.
 fn range(text: &str, user: &str, uid: u32) -> Option<(u32, u32)> {
-    entries(text)
-        .find_map(|(owner, start, count)| ((owner == user || owner.parse() == Ok(uid)) && count >= 65_534).then_some((start, count)))
+    entries(text).find_map(|(owner, start, count)| {
+        ((owner == user || owner.parse() == Ok(uid)) && count >= 65_534).then_some((start, count))
+    })
 }
 
 /// A range that overlaps no other user's.
 fn unused(text: &str) -> String {
-    let start = entries(text).map(|(_, start, count)| u64::from(start) + u64::from(count)).fold(100_000, u64::max);
+    let start = entries(text)
+        .map(|(_, start, count)| u64::from(start) + u64::from(count))
+        .fold(100_000, u64::max);
     format!("{start}-{}", start + 65_535)
 }
 
@@ -59,7 +72,10 @@ mod tests {
     #[case("ann:100000:10\n", None)]
     #[case("ann:x:65536\nnonsense\n", None)]
     #[case("", None)]
-    fn a_range_is_found_by_name_or_number(#[case] text: &str, #[case] expected: Option<(u32, u32)>) {
+    fn a_range_is_found_by_name_or_number(
+        #[case] text: &str,
+        #[case] expected: Option<(u32, u32)>,
+    ) {
         assert_eq!(range(text, "ann", 1000), expected);
     }
 }

@@ -10,8 +10,7 @@ const UNPRIVILEGED_CLONE: &str = "kernel.unprivileged_userns_clone";
 pub(super) const MAX_NAMESPACES: &str = "user.max_user_namespaces";
 
 /// What a report says, once, if containers with a memory limit ran without a cgroup.
-pub(crate) const POLLED_LIMITS: &str =
-    "Memory limits were only polled, which misses short peaks: this run has no cgroup. `redis-conformance doctor` shows the fix.";
+pub(crate) const POLLED_LIMITS: &str = "Memory limits were only polled, which misses short peaks: this run has no cgroup. `redis-conformance doctor` shows the fix.";
 
 /// A cgroup passes its controllers on only if it has no processes of its own.
 const EMPTY_TOP_CGROUP: &str = "move this container's processes out of its top cgroup:\n  \
@@ -34,7 +33,9 @@ pub(crate) const NFT: Check = Check {
     purpose: "Services and network policies",
     run: |host| match host.find("nft") {
         Some(path) => Status::Works(path.display().to_string()),
-        None => Status::fails("nft is not installed", "install it with `sudo apt-get install nftables`"),
+        None => {
+            Status::fails("nft is not installed", "install it with `sudo apt-get install nftables`")
+        }
     },
 };
 
@@ -44,7 +45,9 @@ pub(crate) const NAMESPACES: Check = Check {
     run: |host| match host.trial() {
         Some(Trial::Entered { .. }) => Status::Works("this program may create them".into()),
         Some(Trial::Refused { reason }) => Status::fails(reason, namespaces_remedy(host)),
-        Some(Trial::Failed { reason }) => Status::fails(reason, "fix that, or add `--target docker`"),
+        Some(Trial::Failed { reason }) => {
+            Status::fails(reason, "fix that, or add `--target docker`")
+        }
         None => Status::Unknown("not tried".into()),
     },
 };
@@ -59,8 +62,12 @@ pub(crate) const MEMORY_LIMITS: Check = Check {
     name: "memory limits",
     purpose: "a container that exceeds its memory limit is killed (capability memory-limit)",
     run: |host| match host.trial() {
-        Some(Trial::Entered { no_memory_limits: None, .. }) => Status::Works("a cgroup with a limit can be created".into()),
-        Some(Trial::Entered { no_memory_limits: Some(reason), .. }) => Status::fails(reason, cgroup_remedy(host)),
+        Some(Trial::Entered { no_memory_limits: None, .. }) => {
+            Status::Works("a cgroup with a limit can be created".into())
+        }
+        Some(Trial::Entered { no_memory_limits: Some(reason), .. }) => {
+            Status::fails(reason, cgroup_remedy(host))
+        }
         _ => Status::Unknown("not tried without namespaces".into()),
     },
 };
@@ -81,7 +88,8 @@ fn uid_range(host: &dyn Host) -> Status {
 }
 
 fn is_container(host: &dyn Host) -> bool {
-    is_pod(host) || ["/.dockerenv", "/run/.containerenv"].iter().any(|mark| host.read(mark).is_some())
+    is_pod(host)
+        || ["/.dockerenv", "/run/.containerenv"].iter().any(|mark| host.read(mark).is_some())
 }
 
 fn is_pod(host: &dyn Host) -> bool {
@@ -93,7 +101,11 @@ fn is_root(host: &dyn Host) -> bool {
 }
 
 fn privileged_remedy(host: &dyn Host) -> &'static str {
-    if is_pod(host) { "give this container `securityContext: {privileged: true}`" } else { "start this container with `--privileged`" }
+    if is_pod(host) {
+        "give this container `securityContext: {privileged: true}`"
+    } else {
+        "start this container with `--privileged`"
+    }
 }
 
 /// What to do if the user has a uid range and cannot use it. In a container, a setuid `newuidmap` lacks `CAP_SYS_ADMIN`.
@@ -109,7 +121,9 @@ pub(crate) fn users_remedy(host: &dyn Host) -> &'static str {
 
 /// How to get a cgroup in which memory can be limited.
 fn cgroup_remedy(host: &dyn Host) -> String {
-    let is_writable = host.read("/proc/self/mounts").is_some_and(|mounts| mounts.contains(" /sys/fs/cgroup cgroup2 rw"));
+    let is_writable = host
+        .read("/proc/self/mounts")
+        .is_some_and(|mounts| mounts.contains(" /sys/fs/cgroup cgroup2 rw"));
     // The machine's own top cgroup has no such file.
     let is_namespace = host.read("/sys/fs/cgroup/cgroup.type").is_some();
     match (is_root(host), is_container(host)) {
@@ -131,7 +145,11 @@ pub(crate) fn namespaces_remedy(host: &dyn Host) -> String {
         privileged_remedy(host).into()
     } else if is_container(host) {
         // Without it, an ordinary user would get namespaces but no uid range.
-        let capability = if is_restricted || is_switched_off || !is_root(host) { " --cap-add SYS_ADMIN" } else { "" };
+        let capability = if is_restricted || is_switched_off || !is_root(host) {
+            " --cap-add SYS_ADMIN"
+        } else {
+            ""
+        };
         let options = "--security-opt seccomp=unconfined --security-opt apparmor=unconfined --security-opt systempaths=unconfined";
         format!("start this container with `{options}{capability}`")
     } else if is_switched_off {
@@ -164,7 +182,10 @@ fn apparmor_command(program: &Path) -> String {
     while pattern.contains("**") {
         pattern = pattern.replace("**", "*");
     }
-    let words: Vec<&str> = path.split(|letter: char| !letter.is_ascii_alphanumeric()).filter(|word| !word.is_empty()).collect();
+    let words: Vec<&str> = path
+        .split(|letter: char| !letter.is_ascii_alphanumeric())
+        .filter(|word| !word.is_empty())
+        .collect();
     let name = words.join(".");
     format!(
         "echo 'abi <abi/4.0>, profile {name} \"{pattern}\" flags=(unconfined) {{ userns, }}' | sudo tee /etc/apparmor.d/{name} | sudo apparmor_parser -r"
@@ -177,8 +198,14 @@ mod tests {
     use rstest::rstest;
 
     #[rstest]
-    #[case("/home/ann/.cargo/bin/redis-conformance", r#"home.ann.cargo.bin.redis.conformance "/home/ann/.cargo/bin/redis-conformance""#)]
-    #[case("/shop/target/debug/deps/redis-0123456789abcdef", r#"shop.target.debug.deps.redis "/shop/target/debug/deps/redis-*""#)]
+    #[case(
+        "/home/ann/.cargo/bin/redis-conformance",
+        r#"home.ann.cargo.bin.redis.conformance "/home/ann/.cargo/bin/redis-conformance""#
+    )]
+    #[case(
+        "/shop/target/debug/deps/redis-0123456789abcdef",
+        r#"shop.target.debug.deps.redis "/shop/target/debug/deps/redis-*""#
+    )]
     #[case("/home/jörg/it's {a} b/rc", r#"home.j.rg.it.s.a.b.rc "/home/j*rg/it*s *a* b/rc""#)]
     #[case("/home/李明/rc", r#"home.rc "/home/*/rc""#)]
     fn the_profile_names_this_program(#[case] program: &str, #[case] expected: &str) {
@@ -187,11 +214,23 @@ mod tests {
     }
 
     #[rstest]
-    #[case("debian-12", "/proc/sys/kernel/unprivileged_userns_clone", "`sudo sysctl -w kernel.unprivileged_userns_clone=1`")]
-    #[case("ubuntu-24.04", "/proc/sys/user/max_user_namespaces", "`sudo sysctl -w user.max_user_namespaces=15000`")]
+    #[case(
+        "debian-12",
+        "/proc/sys/kernel/unprivileged_userns_clone",
+        "`sudo sysctl -w kernel.unprivileged_userns_clone=1`"
+    )]
+    #[case(
+        "ubuntu-24.04",
+        "/proc/sys/user/max_user_namespaces",
+        "`sudo sysctl -w user.max_user_namespaces=15000`"
+    )]
     #[case("debian-12", "/.dockerenv", "systempaths=unconfined --cap-add SYS_ADMIN`")]
     #[case("ubuntu-24.04", "/.dockerenv", "systempaths=unconfined --cap-add SYS_ADMIN`")]
-    fn the_remedy_fits_what_forbids_namespaces(#[case] host: &str, #[case] file: &str, #[case] expected: &str) {
+    fn the_remedy_fits_what_forbids_namespaces(
+        #[case] host: &str,
+        #[case] file: &str,
+        #[case] expected: &str,
+    ) {
         let remedy = namespaces_remedy(&Recorded::load(host).with_file(file, "0"));
         assert!(remedy.ends_with(expected), "{remedy}");
     }
@@ -204,12 +243,20 @@ mod tests {
         assert!(cgroup_remedy(&docker).ends_with("`--privileged`"));
 
         let mounts = "cgroup /sys/fs/cgroup cgroup2 rw,nosuid 0 0";
-        let privileged = docker.with_file("/proc/self/mounts", mounts).with_file("/sys/fs/cgroup/cgroup.type", "domain");
+        let privileged = docker
+            .with_file("/proc/self/mounts", mounts)
+            .with_file("/sys/fs/cgroup/cgroup.type", "domain");
         assert_eq!(cgroup_remedy(&privileged), EMPTY_TOP_CGROUP);
 
         let mut pod = root();
         pod.variables.insert("KUBERNETES_SERVICE_HOST".into(), "10.96.0.1".into());
-        assert!(namespaces_remedy(&pod).contains("securityContext") && cgroup_remedy(&pod).contains("securityContext"));
-        assert!(!namespaces_remedy(&root()).contains("root") && !cgroup_remedy(&root()).contains("root"));
+        assert!(
+            namespaces_remedy(&pod).contains("securityContext")
+                && cgroup_remedy(&pod).contains("securityContext")
+        );
+        assert!(
+            !namespaces_remedy(&root()).contains("root")
+                && !cgroup_remedy(&root()).contains("root")
+        );
     }
 }

@@ -9,10 +9,14 @@ const OLDEST_KUSTOMIZE: Version = Version(4, 5);
 const OLDEST_HELM: Version = Version(3, 13);
 const HELM_VERSION: [&str; 2] = ["version", "--short"];
 
-pub(crate) const KUSTOMIZE: Check =
-    Check { name: "kubectl", purpose: "renders kustomizations; kustomize 4.5 or later does that too", run: kustomize };
+pub(crate) const KUSTOMIZE: Check = Check {
+    name: "kubectl",
+    purpose: "renders kustomizations; kustomize 4.5 or later does that too",
+    run: kustomize,
+};
 
-pub(crate) const HELM: Check = Check { name: "helm", purpose: "renders Helm charts and releases", run: helm };
+pub(crate) const HELM: Check =
+    Check { name: "helm", purpose: "renders Helm charts and releases", run: helm };
 
 pub(crate) const GIT: Check = Check {
     name: "git",
@@ -41,19 +45,31 @@ impl std::fmt::Display for Version {
 }
 
 /// Whether a program is installed and prints its version. `install` is the command that installs it.
-pub(crate) fn installed(host: &dyn Host, program: &str, arguments: &[&str], install: &str) -> Status {
+pub(crate) fn installed(
+    host: &dyn Host,
+    program: &str,
+    arguments: &[&str],
+    install: &str,
+) -> Status {
     let remedy = format!("install it with {install}");
-    let Some(path) = host.find(program) else { return Status::fails(format!("{program} is not installed"), remedy) };
+    let Some(path) = host.find(program) else {
+        return Status::fails(format!("{program} is not installed"), remedy);
+    };
     match host.run(program, arguments) {
-        Ok(output) => {
-            Status::Works(format!("{} at {}", Version::find(&output).map_or("unknown version", |(_, text)| text), path.display()))
-        }
+        Ok(output) => Status::Works(format!(
+            "{} at {}",
+            Version::find(&output).map_or("unknown version", |(_, text)| text),
+            path.display()
+        )),
         Err(reason) => Status::fails(reason, remedy),
     }
 }
 
 fn helm(host: &dyn Host) -> Status {
-    old_helm(host).map_or_else(|| installed(host, "helm", &HELM_VERSION, &host.os().install("helm", remedy::HELM)), Status::Fails)
+    old_helm(host).map_or_else(
+        || installed(host, "helm", &HELM_VERSION, &host.os().install("helm", remedy::HELM)),
+        Status::Fails,
+    )
 }
 
 /// Says so if Helm is too old. Many charts still render with it, so a run asks only after Helm has failed.
@@ -68,17 +84,27 @@ pub(crate) fn old_helm(host: &dyn Host) -> Option<Failure> {
 
 fn kustomize(host: &dyn Host) -> Status {
     let mut reasons = Vec::new();
-    for (program, arguments, heading) in [("kubectl", &["version", "--client"][..], "Kustomize Version"), ("kustomize", &["version"], "")] {
+    for (program, arguments, heading) in [
+        ("kubectl", &["version", "--client"][..], "Kustomize Version"),
+        ("kustomize", &["version"], ""),
+    ] {
         let path = host.find(program).unwrap_or_else(|| program.into());
         let (path, output) = (path.display(), host.run(program, arguments));
         match output.as_deref().map(|output| Version::find(output.split_once(heading)?.1)) {
-            Ok(Some((version, text))) if version >= OLDEST_KUSTOMIZE => return Status::Works(format!("kustomize {text} in {path}")),
-            Ok(Some((_, text))) => reasons.push(format!("{path} has kustomize {text}, and {OLDEST_KUSTOMIZE} or later is needed")),
+            Ok(Some((version, text))) if version >= OLDEST_KUSTOMIZE => {
+                return Status::Works(format!("kustomize {text} in {path}"));
+            }
+            Ok(Some((_, text))) => reasons.push(format!(
+                "{path} has kustomize {text}, and {OLDEST_KUSTOMIZE} or later is needed"
+            )),
             Ok(None) => reasons.push(format!("{path} names no kustomize version")),
             Err(reason) => reasons.push(reason.clone()),
         }
     }
-    Status::fails(reasons.join("; "), format!("install it with {}", host.os().install("kubectl", remedy::KUBECTL)))
+    Status::fails(
+        reasons.join("; "),
+        format!("install it with {}", host.os().install("kubectl", remedy::KUBECTL)),
+    )
 }
 
 #[cfg(test)]
@@ -92,7 +118,10 @@ mod tests {
     #[case("nftables v1.0.6 (Lester Gooch #5)", Some("1.0.6"))]
     #[case("Client: v2.17.0+ga690bad", Some("2.17.0"))]
     #[case("dev...", None)]
-    fn the_first_version_of_an_output_is_found(#[case] output: &str, #[case] expected: Option<&str>) {
+    fn the_first_version_of_an_output_is_found(
+        #[case] output: &str,
+        #[case] expected: Option<&str>,
+    ) {
         assert_eq!(Version::find(output).map(|(_, text)| text), expected);
     }
 
@@ -104,7 +133,12 @@ mod tests {
     #[case(&HELM, "helm version --short", "v3.9.0+g7ceeda6", false)]
     #[case(&HELM, "helm version --short", "v3.19.0+g3d8990f", true)]
     #[case(&HELM, "helm version --short", "v4.2.0+g3e5ed4b", true)]
-    fn an_old_program_fails_its_check(#[case] check: &Check, #[case] command: &str, #[case] output: &str, #[case] works: bool) {
+    fn an_old_program_fails_its_check(
+        #[case] check: &Check,
+        #[case] command: &str,
+        #[case] output: &str,
+        #[case] works: bool,
+    ) {
         let status = (check.run)(&Recorded::load("debian-12").with_command(command, output));
         assert_eq!(matches!(status, Status::Works(_)), works, "{status:?}");
     }

@@ -27,8 +27,10 @@ pub(crate) struct Recorded {
 
 impl Recorded {
     pub(crate) fn load(name: &str) -> Self {
-        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("fixtures/hosts/{name}.json"));
-        serde_json::from_str(&fs::read_to_string(path).expect("a recorded host")).expect("the fields of a host")
+        let path =
+            Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("fixtures/hosts/{name}.json"));
+        serde_json::from_str(&fs::read_to_string(path).expect("a recorded host"))
+            .expect("the fields of a host")
     }
 
     pub(super) fn with_file(mut self, path: &str, text: &str) -> Self {
@@ -42,7 +44,8 @@ impl Recorded {
 
     /// Also installs the command's program.
     pub(crate) fn with_command(mut self, command: &str, output: &str) -> Self {
-        self.installed.extend(command.split(' ').next().map(|program| Path::new("/usr/bin").join(program)));
+        self.installed
+            .extend(command.split(' ').next().map(|program| Path::new("/usr/bin").join(program)));
         self.commands.insert(command.into(), output.into());
         self
     }
@@ -75,7 +78,10 @@ impl Host for Recorded {
 
     fn run(&self, program: &str, arguments: &[&str]) -> Result<String, String> {
         let path = self.find(program).ok_or_else(|| format!("{program} is not installed"))?;
-        self.commands.get(&format!("{program} {}", arguments.join(" "))).cloned().ok_or_else(|| format!("{} fails", path.display()))
+        self.commands
+            .get(&format!("{program} {}", arguments.join(" ")))
+            .cloned()
+            .ok_or_else(|| format!("{} fails", path.display()))
     }
 
     fn trial(&self) -> Option<&Trial> {

@@ -22,7 +22,8 @@ pub(crate) struct ThisHost {
 
 /// Looks in PATH, then in the system's folders, which an ordinary user's PATH often lacks.
 pub(crate) fn find_program(name: &str) -> Option<PathBuf> {
-    let system = ["/usr/sbin", "/sbin", "/usr/local/sbin"].map(|folder| Path::new(folder).join(name));
+    let system =
+        ["/usr/sbin", "/sbin", "/usr/local/sbin"].map(|folder| Path::new(folder).join(name));
     which::which(name).ok().or_else(|| system.into_iter().find(|path| path.is_file()))
 }
 
@@ -33,7 +34,10 @@ impl Host for ThisHost {
 
     fn user(&self) -> (u32, String) {
         let uid = Uid::effective();
-        (uid.as_raw(), User::from_uid(uid).ok().flatten().map_or_else(|| uid.to_string(), |user| user.name))
+        (
+            uid.as_raw(),
+            User::from_uid(uid).ok().flatten().map_or_else(|| uid.to_string(), |user| user.name),
+        )
     }
 
     fn program(&self) -> PathBuf {
@@ -54,17 +58,34 @@ impl Host for ThisHost {
 
     fn run(&self, program: &str, arguments: &[&str]) -> Result<String, String> {
         let path = find_program(program).ok_or_else(|| format!("{program} is not installed"))?;
-        let runtime = Builder::new_current_thread().enable_all().build().map_err(|error| error.to_string())?;
-        let run = async { Command::new(&path).args(arguments).stdin(Stdio::null()).kill_on_drop(true).output().await };
+        let runtime = Builder::new_current_thread()
+            .enable_all()
+            .build()
+            .map_err(|error| error.to_string())?;
+        let run = async {
+            Command::new(&path)
+                .args(arguments)
+                .stdin(Stdio::null())
+                .kill_on_drop(true)
+                .output()
+                .await
+        };
         let output = runtime
             .block_on(at_most(TIMEOUT, program, run))
-            .ok_or_else(|| format!("{} does not answer within {} s", path.display(), TIMEOUT.as_secs()))?
+            .ok_or_else(|| {
+                format!("{} does not answer within {} s", path.display(), TIMEOUT.as_secs())
+            })?
             .map_err(|error| format!("{} does not start: {error}", path.display()))?;
-        let [stdout, stderr] = [&output.stdout, &output.stderr].map(|bytes| String::from_utf8_lossy(bytes).trim().to_owned());
+        let [stdout, stderr] = [&output.stdout, &output.stderr]
+            .map(|bytes| String::from_utf8_lossy(bytes).trim().to_owned());
         match output.status.success() {
             true if stdout.is_empty() => Ok(stderr),
             true => Ok(stdout),
-            false => Err(format!("{} fails: {}", path.display(), if stderr.is_empty() { stdout } else { stderr })),
+            false => Err(format!(
+                "{} fails: {}",
+                path.display(),
+                if stderr.is_empty() { stdout } else { stderr }
+            )),
         }
     }
 

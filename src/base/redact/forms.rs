@@ -23,7 +23,8 @@ pub(super) struct Forms {
 
 impl Forms {
     pub(super) fn new(anywhere: BTreeSet<Vec<u8>>, words: BTreeSet<Vec<u8>>) -> Self {
-        let starts: Vec<&[u8]> = anywhere.iter().chain(&words).filter_map(|form| runs(form).next()).collect();
+        let starts: Vec<&[u8]> =
+            anywhere.iter().chain(&words).filter_map(|form| runs(form).next()).collect();
         let width = starts.iter().map(|start| start.len()).fold(size_of::<u64>(), usize::min);
         let mut starts: Vec<u64> = starts.iter().map(|start| packed(&start[..width])).collect();
         starts.sort_unstable();
@@ -33,17 +34,27 @@ impl Forms {
 
     /// `None` if the text has no secret.
     pub(super) fn pattern_for(&self, text: &[u8]) -> Option<&Regex> {
-        let has_start = || text.windows(self.width).any(|bytes| self.starts.binary_search(&packed(bytes)).is_ok());
-        self.pattern.get().or_else(|| (!self.starts.is_empty() && (text.len() > LONGEST_MESSAGE || has_start())).then(|| self.pattern()))
+        let has_start = || {
+            text.windows(self.width).any(|bytes| self.starts.binary_search(&packed(bytes)).is_ok())
+        };
+        self.pattern.get().or_else(|| {
+            (!self.starts.is_empty() && (text.len() > LONGEST_MESSAGE || has_start()))
+                .then(|| self.pattern())
+        })
     }
 
     /// The longest form comes first, so that no tail stays.
     fn pattern(&self) -> &Regex {
         self.pattern.get_or_init(|| {
-            let mut alternatives: Vec<(usize, String)> = self.anywhere.iter().map(|form| (form.len(), however_quoted(form))).collect();
-            alternatives.extend(self.words.iter().map(|word| (word.len(), format!(r"\b{{start-half}}{}\b{{end-half}}", literal(word)))));
+            let mut alternatives: Vec<(usize, String)> =
+                self.anywhere.iter().map(|form| (form.len(), however_quoted(form))).collect();
+            alternatives.extend(self.words.iter().map(|word| {
+                (word.len(), format!(r"\b{{start-half}}{}\b{{end-half}}", literal(word)))
+            }));
             alternatives.sort_by_key(|(length, _)| Reverse(*length));
-            compiled(&alternatives.into_iter().map(|(_, pattern)| pattern).collect::<Vec<_>>().join("|"))
+            compiled(
+                &alternatives.into_iter().map(|(_, pattern)| pattern).collect::<Vec<_>>().join("|"),
+            )
         })
     }
 }
@@ -63,8 +74,17 @@ fn however_quoted(secret: &[u8]) -> String {
         return literal(secret);
     }
     let runs: Vec<&[u8]> = runs(secret).collect();
-    let is_inner_quoting = |index: usize| index > 0 && index + 1 < runs.len() && QUOTING.contains(&runs[index][0]);
-    (0..runs.len()).map(|index| if is_inner_quoting(index) { format!("[{}]+", literal(QUOTING)) } else { literal(runs[index]) }).collect()
+    let is_inner_quoting =
+        |index: usize| index > 0 && index + 1 < runs.len() && QUOTING.contains(&runs[index][0]);
+    (0..runs.len())
+        .map(|index| {
+            if is_inner_quoting(index) {
+                format!("[{}]+", literal(QUOTING))
+            } else {
+                literal(runs[index])
+            }
+        })
+        .collect()
 }
 
 #[cfg(test)]
@@ -85,6 +105,10 @@ mod tests {
 
     #[test]
     fn another_text_compiles_nothing() {
-        assert!(Forms::new([b"hunter22".to_vec()].into(), BTreeSet::new()).pattern_for(b"no hunter here").is_none());
+        assert!(
+            Forms::new([b"hunter22".to_vec()].into(), BTreeSet::new())
+                .pattern_for(b"no hunter here")
+                .is_none()
+        );
     }
 }

@@ -56,7 +56,9 @@ pub(crate) const LINES: &[&str] = &[
 pub(crate) struct Password(String, String);
 
 pub(crate) fn password() -> impl Strategy<Value = Password> {
-    let start = select(&["", "", "/", "./", "/run/", "12/", "$", "!", "*", "%", "-", "ab$", "ab,", "ab ", "A"][..]);
+    let start = select(
+        &["", "", "/", "./", "/run/", "12/", "$", "!", "*", "%", "-", "ab$", "ab,", "ab ", "A"][..],
+    );
     let word = || "[a-z]{2}[0-9][a-z]".prop_map(|inner| format!("{MARK}{inner}{MARK}"));
     (start, word(), r##"[ ,$/]|, |[-!"#$%&'()*+,./:;<=>?@\[\\\]^_`{|~é]{1,2}"##, word())
         .prop_map(|(start, first, odd, second)| Password(format!("{start}{first}{odd}"), second))
@@ -66,7 +68,13 @@ impl Password {
     pub(crate) fn written(&self, form: &str) -> String {
         let Self(head, tail) = self;
         let whole = format!("{head}{tail}");
-        let encode = |byte: u8| if byte.is_ascii_alphanumeric() { char::from(byte).to_string() } else { format!("%{byte:02X}") };
+        let encode = |byte: u8| {
+            if byte.is_ascii_alphanumeric() {
+                char::from(byte).to_string()
+            } else {
+                format!("%{byte:02X}")
+            }
+        };
         form.replace('§', &whole)
             .replace('¶', &json!(whole).to_string())
             .replace('±', &format!("'{}'{tail}", head.replace('\'', r"'\''")))

@@ -127,16 +127,28 @@ impl Redactor {
         let known = self.known.read().unwrap_or_else(PoisonError::into_inner);
         let written = &mut *of_text.known.write().unwrap_or_else(PoisonError::into_inner);
         // Most lines have no password of their own, and then need no pattern of their own.
-        written.secrets.retain(|secret| !known.secrets.contains(secret) || known.ordinary.has(secret));
+        written
+            .secrets
+            .retain(|secret| !known.secrets.contains(secret) || known.ordinary.has(secret));
         written.pieces.retain(|piece| !known.pieces.contains(piece));
         written.ordinary.learn_from(&known.ordinary, written.secrets.union(&written.pieces));
         let bytes = text.as_bytes();
-        String::from_utf8_lossy(&hidden(bytes, [known.spans(bytes), written.spans(bytes)].concat(), &known.ordinary)).into_owned()
+        String::from_utf8_lossy(&hidden(
+            bytes,
+            [known.spans(bytes), written.spans(bytes)].concat(),
+            &known.ordinary,
+        ))
+        .into_owned()
     }
 
     /// Whether a text is a secret or has one in it. An ordinary word counts too.
     pub(crate) fn finds(&self, text: &str) -> bool {
-        let is_known = self.known.read().unwrap_or_else(PoisonError::into_inner).secrets.contains(text.as_bytes());
+        let is_known = self
+            .known
+            .read()
+            .unwrap_or_else(PoisonError::into_inner)
+            .secrets
+            .contains(text.as_bytes());
         is_known || self.source(text) != text
     }
 
@@ -156,15 +168,27 @@ impl Redactor {
     fn json_after(&self, before: &str, value: Value) -> Value {
         match value {
             Value::String(text) => {
-                let is_known = self.known.read().unwrap_or_else(PoisonError::into_inner).secrets.contains(text.as_bytes());
-                let is_password = is_known && self.text(&format!("{before}={text}")).ends_with(REDACTED);
+                let is_known = self
+                    .known
+                    .read()
+                    .unwrap_or_else(PoisonError::into_inner)
+                    .secrets
+                    .contains(text.as_bytes());
+                let is_password =
+                    is_known && self.text(&format!("{before}={text}")).ends_with(REDACTED);
                 Value::String(if is_password { REDACTED.to_owned() } else { self.text(&text) })
             }
             Value::Array(values) => {
                 let mut before = before.to_owned();
                 let clean = |value: Value| {
                     // The name of the master stands between `auth-pass` and the password.
-                    let next = value.as_str().map(|word| if before == "auth-pass" { format!("{before} {word}") } else { word.to_owned() });
+                    let next = value.as_str().map(|word| {
+                        if before == "auth-pass" {
+                            format!("{before} {word}")
+                        } else {
+                            word.to_owned()
+                        }
+                    });
                     let value = self.json_after(&before, value);
                     before = next.unwrap_or_default();
                     value
@@ -173,9 +197,14 @@ impl Redactor {
             }
             Value::Object(fields) => {
                 // A variable of a container: its name stands beside its value.
-                let variable = fields.get("name").and_then(Value::as_str).unwrap_or(before).to_owned();
-                let before = |name: &str| if name == "value" { variable.clone() } else { name.to_owned() };
-                fields.into_iter().map(|(name, value)| (self.text(&name), self.json_after(&before(&name), value))).collect()
+                let variable =
+                    fields.get("name").and_then(Value::as_str).unwrap_or(before).to_owned();
+                let before =
+                    |name: &str| if name == "value" { variable.clone() } else { name.to_owned() };
+                fields
+                    .into_iter()
+                    .map(|(name, value)| (self.text(&name), self.json_after(&before(&name), value)))
+                    .collect()
             }
             Value::Number(number) => {
                 let text = number.to_string();
@@ -194,14 +223,24 @@ impl Known {
             self.ordinary.learn(object);
             search.value("", object);
         }
-        let mut secrets: Vec<Vec<u8>> = search.of_secrets.iter().flat_map(|value| secrets_in(value)).collect();
+        let mut secrets: Vec<Vec<u8>> =
+            search.of_secrets.iter().flat_map(|value| secrets_in(value)).collect();
         for password in search.passwords() {
             self.pieces.extend(value::pieces(&password.value).map(Vec::from));
             // Kubernetes and Compose read `$$` as one sign.
-            secrets.extend([password.value.replace("$$", "$").into(), percent_decoded(&password.value), password.value.into()]);
+            secrets.extend([
+                password.value.replace("$$", "$").into(),
+                percent_decoded(&password.value),
+                password.value.into(),
+            ]);
             self.ordinary.learn_key(password.name);
         }
-        self.secrets.extend(secrets.iter().map(|secret| secret.trim_ascii().to_vec()).filter(|secret| !secret.is_empty()));
+        self.secrets.extend(
+            secrets
+                .iter()
+                .map(|secret| secret.trim_ascii().to_vec())
+                .filter(|secret| !secret.is_empty()),
+        );
         self.patterns = OnceLock::new();
     }
 
@@ -210,9 +249,13 @@ impl Known {
         let Patterns { secrets, ordinary } = self.patterns.get_or_init(|| patterns(self));
         let secrets = secrets.pattern_for(bytes);
         let next = |from| secrets?.find_at(bytes, from).map(|found| found.range());
-        let secrets = std::iter::successors(next(0), |span| next(span.end.saturating_sub(LONG).max(span.start + 1)));
+        let secrets = std::iter::successors(next(0), |span| {
+            next(span.end.saturating_sub(LONG).max(span.start + 1))
+        });
         let words = ordinary.iter().flat_map(|pattern| pattern.captures_iter(bytes));
-        secrets.chain(words.filter_map(|groups| Some(groups.iter().flatten().last()?.range()))).collect()
+        secrets
+            .chain(words.filter_map(|groups| Some(groups.iter().flatten().last()?.range())))
+            .collect()
     }
 }
 
@@ -239,8 +282,11 @@ fn hidden<'b>(bytes: &'b [u8], mut spans: Vec<Range<usize>>, ordinary: &Ordinary
 fn secrets_in(value: &[u8]) -> Vec<Vec<u8>> {
     let Ok(text) = std::str::from_utf8(value) else { return vec![value.to_vec()] };
     let text = text.trim();
-    if let Some((_, rest)) = text.split_once("://").filter(|_| !text.contains(char::is_whitespace)) {
-        let Some((user, _)) = rest.rsplit_once('@') else { return webhooks::tokens(rest).into_iter().map(Vec::from).collect() };
+    if let Some((_, rest)) = text.split_once("://").filter(|_| !text.contains(char::is_whitespace))
+    {
+        let Some((user, _)) = rest.rsplit_once('@') else {
+            return webhooks::tokens(rest).into_iter().map(Vec::from).collect();
+        };
         let password = user.split_once(':').map_or(user, |(_, password)| password);
         return vec![text.as_bytes().to_vec(), password.as_bytes().to_vec()];
     }
@@ -251,7 +297,9 @@ pub(crate) fn percent_decoded(text: &str) -> Vec<u8> {
     let mut parts = text.split('%');
     let mut bytes = parts.next().unwrap_or_default().as_bytes().to_vec();
     for part in parts {
-        let escape = part.split_at_checked(2).and_then(|(digits, rest)| Some((u8::from_str_radix(digits, 16).ok()?, rest)));
+        let escape = part
+            .split_at_checked(2)
+            .and_then(|(digits, rest)| Some((u8::from_str_radix(digits, 16).ok()?, rest)));
         let (byte, rest) = escape.unwrap_or((b'%', part));
         bytes.push(byte);
         bytes.extend(rest.bytes());
@@ -273,8 +321,10 @@ fn byte_expression(text: &str, is_unicode: bool) -> Regex {
 /// One pattern for all secrets in all their forms, and another one for ordinary words.
 fn patterns(known: &Known) -> Patterns {
     let mut forms: BTreeSet<Vec<u8>> = BTreeSet::new();
-    let mut words: BTreeSet<Vec<u8>> = known.pieces.iter().filter(|piece| !known.ordinary.has(piece)).cloned().collect();
-    let (ordinary, secrets): (Vec<_>, Vec<_>) = known.secrets.iter().partition(|secret| known.ordinary.has(secret));
+    let mut words: BTreeSet<Vec<u8>> =
+        known.pieces.iter().filter(|piece| !known.ordinary.has(piece)).cloned().collect();
+    let (ordinary, secrets): (Vec<_>, Vec<_>) =
+        known.secrets.iter().partition(|secret| known.ordinary.has(secret));
     for secret in secrets {
         if secret.len() < SHORT {
             words.insert(secret.clone());
@@ -300,7 +350,11 @@ fn compiled(pattern: &str) -> Regex {
 
 fn literal(bytes: &[u8]) -> String {
     bytes.iter().fold(String::new(), |mut pattern, byte| {
-        let _ = if byte.is_ascii_alphanumeric() { pattern.write_char(char::from(*byte)) } else { write!(pattern, r"\x{byte:02x}") };
+        let _ = if byte.is_ascii_alphanumeric() {
+            pattern.write_char(char::from(*byte))
+        } else {
+            write!(pattern, r"\x{byte:02x}")
+        };
         pattern
     })
 }
@@ -323,7 +377,9 @@ fn encodings(secret: &[u8]) -> Vec<Vec<u8>> {
     for upper in [true, false] {
         let percent = secret.iter().fold(String::new(), |mut text, &byte| {
             let _ = match byte {
-                byte if byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) => text.write_char(char::from(byte)),
+                byte if byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) => {
+                    text.write_char(char::from(byte))
+                }
                 byte if upper => write!(text, "%{byte:02X}"),
                 byte => write!(text, "%{byte:02x}"),
             };
@@ -383,14 +439,20 @@ mod tests {
         let redactor = Redactor::default();
         redactor
             .object(&json!({ "kind": "Deployment", "metadata": { "labels": { "com.docker.compose.service": "web" } }, "spec": container }));
-        assert_eq!(redactor.text("hunter2hunter2 opensesame production"), "[redacted] [redacted] production");
+        assert_eq!(
+            redactor.text("hunter2hunter2 opensesame production"),
+            "[redacted] [redacted] production"
+        );
     }
 
     #[test]
     fn a_short_secret_is_found_as_a_word_only() {
         let redactor = Redactor::default();
         redactor.secret(b"abc");
-        assert_eq!(redactor.text("abc abcd requirepass=abc"), "[redacted] abcd requirepass=[redacted]");
+        assert_eq!(
+            redactor.text("abc abcd requirepass=abc"),
+            "[redacted] abcd requirepass=[redacted]"
+        );
     }
 
     #[test]
@@ -409,7 +471,10 @@ mod tests {
     fn json_stays_json() {
         let redactor = Redactor::default();
         redactor.secret(b"12345678");
-        assert_eq!(redactor.json(json!({"a": 12_345_678, "b": ["x12345678", true]})), json!({"a": REDACTED, "b": ["x[redacted]", true]}));
+        assert_eq!(
+            redactor.json(json!({"a": 12_345_678, "b": ["x12345678", true]})),
+            json!({"a": REDACTED, "b": ["x[redacted]", true]})
+        );
     }
 
     #[test]

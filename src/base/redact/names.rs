@@ -33,7 +33,8 @@ const WORDS: [(Kind, &[&str], &[&str]); 5] = [
 /// Words that only end like one of them.
 const LOOKALIKES: &str = "askpass bypass compass noauth nopass oauth oldpwd valkey";
 /// Parts that mention a secret anywhere in a word: `passwordfile`.
-const PARTS: [(Kind, &str); 4] = [(Password, "passw"), (Auth, "authenticat"), (Auth, "oauth"), (Secret, "secret")];
+const PARTS: [(Kind, &str); 4] =
+    [(Password, "passw"), (Auth, "authenticat"), (Auth, "oauth"), (Secret, "secret")];
 
 /// How strongly the context says that a value is a password.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -47,13 +48,15 @@ pub(super) enum Confidence {
 }
 
 /// Each of [`WORDS`] has one of these. Most names have none.
-pub(super) const STEMS: [&str; 10] = ["pass", "pw", "psw", "auth", "cred", "secret", "token", "key", "salt", "cookie"];
+pub(super) const STEMS: [&str; 10] =
+    ["pass", "pw", "psw", "auth", "cred", "secret", "token", "key", "salt", "cookie"];
 /// Endings of names that describe a password and do not hold one: `PASSWORD_FILE`.
 const DESCRIPTIONS: &str = "addr address algorithm audience command conf dir domain enabled encoder encryption endpoint env expiry field file \
     files header host id issuer length method mode name names namespace path policy port prefix provider ref required seconds server service \
     sh timeout ttl type uri url user username var version";
 /// First words of such names: `existingSecret`, `ALLOW_EMPTY_PASSWORD`.
-const SWITCHES: &str = "allow automount disable enable existing fastcgi has no skip topology use uwsgi";
+const SWITCHES: &str =
+    "allow automount disable enable existing fastcgi has no skip topology use uwsgi";
 /// Words that make a `key` a credential.
 const KEYS: &str = "access account api app auth encryption license private secret signing";
 
@@ -62,20 +65,31 @@ pub(super) fn is_listed(list: &str, word: &str) -> bool {
 }
 
 fn kind(word: &str) -> Option<Kind> {
-    let found = WORDS.iter().find(|(_, usual, rare)| usual.iter().chain(*rare).any(|end| word.ends_with(end)));
+    let found = WORDS
+        .iter()
+        .find(|(_, usual, rare)| usual.iter().chain(*rare).any(|end| word.ends_with(end)));
     found.filter(|_| !is_listed(LOOKALIKES, word)).map(|(kind, ..)| *kind)
 }
 
 /// The usual words of these kinds, in lower case.
 pub(crate) fn usual_words(kinds: &[Kind]) -> Vec<&'static str> {
-    WORDS.iter().filter(|(kind, ..)| kinds.contains(kind)).flat_map(|(_, usual, _)| *usual).copied().collect()
+    WORDS
+        .iter()
+        .filter(|(kind, ..)| kinds.contains(kind))
+        .flat_map(|(_, usual, _)| *usual)
+        .copied()
+        .collect()
 }
 
 /// Whether a name or a line is about a secret of these kinds. It need not hold one: `PASSWORD_FILE`.
 pub(crate) fn mentions(text: &str, kinds: &[Kind]) -> bool {
     words(text).iter().any(|word| {
         let by_part = PARTS.iter().filter(|(_, part)| word.contains(part)).map(|(kind, _)| *kind);
-        kind(word).or_else(|| kind(word.strip_suffix('s')?)).into_iter().chain(by_part).any(|kind| kinds.contains(&kind))
+        kind(word)
+            .or_else(|| kind(word.strip_suffix('s')?))
+            .into_iter()
+            .chain(by_part)
+            .any(|kind| kinds.contains(&kind))
     })
 }
 
@@ -92,14 +106,16 @@ pub(crate) fn holds(name: &str, kinds: &[Kind]) -> bool {
 pub(crate) fn may_hold(field: &str, is_within: bool) -> bool {
     let field_in_lower_case = field.to_ascii_lowercase();
     // `existingSecret` and `secretName` only name a Secret, and `auth` groups all settings of a login.
-    let names_one = field_in_lower_case.starts_with("existing") || field_in_lower_case.ends_with("name");
+    let names_one =
+        field_in_lower_case.starts_with("existing") || field_in_lower_case.ends_with("name");
     !names_one && (is_within || field != "auth" && mentions(field, ANY))
 }
 
 /// Whether a field only resembles the name of a secret, which is enough to hide its value: `passhash`, `existingPassword`.
 pub(crate) fn resembles(field: &str) -> bool {
     let lower = field.to_ascii_lowercase();
-    let names_one = describes(field) || lower.starts_with("existing") && !mentions(field, &[Password]);
+    let names_one =
+        describes(field) || lower.starts_with("existing") && !mentions(field, &[Password]);
     !names_one && !is_listed(LOOKALIKES, &lower) && STEMS.iter().any(|stem| lower.contains(stem))
 }
 
@@ -117,18 +133,30 @@ pub(super) fn confidence(name: &str) -> Confidence {
     let mut words = words(name);
     // Variables such as `API_KEYS` hold several. Fields such as `imagePullSecrets` hold names.
     let is_variable = name.contains('_') && !name.contains(char::is_lowercase);
-    if let Some(plural) = words.last_mut().filter(|last| is_variable && is_listed("keys secrets", last)) {
+    if let Some(plural) =
+        words.last_mut().filter(|last| is_variable && is_listed("keys secrets", last))
+    {
         plural.pop();
     }
     let (Some(first), Some(last)) = (words.first(), words.last()) else { return Confidence::None };
     let is_password = |word: &String| kind(word) == Some(Password);
     let is_credential = |word: &String| matches!(kind(word), Some(Auth | Secret | Token));
-    let is_key = words.concat().strip_suffix("key").is_some_and(|rest| KEYS.split(' ').any(|kind| rest.ends_with(kind)));
-    if words.iter().all(|word| kind(word).is_none()) || is_listed("key proxy_pass", name) || is_listed(SWITCHES, first) {
+    let is_key = words
+        .concat()
+        .strip_suffix("key")
+        .is_some_and(|rest| KEYS.split(' ').any(|kind| rest.ends_with(kind)));
+    if words.iter().all(|word| kind(word).is_none())
+        || is_listed("key proxy_pass", name)
+        || is_listed(SWITCHES, first)
+    {
         Confidence::None
     } else if is_listed(DESCRIPTIONS, last) {
         // `DB_PASSWORD_APP_USER` and `VAULT_SECRET_ID` may hold either.
-        if is_variable && is_listed("header id server service user", last) { Confidence::Weak } else { Confidence::None }
+        if is_variable && is_listed("header id server service user", last) {
+            Confidence::Weak
+        } else {
+            Confidence::None
+        }
     } else if is_key || is_credential(last) || last != "key" && words.iter().any(is_password) {
         Confidence::Strong
     } else {
@@ -163,23 +191,49 @@ mod tests {
     }
 
     #[rstest]
-    #[case::held("requirepass masterauth tls-key-file-pass REDISAUTH ROOTPW SECRET_KEY_BASE REDIS_PASSWORD_2 apiToken", true, true)]
-    #[case::mentioned("PASSWORD_FILE passwordfile ALLOW_EMPTY_PASSWORD tls-auth-clients imagePullSecrets TOKEN_TTL", true, false)]
+    #[case::held(
+        "requirepass masterauth tls-key-file-pass REDISAUTH ROOTPW SECRET_KEY_BASE REDIS_PASSWORD_2 apiToken",
+        true,
+        true
+    )]
+    #[case::mentioned(
+        "PASSWORD_FILE passwordfile ALLOW_EMPTY_PASSWORD tls-auth-clients imagePullSecrets TOKEN_TTL",
+        true,
+        false
+    )]
     #[case::neither("BYPASS_CACHE PASSENGER_PORT AUTHOR TOKENIZER OLDPWD appendonly", false, false)]
-    fn a_name_holds_a_credential_or_only_mentions_one(#[case] names: &str, #[case] is_mentioned: bool, #[case] is_held: bool) {
+    fn a_name_holds_a_credential_or_only_mentions_one(
+        #[case] names: &str,
+        #[case] is_mentioned: bool,
+        #[case] is_held: bool,
+    ) {
         for name in names.split(' ') {
-            assert_eq!((mentions(name, CREDENTIALS), holds(name, CREDENTIALS)), (is_mentioned, is_held), "{name}");
+            assert_eq!(
+                (mentions(name, CREDENTIALS), holds(name, CREDENTIALS)),
+                (is_mentioned, is_held),
+                "{name}"
+            );
         }
     }
 
     #[test]
     fn the_names_of_servers_are_no_keys() {
-        assert_eq!(["VALKEY_PORT", "KEYDB_PORT", "X-Api-Key", "Cookie"].map(|name| mentions(name, ANY)), [false, false, true, true]);
+        assert_eq!(
+            ["VALKEY_PORT", "KEYDB_PORT", "X-Api-Key", "Cookie"].map(|name| mentions(name, ANY)),
+            [false, false, true, true]
+        );
     }
 
     #[test]
     fn plurals_and_qualified_names_may_hold_passwords() {
-        let names = ["MCP_API_KEYS", "CLIENT_SECRETS", "AUTHORIZATION", "DB_PASSWORD_APP_USER", "imagePullSecrets", "DB_PASSWORD_FILE"];
+        let names = [
+            "MCP_API_KEYS",
+            "CLIENT_SECRETS",
+            "AUTHORIZATION",
+            "DB_PASSWORD_APP_USER",
+            "imagePullSecrets",
+            "DB_PASSWORD_FILE",
+        ];
         assert_eq!(names.map(confidence), [Strong, Strong, Strong, Weak, None, None]);
     }
 }

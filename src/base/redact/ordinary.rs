@@ -49,7 +49,8 @@ impl Ordinary {
         words.retain(|word| !self.used.contains(*word));
         self.used.extend(words.iter().map(|word| (*word).to_owned()));
         if object["kind"] == "Secret" {
-            let fields = ["data", "stringData"].into_iter().filter_map(|field| object[field].as_object());
+            let fields =
+                ["data", "stringData"].into_iter().filter_map(|field| object[field].as_object());
             self.keys.extend(fields.flat_map(|field| field.keys().cloned()));
         }
     }
@@ -62,9 +63,12 @@ impl Ordinary {
     /// Whether a span is a part of a longer name, as `shop` is of `shop-web` and `shop.yaml`. The name of a pod goes on after that.
     pub(super) fn is_within_name(&self, text: &[u8], span: &Range<usize>) -> bool {
         let is_of_name = |byte: &&u8| byte.is_ascii_alphanumeric() || b"-_.".contains(byte);
-        let start = span.start - text[..span.start].iter().rev().take(LONGEST_NAME).take_while(is_of_name).count();
-        let last = span.end + text[span.end..].iter().take(LONGEST_NAME).take_while(is_of_name).count();
-        (span.end..=last).any(|end| end - start > span.len() && self.names.contains(&text[start..end]))
+        let start = span.start
+            - text[..span.start].iter().rev().take(LONGEST_NAME).take_while(is_of_name).count();
+        let last =
+            span.end + text[span.end..].iter().take(LONGEST_NAME).take_while(is_of_name).count();
+        (span.end..=last)
+            .any(|end| end - start > span.len() && self.names.contains(&text[start..end]))
     }
 
     /// Learns a name that holds a password.
@@ -73,8 +77,16 @@ impl Ordinary {
     }
 
     /// Learns which of these secrets are ordinary words for `other`.
-    pub(super) fn learn_from<'s>(&mut self, other: &Self, secrets: impl Iterator<Item = &'s Vec<u8>>) {
-        self.used.extend(secrets.filter(|secret| other.has(secret)).map(|word| String::from_utf8_lossy(word).into_owned()));
+    pub(super) fn learn_from<'s>(
+        &mut self,
+        other: &Self,
+        secrets: impl Iterator<Item = &'s Vec<u8>>,
+    ) {
+        self.used.extend(
+            secrets
+                .filter(|secret| other.has(secret))
+                .map(|word| String::from_utf8_lossy(word).into_owned()),
+        );
     }
 
     /// Whether a secret is an ordinary word, a usual path, a small number or too short to be one.
@@ -83,7 +95,10 @@ impl Ordinary {
         word.len() < 3
             || (word.len() < 6 && word.bytes().all(|byte| byte.is_ascii_digit()))
             || is_listed(COMMON, &word.to_ascii_lowercase())
-            || word.strip_prefix('/').and_then(|path| path.split('/').next()).is_some_and(|root| is_listed(ROOTS, root) && !is_mixed(word))
+            || word
+                .strip_prefix('/')
+                .and_then(|path| path.split('/').next())
+                .is_some_and(|root| is_listed(ROOTS, root) && !is_mixed(word))
             || self.used.contains(word)
             || self.names.contains(secret)
             || self.images.iter().any(|image| image.contains(word))
@@ -92,13 +107,19 @@ impl Ordinary {
     /// A pattern for the words, given as alternatives, where they are passwords; each group is one.
     pub(super) fn as_passwords(&self, words: &str) -> String {
         let keys: String = self.keys.iter().map(|key| format!("{}|", regex::escape(key))).collect();
-        let name = format!(r"\b{{start-half}}(?:{keys}[-\w.]*(?:{}))", usual_words(CREDENTIALS).join("|"));
+        let name =
+            format!(r"\b{{start-half}}(?:{keys}[-\w.]*(?:{}))", usual_words(CREDENTIALS).join("|"));
         let key = format!(
             r#"{name}(?:[\\"'\[\]]*(?:,?\s+"?value"?)?[ \t]*(?::-|[:=>])[ \t]*[\\"'>]*|(?:{ASSIGNS}|\(|["'] value=)["'`]|{XML_VALUE})(?:<!\[CDATA\[)?|\bs/{name}/|\(["']{name}["'], *["']|ENV {name} +"#
         );
         // Arguments may stand in a list, each in quotes or on a line of its own.
         let between = r#"[\\"',=\s-]+"#;
-        let misspelt: String = self.keys.iter().filter(|key| is_misspelt(key)).flat_map(|key| [regex::escape(key), "|".into()]).collect();
+        let misspelt: String = self
+            .keys
+            .iter()
+            .filter(|key| is_misspelt(key))
+            .flat_map(|key| [regex::escape(key), "|".into()])
+            .collect();
         let option = format!(
             r#"(?:{misspelt}requirepass|masterauth|primaryauth|auth-pass{between}[-\w.]+|\bauth(?:{between}default)?|-pass|--[-\w.]*password|(?:^|[^-\w])-a|PRIVATE KEY){between}|(?:^|[\s"'])>|\s-p|\s-u \w+:|[{{|(=-] *default \\?"|:\d+:\d+:"#
         );
@@ -113,7 +134,10 @@ fn collect<'v>(value: &'v Value, words: &mut Vec<&'v str>, images: &mut BTreeSet
             for (key, value) in fields {
                 words.push(key);
                 words.extend(value.as_str().filter(|_| {
-                    key.as_bytes().last_chunk::<4>().is_some_and(|end| end.eq_ignore_ascii_case(b"name")) || key == "namespace"
+                    key.as_bytes()
+                        .last_chunk::<4>()
+                        .is_some_and(|end| end.eq_ignore_ascii_case(b"name"))
+                        || key == "namespace"
                 }));
                 images.extend(value.as_str().filter(|_| key == "image").map(str::to_owned));
                 collect(value, words, images);
@@ -132,8 +156,10 @@ mod tests {
     fn redactor() -> Redactor {
         let redactor = Redactor::default();
         redactor.object(&json!({"kind": "Deployment", "metadata": {"name": "shop-queue"}}));
-        let values = json!({"password": "redis", "REDIS_PORT": "6379", "tls": "true", "pin": "shop-queue"});
-        redactor.object(&json!({"kind": "Secret", "metadata": {"name": "x"}, "stringData": values}));
+        let values =
+            json!({"password": "redis", "REDIS_PORT": "6379", "tls": "true", "pin": "shop-queue"});
+        redactor
+            .object(&json!({"kind": "Secret", "metadata": {"name": "x"}, "stringData": values}));
         redactor
     }
 
@@ -157,8 +183,14 @@ mod tests {
     fn an_ordinary_word_is_taken_out_where_it_is_a_password(#[case] text: &str) {
         let clean = redactor().text(text);
         assert_eq!(clean.matches(REDACTED).count(), 1, "{clean}");
-        let gone = ["redis", "6379", "true", "shop-queue"].map(|word| clean.matches(word).count()).iter().sum::<usize>();
-        let before = ["redis", "6379", "true", "shop-queue"].map(|word| text.matches(word).count()).iter().sum::<usize>();
+        let gone = ["redis", "6379", "true", "shop-queue"]
+            .map(|word| clean.matches(word).count())
+            .iter()
+            .sum::<usize>();
+        let before = ["redis", "6379", "true", "shop-queue"]
+            .map(|word| text.matches(word).count())
+            .iter()
+            .sum::<usize>();
         assert!(gone + 1 == before || text.contains("cmVkaXM"), "{clean}");
     }
 
@@ -188,7 +220,10 @@ mod tests {
     fn a_password_that_is_part_of_an_image_leaves_no_hole_in_it() {
         let redactor = Redactor::default();
         redactor.object(&json!({"image": "ghcr.io/getorchard/web:1", "DB_PASSWORD": "orchard"}));
-        assert_eq!(redactor.text("ghcr.io/getorchard/web:1 DB_PASSWORD=orchard"), "ghcr.io/getorchard/web:1 DB_PASSWORD=[redacted]");
+        assert_eq!(
+            redactor.text("ghcr.io/getorchard/web:1 DB_PASSWORD=orchard"),
+            "ghcr.io/getorchard/web:1 DB_PASSWORD=[redacted]"
+        );
     }
 
     #[test]

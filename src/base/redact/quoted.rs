@@ -6,11 +6,14 @@ use regex::Regex;
 use std::sync::LazyLock;
 
 /// The fields below which secrets stand: of a Secret, and of a generator.
-static FIELDS: LazyLock<Regex> = LazyLock::new(|| expression(r#"\b(?:data|stringData|literals)\\*["']?[ \t]*:[ \t]*"#));
+static FIELDS: LazyLock<Regex> =
+    LazyLock::new(|| expression(r#"\b(?:data|stringData|literals)\\*["']?[ \t]*:[ \t]*"#));
 /// A key within them, in any of the forms.
-static KEY: LazyLock<Regex> = LazyLock::new(|| expression(r#"(?:^|[\s,{\[])\\*["']?[-\w.]+\\*["']?:"#));
+static KEY: LazyLock<Regex> =
+    LazyLock::new(|| expression(r#"(?:^|[\s,{\[])\\*["']?[-\w.]+\\*["']?:"#));
 /// What follows a map that Go has printed: the object's next field.
-static NEXT: LazyLock<Regex> = LazyLock::new(|| expression(r"\] (?:immutable|kind|metadata|stringData|type):"));
+static NEXT: LazyLock<Regex> =
+    LazyLock::new(|| expression(r"\] (?:immutable|kind|metadata|stringData|type):"));
 
 impl Redactor {
     /// Another program's text without the maps that hold secrets, and without their values where these stand elsewhere in it.
@@ -42,10 +45,14 @@ impl Redactor {
     /// Learns the value after each key, also where the two are joined by `=`.
     fn learn(&self, held: &str) {
         for value in KEY.split(held).flat_map(|value| value.split(['\n', ',']).chain([value])) {
-            let value = value.trim_matches(|c: char| c.is_whitespace() || "\\\"',{}[]*".contains(c)).trim_start_matches("- ");
+            let value = value
+                .trim_matches(|c: char| c.is_whitespace() || "\\\"',{}[]*".contains(c))
+                .trim_start_matches("- ");
             self.secret(value.as_bytes());
             self.secret(value.split_once('=').unwrap_or_default().1.as_bytes());
-            if let Some(decoded) = STANDARD.decode(value).ok().and_then(|bytes| String::from_utf8(bytes).ok()) {
+            if let Some(decoded) =
+                STANDARD.decode(value).ok().and_then(|bytes| String::from_utf8(bytes).ok())
+            {
                 self.secret(decoded.as_bytes());
             }
         }
@@ -58,15 +65,20 @@ fn length(text: &str, column: usize) -> usize {
     match text.chars().next() {
         Some('{' | '[') => balanced(text),
         // Go puts no quotes around values, so that brackets in them count for nothing.
-        Some('m') if text.starts_with("map[") => NEXT.find(text).map_or(line, |next| next.start() + 1),
+        Some('m') if text.starts_with("map[") => {
+            NEXT.find(text).map_or(line, |next| next.start() + 1)
+        }
         // A line break that was escaped.
         Some('\\') => line,
         Some('\n' | '\r') => {
             let is_below = |line: &&str| {
                 let indent = line.len() - line.trim_start().len();
-                line.trim().is_empty() || indent > column || (indent == column && line.trim_start().starts_with("- "))
+                line.trim().is_empty()
+                    || indent > column
+                    || (indent == column && line.trim_start().starts_with("- "))
             };
-            let below: usize = text[line..].split_inclusive('\n').skip(1).take_while(is_below).map(str::len).sum();
+            let below: usize =
+                text[line..].split_inclusive('\n').skip(1).take_while(is_below).map(str::len).sum();
             text[..text.len().min(line + 1 + below)].trim_end().len()
         }
         _ => 0,
@@ -100,17 +112,28 @@ mod tests {
     const SECRET: &str = "not-to-be-shown-4711";
 
     #[rstest]
-    #[case::json(r#"[{"kind":"Secret","stringData":{"password":"not-to-be-shown-4711"},"type":"Opaque"}]"#)]
-    #[case::json_in_quotes(r#"patch "{\"data\":{\"password\":\"bm90LXRvLWJlLXNob3duLTQ3MTE=\"},\"type\":\"Opaque\"}""#)]
-    #[case::go("map[apiVersion:v1 data:map[a:b c password:bm90LXRvLWJlLXNob3duLTQ3MTE=] kind:Secret type:Opaque]")]
-    #[case::yaml("kind: Secret\nstringData:\n  a: b\n  password: \"not-to-be-shown-4711\"\ntype: Opaque\n")]
+    #[case::json(
+        r#"[{"kind":"Secret","stringData":{"password":"not-to-be-shown-4711"},"type":"Opaque"}]"#
+    )]
+    #[case::json_in_quotes(
+        r#"patch "{\"data\":{\"password\":\"bm90LXRvLWJlLXNob3duLTQ3MTE=\"},\"type\":\"Opaque\"}""#
+    )]
+    #[case::go(
+        "map[apiVersion:v1 data:map[a:b c password:bm90LXRvLWJlLXNob3duLTQ3MTE=] kind:Secret type:Opaque]"
+    )]
+    #[case::yaml(
+        "kind: Secret\nstringData:\n  a: b\n  password: \"not-to-be-shown-4711\"\ntype: Opaque\n"
+    )]
     #[case::flow("stringData: {password: not-to-be-shown-4711}\ntype: Opaque")]
     #[case::generator("- name: x\n  literals:\n  - password=not-to-be-shown-4711\n  type: Opaque")]
     #[case::literals("literals: [password=not-to-be-shown-4711], type: Opaque")]
     #[case::escaped_lines("patch: data:\\n  password: not-to-be-shown-4711\\n\ntype: Opaque")]
     fn a_quoted_secret_is_found_in_every_form(#[case] text: &str) {
         let clean = Redactor::default().quoted(&format!("cannot merge {text}"));
-        assert!(!clean.contains(SECRET) && !clean.contains("bm90LXRv") && clean.contains(REDACTED), "{clean}");
+        assert!(
+            !clean.contains(SECRET) && !clean.contains("bm90LXRv") && clean.contains(REDACTED),
+            "{clean}"
+        );
         assert!(clean.starts_with("cannot merge ") && clean.contains("Opaque"), "{clean}");
     }
 
@@ -118,13 +141,20 @@ mod tests {
     fn a_value_that_is_taken_for_an_alias_is_found_without_its_star() {
         let redactor = Redactor::default();
         let _learned = redactor.quoted("stringData:\n  password: *not-to-be-shown-4711\n");
-        assert_eq!(redactor.text("unknown anchor 'not-to-be-shown-4711'"), "unknown anchor '[redacted]'");
+        assert_eq!(
+            redactor.text("unknown anchor 'not-to-be-shown-4711'"),
+            "unknown anchor '[redacted]'"
+        );
     }
 
     #[test]
     fn its_value_is_found_elsewhere_too() {
-        let text = "data: {p: bm90LXRvLWJlLXNob3duLTQ3MTE=}\nthe value not-to-be-shown-4711 is wrong";
-        assert_eq!(Redactor::default().quoted(text), "data: [redacted]\nthe value [redacted] is wrong");
+        let text =
+            "data: {p: bm90LXRvLWJlLXNob3duLTQ3MTE=}\nthe value not-to-be-shown-4711 is wrong";
+        assert_eq!(
+            Redactor::default().quoted(text),
+            "data: [redacted]\nthe value [redacted] is wrong"
+        );
     }
 
     #[test]

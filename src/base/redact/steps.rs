@@ -5,9 +5,12 @@ use regex::Regex;
 use std::sync::LazyLock;
 
 /// A parameter in quotes, with the word before it.
-static PARAMETER: LazyLock<Regex> = LazyLock::new(|| expression(r#"([A-Za-z]*)(?:^| +)("(?:\\.|[^"\\])*"|'(?:\\.|[^'\\])*')"#));
+static PARAMETER: LazyLock<Regex> =
+    LazyLock::new(|| expression(r#"([A-Za-z]*)(?:^| +)("(?:\\.|[^"\\])*"|'(?:\\.|[^'\\])*')"#));
 /// The commands that may have a password among their arguments.
-static WITH_LOGIN: LazyLock<Regex> = LazyLock::new(|| expression(r"(?i-u)^(?:auth|hello|acl setuser|config set|sentinel set) |-cli |://"));
+static WITH_LOGIN: LazyLock<Regex> = LazyLock::new(|| {
+    expression(r"(?i-u)^(?:auth|hello|acl setuser|config set|sentinel set) |-cli |://")
+});
 
 impl Redactor {
     /// Learns the passwords in the text of a step, also if the step has a typing error.

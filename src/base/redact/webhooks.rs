@@ -3,7 +3,8 @@
 use super::value::looks_random;
 
 /// Parts of such an address, or of the name before it.
-const MARKS: [&str; 7] = ["hook", "slack", "discord", "api.telegram.", "chat.googleapis.", "hc-ping.", "logic.azure."];
+const MARKS: [&str; 7] =
+    ["hook", "slack", "discord", "api.telegram.", "chat.googleapis.", "hc-ping.", "logic.azure."];
 /// How far before an address its name may begin.
 const LONGEST_NAME: usize = 64;
 /// Longer addresses are cut, so that the time to scan a text stays linear.
@@ -15,7 +16,10 @@ pub(super) fn secrets<'t>(name: &str, text: &'t str) -> Vec<&'t str> {
     for (start, separator) in text.match_indices("://") {
         let before = &text[text.ceil_char_boundary(start.saturating_sub(LONGEST_NAME))..start];
         let rest = &text[start + separator.len()..];
-        let address = rest[..rest.floor_char_boundary(LONGEST_ADDRESS)].split(ends_address).next().unwrap_or_default();
+        let address = rest[..rest.floor_char_boundary(LONGEST_ADDRESS)]
+            .split(ends_address)
+            .next()
+            .unwrap_or_default();
         let is_marked = [name, before, address].into_iter().any(has_mark);
         if !is_marked || !before.trim_end_matches('s').ends_with("http") {
             continue;
@@ -23,7 +27,8 @@ pub(super) fn secrets<'t>(name: &str, text: &'t str) -> Vec<&'t str> {
 
         let tokens = tokens(address);
         // Such a host has nothing but webhooks, some with short tokens.
-        let is_of_service = address.starts_with("hooks.") && address.trim_end_matches('/').contains('/');
+        let is_of_service =
+            address.starts_with("hooks.") && address.trim_end_matches('/').contains('/');
         if is_of_service || !tokens.is_empty() {
             found.push(address);
             found.extend(tokens);
@@ -40,8 +45,13 @@ pub(super) fn tokens(address: &str) -> Vec<&str> {
 
 fn is_token(part: &str) -> bool {
     let is_variable = part.contains(['$', '{', '}']);
-    let is_plain = !part.contains(|letter: char| letter.is_ascii_digit() || letter.is_ascii_uppercase());
-    let is_long = if is_plain { part.split(['-', '_']).any(|word| word.len() >= 20) } else { part.len() >= 16 };
+    let is_plain =
+        !part.contains(|letter: char| letter.is_ascii_digit() || letter.is_ascii_uppercase());
+    let is_long = if is_plain {
+        part.split(['-', '_']).any(|word| word.len() >= 20)
+    } else {
+        part.len() >= 16
+    };
     !is_variable && (is_long || looks_random(part))
 }
 
@@ -66,12 +76,32 @@ mod tests {
 
     #[rstest::rstest]
     #[case("ConfigMap", "ALERTS", "https://hooks.example/catch/12/abc", "https://[redacted]")]
-    #[case("ConfigMap", "WEBHOOK_URL", "https://chat.example/in?id=madeUp77x", "https://[redacted]")]
-    #[case("ConfigMap", "run.sh", "curl 'https://a.example/api/webhooks/1/madeUp77x' -d up", "curl 'https://[redacted]' -d up")]
+    #[case(
+        "ConfigMap",
+        "WEBHOOK_URL",
+        "https://chat.example/in?id=madeUp77x",
+        "https://[redacted]"
+    )]
+    #[case(
+        "ConfigMap",
+        "run.sh",
+        "curl 'https://a.example/api/webhooks/1/madeUp77x' -d up",
+        "curl 'https://[redacted]' -d up"
+    )]
     #[case("Secret", "url", "https://a.example/madeUp77x", "https://a.example/[redacted]")]
-    #[case("ConfigMap", "WEBHOOK_URL", "http://shop:8080/v1/webhooks/orders", "http://shop:8080/v1/webhooks/orders")]
+    #[case(
+        "ConfigMap",
+        "WEBHOOK_URL",
+        "http://shop:8080/v1/webhooks/orders",
+        "http://shop:8080/v1/webhooks/orders"
+    )]
     #[case("ConfigMap", "WEBHOOK_QUEUE", "redis://hooks.shop:6379/0", "redis://hooks.shop:6379/0")]
-    fn only_an_address_that_is_a_credential_is_hidden(#[case] kind: &str, #[case] name: &str, #[case] text: &str, #[case] expected: &str) {
+    fn only_an_address_that_is_a_credential_is_hidden(
+        #[case] kind: &str,
+        #[case] name: &str,
+        #[case] text: &str,
+        #[case] expected: &str,
+    ) {
         assert_eq!(shown(kind, name, text), expected);
     }
 

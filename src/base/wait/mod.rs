@@ -31,7 +31,11 @@ pub struct TimedOut {
 
 /// Whole seconds, as a person would say it; a short time with its tenths.
 fn seconds(time: &Duration) -> String {
-    if *time < Duration::from_secs(10) { format!("{:.1} s", time.as_secs_f64()) } else { format!("{:.0} s", time.as_secs_f64()) }
+    if *time < Duration::from_secs(10) {
+        format!("{:.1} s", time.as_secs_f64())
+    } else {
+        format!("{:.0} s", time.as_secs_f64())
+    }
 }
 
 /// Waits until a condition holds, at most for `limit`, looking each `every` and at each wake-up.
@@ -69,7 +73,11 @@ impl Until {
     ///
     /// # Errors
     /// [`TimedOut`] with the last look when the limit has passed; an error of `look` itself ends the wait at once.
-    pub async fn met<T, E, F>(mut self, what: impl Into<String>, mut observe: impl FnMut() -> F) -> Result<T, E>
+    pub async fn met<T, E, F>(
+        mut self,
+        what: impl Into<String>,
+        mut observe: impl FnMut() -> F,
+    ) -> Result<T, E>
     where
         F: Future<Output = Result<Look<T>, E>>,
         E: From<TimedOut>,
@@ -139,9 +147,13 @@ pub(crate) enum Poll<T> {
 }
 
 /// Polls until `ask` is ready; `ask` decides when to give up. The longer one thing is awaited, the rarer the polls.
-pub(crate) async fn poll<T, E>(shortest: Duration, mut ask: impl AsyncFnMut() -> Result<Poll<T>, E>) -> Result<T, E> {
+pub(crate) async fn poll<T, E>(
+    shortest: Duration,
+    mut ask: impl AsyncFnMut() -> Result<Poll<T>, E>,
+) -> Result<T, E> {
     const LONGEST: Duration = Duration::from_millis(500);
-    let (mut shown, mut since, mut deadline, mut open) = (None, Instant::now(), Instant::now(), None);
+    let (mut shown, mut since, mut deadline, mut open) =
+        (None, Instant::now(), Instant::now(), None);
     loop {
         let (what, left) = match ask().await? {
             Poll::Ready(value) => return Ok(value),

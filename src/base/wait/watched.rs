@@ -38,7 +38,10 @@ impl fmt::Debug for Watch {
 /// Does work, and reports each time which wait of it is under way from now on, if any.
 ///
 /// Of several it is the one that began first: the others are looks of its own, or run beside it.
-pub async fn watched<F: Future>(notify: impl Fn(Option<Waiting>) + Send + Sync + 'static, work: F) -> F::Output {
+pub async fn watched<F: Future>(
+    notify: impl Fn(Option<Waiting>) + Send + Sync + 'static,
+    work: F,
+) -> F::Output {
     WATCH.scope(Arc::new(Watch { open: Mutex::default(), notify: Box::new(notify) }), work).await
 }
 
@@ -101,8 +104,13 @@ mod tests {
     const SECOND: Duration = Duration::from_secs(1);
 
     /// What was reported until now: the wait and the seconds that it had left at the time `began`.
-    fn notifications(receiver: &mut UnboundedReceiver<Option<Waiting>>, began: Instant) -> Vec<Option<(String, u64)>> {
-        let left = |waiting: Waiting| (waiting.what, waiting.until.duration_since(began.into_std()).as_secs());
+    fn notifications(
+        receiver: &mut UnboundedReceiver<Option<Waiting>>,
+        began: Instant,
+    ) -> Vec<Option<(String, u64)>> {
+        let left = |waiting: Waiting| {
+            (waiting.what, waiting.until.duration_since(began.into_std()).as_secs())
+        };
         std::iter::from_fn(|| receiver.try_recv().ok()).map(|waiting| waiting.map(left)).collect()
     }
 
@@ -113,7 +121,13 @@ mod tests {
     /// Becomes ready at the moment.
     async fn becomes_ready(what: &str, limit: u64, at: Instant) -> Result<(), TimedOut> {
         Until::within(SECOND * u32::try_from(limit).expect("a small limit"))
-            .met(what, || async { Ok(if Instant::now() >= at { Look::Ready(()) } else { Look::NotYet("not yet".into()) }) })
+            .met(what, || async {
+                Ok(if Instant::now() >= at {
+                    Look::Ready(())
+                } else {
+                    Look::NotYet("not yet".into())
+                })
+            })
             .await
     }
 
@@ -126,7 +140,10 @@ mod tests {
             becomes_ready("PONG", 10, began + 60 * SECOND).await.expect_err("it does not come");
         };
         watched(move |waiting| drop(sender.send(waiting)), work).await;
-        assert_eq!(notifications(&mut receiver, began), [some("a pod", 60), None, some("PONG", 14), None]);
+        assert_eq!(
+            notifications(&mut receiver, began),
+            [some("a pod", 60), None, some("PONG", 14), None]
+        );
     }
 
     #[tokio::test(start_paused = true)]
@@ -149,12 +166,17 @@ mod tests {
         let (sender, mut receiver) = unbounded_channel();
         let began = Instant::now();
         let work = async {
-            let (pod, client) =
-                tokio::join!(becomes_ready("a pod", 60, began + SECOND), becomes_ready("the client", 20, began + 3 * SECOND));
+            let (pod, client) = tokio::join!(
+                becomes_ready("a pod", 60, began + SECOND),
+                becomes_ready("the client", 20, began + 3 * SECOND)
+            );
             pod.and(client).expect("both come");
         };
         watched(move |waiting| drop(sender.send(waiting)), work).await;
-        assert_eq!(notifications(&mut receiver, began), [some("a pod", 60), some("the client", 20), None]);
+        assert_eq!(
+            notifications(&mut receiver, began),
+            [some("a pod", 60), some("the client", 20), None]
+        );
     }
 
     #[tokio::test(start_paused = true)]
@@ -163,11 +185,21 @@ mod tests {
         let began = Instant::now();
         let work = async {
             pause(65 * SECOND).await;
-            assert_eq!(at_most(5 * SECOND, "the end of it", std::future::pending::<()>()).await, None);
+            assert_eq!(
+                at_most(5 * SECOND, "the end of it", std::future::pending::<()>()).await,
+                None
+            );
             assert_eq!(at_most(5 * SECOND, "an answer", async { 42 }).await, Some(42));
         };
         watched(move |waiting| drop(sender.send(waiting)), work).await;
-        let expected = [some("the time to pass", 65), None, some("the end of it", 70), None, some("an answer", 75), None];
+        let expected = [
+            some("the time to pass", 65),
+            None,
+            some("the end of it", 70),
+            None,
+            some("an answer", 75),
+            None,
+        ];
         assert_eq!(notifications(&mut receiver, began), expected);
     }
 

@@ -32,7 +32,8 @@ pub(super) struct Flags {
 
 impl Flags {
     pub(super) fn shows_progress(&self) -> bool {
-        self.common.nocapture || env::var_os("RUST_TEST_NOCAPTURE").is_some_and(|value| value != "0")
+        self.common.nocapture
+            || env::var_os("RUST_TEST_NOCAPTURE").is_some_and(|value| value != "0")
     }
 
     pub(super) fn runs(&self, trial: &Trial) -> bool {
@@ -40,8 +41,12 @@ impl Flags {
     }
 
     fn selects(&self, trial: &Trial) -> bool {
-        let mut further = self.filters.iter().map(|filter| Arguments { filter: Some(filter.clone()), ..self.common.clone() });
-        !self.common.is_filtered_out(trial) || further.any(|arguments| !arguments.is_filtered_out(trial))
+        let mut further = self
+            .filters
+            .iter()
+            .map(|filter| Arguments { filter: Some(filter.clone()), ..self.common.clone() });
+        !self.common.is_filtered_out(trial)
+            || further.any(|arguments| !arguments.is_filtered_out(trial))
     }
 
     /// The arguments with which libtest-mimic reports the selected tests.
@@ -54,7 +59,11 @@ impl Flags {
             return arguments;
         }
         // It takes one filter, but any number of names to skip.
-        let skip = trials.iter().filter(|trial| !self.selects(trial)).map(|trial| trial.name().to_owned()).collect();
+        let skip = trials
+            .iter()
+            .filter(|trial| !self.selects(trial))
+            .map(|trial| trial.name().to_owned())
+            .collect();
         Arguments { filter: None, exact: true, skip, ..arguments }
     }
 }
@@ -76,7 +85,12 @@ mod tests {
         for trial in &trials {
             let is_expected = expected.split(' ').any(|name| name == trial.name());
             assert_eq!(flags.runs(trial), is_expected, "{}", trial.name());
-            assert_eq!(flags.for_report(&trials).is_filtered_out(trial), !is_expected, "{}", trial.name());
+            assert_eq!(
+                flags.for_report(&trials).is_filtered_out(trial),
+                !is_expected,
+                "{}",
+                trial.name()
+            );
         }
     }
 }

@@ -5,7 +5,9 @@ mod flags;
 mod outcome;
 mod plan;
 
-use super::{Arguments, Command, Problem, describe, hidden, output::print_error, parse, shard, target};
+use super::{
+    Arguments, Command, Problem, describe, hidden, output::print_error, parse, shard, target,
+};
 use crate::{
     scenario::protocol::{PROGRAM, Request, TestFilter, TestOutcome},
     verdicts::Exit,
@@ -66,42 +68,70 @@ pub fn cargo_test(arguments: &[&str]) -> ExitCode {
     }
     if env::args_os().nth(1).is_some_and(|first| first == "--cli") {
         // The program reads its arguments again in each process that it starts.
-        let error = env::current_exe()
-            .map_or_else(|error| error, |this| process::Command::new(this).arg0(PROGRAM).args(env::args_os().skip(2)).exec());
-        return describe(&anyhow::Error::from(error).context("the test program cannot run itself").into()).into();
+        let error = env::current_exe().map_or_else(
+            |error| error,
+            |this| process::Command::new(this).arg0(PROGRAM).args(env::args_os().skip(2)).exec(),
+        );
+        return describe(
+            &anyhow::Error::from(error).context("the test program cannot run itself").into(),
+        )
+        .into();
     }
-    hidden::played().unwrap_or_else(|| run(arguments, &Flags::parse()).unwrap_or_else(|problem| describe(&problem).into()))
+    hidden::played().unwrap_or_else(|| {
+        run(arguments, &Flags::parse()).unwrap_or_else(|problem| describe(&problem).into())
+    })
 }
 
 fn run(arguments: &[&str], flags: &Flags) -> Result<ExitCode, Problem> {
     let options = &flags.common;
-    let has_flag = |flag: &str| arguments.iter().any(|argument| argument.split('=').next() == Some(flag));
+    let has_flag =
+        |flag: &str| arguments.iter().any(|argument| argument.split('=').next() == Some(flag));
     let shard = if has_flag("--shard") { None } else { shard::flag_of_variable()? };
     let arguments = &[shard.as_deref().as_slice(), arguments].concat();
     let mut parsed = parse([PROGRAM, "verify"].iter().chain(arguments).map(OsString::from));
     if let Ok(Arguments { command: Command::Verify(verify), .. }) = &mut parsed {
         verify.request = Some(Request::Tests(TestFilter::Skip(Vec::new())));
     }
-    let Ok(parsed @ Arguments { command: Command::Verify(verify), .. }) = &parsed else { return Ok(Exit::Usage.into()) };
+    let Ok(parsed @ Arguments { command: Command::Verify(verify), .. }) = &parsed else {
+        return Ok(Exit::Usage.into());
+    };
     let what = verify.check(parsed)?;
     let cases = verify.planned_cases(parsed)?;
-    let remarks: BTreeSet<String> = cases.iter().filter(|_| !options.list).flat_map(|case| case.subject.remarks()).collect();
+    let remarks: BTreeSet<String> =
+        cases.iter().filter(|_| !options.list).flat_map(|case| case.subject.remarks()).collect();
     remarks.iter().for_each(|remark| print_error(&format!("note: {remark}")));
     if let Some(shard) = verify.shard.filter(|_| !options.list) {
-        print_error(&format!("note: this is shard {shard}; the tests of other shards are left out"));
+        print_error(&format!(
+            "note: this is shard {shard}; the tests of other shards are left out"
+        ));
     }
-    let targets = if has_flag("--target") { vec![what.place.target.as_str()] } else { target::of_cargo_test() };
+    let targets = if has_flag("--target") {
+        vec![what.place.target.as_str()]
+    } else {
+        target::of_cargo_test()
+    };
     if targets.is_empty() {
-        return Err(Problem::usage("pods need Linux; enable the feature docker or kind of redis-conformance"));
+        return Err(Problem::usage(
+            "pods need Linux; enable the feature docker or kind of redis-conformance",
+        ));
     }
     let (mut trials, mut runs) = (Vec::new(), Vec::new());
     for name in targets {
         let place = target::Place { target: name.to_owned(), ..what.place.clone() };
         let arguments = arguments.iter().map(ToString::to_string).collect();
-        let mut run =
-            TargetRun { target: name.to_owned(), arguments, skipped: Vec::new(), trust: what.trust.clone(), waiting: BTreeMap::new() };
+        let mut run = TargetRun {
+            target: name.to_owned(),
+            arguments,
+            skipped: Vec::new(),
+            trust: what.trust.clone(),
+            waiting: BTreeMap::new(),
+        };
         run.arguments.extend((!has_flag("--target")).then(|| format!("--target={name}")));
-        let jobs = if has_flag("--jobs") { None } else { options.test_threads.or_else(|| default_jobs(flags, &place)) };
+        let jobs = if has_flag("--jobs") {
+            None
+        } else {
+            options.test_threads.or_else(|| default_jobs(flags, &place))
+        };
         run.arguments.extend(jobs.map(|jobs| format!("--jobs={}", jobs.clamp(1, 64))));
         for test in plan::tests(&cases, &place) {
             let (sender, receiver) = mpsc::channel();
@@ -120,7 +150,9 @@ fn run(arguments: &[&str], flags: &Flags) -> Result<ExitCode, Problem> {
         }
     }
     let shows_progress = flags.shows_progress();
-    let runs = thread::spawn(move || runs.into_iter().map(|run| run.execute(shows_progress)).collect::<Vec<_>>());
+    let runs = thread::spawn(move || {
+        runs.into_iter().map(|run| run.execute(shows_progress)).collect::<Vec<_>>()
+    });
     let mut conclusion = libtest_mimic::run(&flags.for_report(&trials), trials);
     for summary in runs.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)) {
         summary.notes.iter().chain(&summary.failure).for_each(|text| print_error(text));
@@ -134,7 +166,10 @@ fn default_jobs(flags: &Flags, place: &target::Place) -> Option<usize> {
     let Some(most) = flags.most_threads.filter(|most| *most < usual && !flags.common.list) else {
         return place.is_local().then_some(usual);
     };
-    print_error(&format!("note: RUST_TEST_THREADS lowers --jobs on {} from {usual} to {most}", place.target));
+    print_error(&format!(
+        "note: RUST_TEST_THREADS lowers --jobs on {} from {usual} to {most}",
+        place.target
+    ));
     Some(most)
 }
 
@@ -147,9 +182,12 @@ fn trial(name: &str, outcome: mpsc::Receiver<TestOutcome>) -> Trial {
     Trial::ignorable_test(name, move || match outcome.recv()? {
         TestOutcome::Passed { .. } => Ok(Completion::Completed),
         TestOutcome::Incomplete { reason } if env::var_os("NEXTEST").is_some() => {
-            Err(format!("incomplete: {}\n{INCOMPLETE_IN_NEXTEST}", crate::report::inert(&reason)).into())
+            Err(format!("incomplete: {}\n{INCOMPLETE_IN_NEXTEST}", crate::report::inert(&reason))
+                .into())
         }
-        TestOutcome::Incomplete { reason } => Ok(Completion::ignored_with(crate::report::inert(&reason))),
+        TestOutcome::Incomplete { reason } => {
+            Ok(Completion::ignored_with(crate::report::inert(&reason)))
+        }
         TestOutcome::Failed { report } => Err(report.into()),
     })
 }

@@ -24,14 +24,21 @@ impl Test {
         let is_variant = case.is_tagged(VARIANT);
         let id = case.test_id();
         let suffix = if is_variant { "::variants" } else { "" };
-        Self { name: format!("{}::{}::{id}{suffix}", place.target, case.subject.system.name), is_variant }
+        Self {
+            name: format!("{}::{}::{id}{suffix}", place.target, case.subject.system.name),
+            is_variant,
+        }
     }
 }
 
 /// The tests on a target, in the order of the features.
 pub(super) fn tests(cases: &[Case], place: &Place) -> Vec<Test> {
     let mut seen = BTreeSet::new();
-    cases.iter().map(|case| Test::of(case, place)).filter(|test| seen.insert(test.name.clone())).collect()
+    cases
+        .iter()
+        .map(|case| Test::of(case, place))
+        .filter(|test| seen.insert(test.name.clone()))
+        .collect()
 }
 
 /// The tests of one run. It is empty unless a test program started the run.
@@ -47,7 +54,11 @@ pub(in crate::cli) struct Plan {
 
 impl Plan {
     /// Removes the cases of skipped tests, and plans the others.
-    pub(in crate::cli) fn select(filter: Option<TestFilter>, place: &Place, cases: &mut Vec<Case>) -> Self {
+    pub(in crate::cli) fn select(
+        filter: Option<TestFilter>,
+        place: &Place,
+        cases: &mut Vec<Case>,
+    ) -> Self {
         let mut plan = Self::default();
         let Some(filter) = filter else { return plan };
         let skipped = cases.extract_if(.., |case| !filter.selects(&Test::of(case, place).name));
@@ -72,7 +83,10 @@ impl Plan {
         if results.values().any(Option::is_none) {
             return Ok(());
         }
-        let outcome = TestOutcome::of(&judge(std::mem::take(results).into_values().flatten().collect()), test.is_variant);
+        let outcome = TestOutcome::of(
+            &judge(std::mem::take(results).into_values().flatten().collect()),
+            test.is_variant,
+        );
         Message::Test { name: test.name.clone(), outcome }.send()
     }
 }

@@ -29,16 +29,32 @@ const COMMANDS: &[(&str, Target, &[&Check])] = &[
     ("  on the official Redis image", Target::Default, &[&pods::UID_RANGE]),
     ("  with runAsUser, fsGroup or chown", Target::Default, &[&pods::UID_RANGE]),
     ("demo --tour", Target::Default, &[&pods::UID_RANGE]),
-    ("--target docker", Target::Feature("docker"), &[&docker::CLIENT, &docker::DAEMON, &docker::USER_NAMESPACES]),
+    (
+        "--target docker",
+        Target::Feature("docker"),
+        &[&docker::CLIENT, &docker::DAEMON, &docker::USER_NAMESPACES],
+    ),
     (
         "--target kind",
         Target::Feature("kind"),
-        &[&docker::CLIENT, &docker::DAEMON, &docker::KIND, &docker::INOTIFY_LIMITS, &docker::CGROUP_V2],
+        &[
+            &docker::CLIENT,
+            &docker::DAEMON,
+            &docker::KIND,
+            &docker::INOTIFY_LIMITS,
+            &docker::CGROUP_V2,
+        ],
     ),
     (
         "--target k3d",
         Target::Feature("k3d"),
-        &[&docker::CLIENT, &docker::DAEMON, &docker::K3D, &docker::INOTIFY_LIMITS, &docker::BR_NETFILTER],
+        &[
+            &docker::CLIENT,
+            &docker::DAEMON,
+            &docker::K3D,
+            &docker::INOTIFY_LIMITS,
+            &docker::BR_NETFILTER,
+        ],
     ),
     ("--target cluster", Target::Feature("kind"), &[]),
 ];
@@ -61,16 +77,24 @@ impl Commands<'_> {
     }
 
     fn lacks(&self, target: &Target, checks: &[&Check]) -> Vec<String> {
-        let is_needed =
-            |row: &Row| checks.iter().any(|check| check.name == row.name) || matches!(target, Target::Default) && row.is_required;
+        let is_needed = |row: &Row| {
+            checks.iter().any(|check| check.name == row.name)
+                || matches!(target, Target::Default) && row.is_required
+        };
         let feature = match target {
             Target::Feature(feature) => Some(*feature),
             Target::Default if self.os == Os::MacOs => Some("docker"),
             Target::Default | Target::None => None,
         };
         let build = feature.filter(|feature| !(self.has_feature)(feature));
-        let build = build.map(|feature| format!("`cargo install --locked --path . --features {feature}`"));
-        self.rows.iter().filter(|row| row.fails() && is_needed(row)).map(|row| row.name.to_owned()).chain(build).collect()
+        let build =
+            build.map(|feature| format!("`cargo install --locked --path . --features {feature}`"));
+        self.rows
+            .iter()
+            .filter(|row| row.fails() && is_needed(row))
+            .map(|row| row.name.to_owned())
+            .chain(build)
+            .collect()
     }
 
     /// One line for each command.
@@ -82,7 +106,12 @@ impl Commands<'_> {
             let _ = if missing.is_empty() {
                 writeln!(out, "{} {command:width$}  works", style.paint(Paint::Good, "✓"))
             } else {
-                writeln!(out, "{} {command:width$}  needs {}", style.paint(Paint::Bad, "✗"), missing.join(", "))
+                writeln!(
+                    out,
+                    "{} {command:width$}  needs {}",
+                    style.paint(Paint::Bad, "✗"),
+                    missing.join(", ")
+                )
             };
         }
         out
@@ -99,7 +128,11 @@ mod tests {
     #[test]
     fn every_need_of_a_command_is_checked() {
         for need in COMMANDS.iter().flat_map(|(.., checks)| *checks) {
-            assert!(EVERYWHERE.iter().chain(ON_LINUX).any(|check| check.name == need.name), "{}", need.name);
+            assert!(
+                EVERYWHERE.iter().chain(ON_LINUX).any(|check| check.name == need.name),
+                "{}",
+                need.name
+            );
         }
     }
 

@@ -82,7 +82,9 @@ fn render(commands: &commands::Commands<'_>, style: &Style) -> String {
         let (sign, detail) = match &row.status {
             Status::Works(detail) => (style.paint(Paint::Good, "✓"), detail),
             Status::Unknown(reason) => (style.paint(Paint::Quiet, "?"), reason),
-            Status::Fails(failure) if row.is_required => (style.paint(Paint::Bad, "✗"), &failure.reason),
+            Status::Fails(failure) if row.is_required => {
+                (style.paint(Paint::Bad, "✗"), &failure.reason)
+            }
             Status::Fails(failure) => (style.paint(Paint::Odd, "–"), &failure.reason),
         };
         let _ = writeln!(out, "{sign} {:width$}  {detail}", row.name);
@@ -119,19 +121,36 @@ mod tests {
         let rows = check(&host);
         let commands = commands::Commands { rows: &rows, os: host.os(), has_feature: |_| true };
         assert_eq!(commands.verify_lacks().is_empty(), can_verify);
-        let (report, file) =
-            (render(&commands, &Style::PLAIN), Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("fixtures/hosts/{name}.txt")));
+        let (report, file) = (
+            render(&commands, &Style::PLAIN),
+            Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("fixtures/hosts/{name}.txt")),
+        );
         if env::var_os("UPDATE").is_some_and(|value| value == "1") {
             fs::write(&file, &report).expect("written");
         }
-        assert_eq!(report, fs::read_to_string(file).expect("a report"), "run UPDATE=1 cargo test --lib doctor");
+        assert_eq!(
+            report,
+            fs::read_to_string(file).expect("a report"),
+            "run UPDATE=1 cargo test --lib doctor"
+        );
     }
 
     #[test]
     fn without_a_uid_range_the_last_line_warns_of_the_official_image() {
         let status = Status::fails("tester has no uid range", "add one");
-        let rows = [Row { name: pods::UID_RANGE.name, purpose: pods::UID_RANGE.purpose, is_required: false, status }];
-        let report = render(&commands::Commands { rows: &rows, os: Os::Linux, has_feature: |_| true }, &Style::PLAIN);
-        assert!(report.ends_with("the official Redis image will not start: it needs a uid range\n"), "{report}");
+        let rows = [Row {
+            name: pods::UID_RANGE.name,
+            purpose: pods::UID_RANGE.purpose,
+            is_required: false,
+            status,
+        }];
+        let report = render(
+            &commands::Commands { rows: &rows, os: Os::Linux, has_feature: |_| true },
+            &Style::PLAIN,
+        );
+        assert!(
+            report.ends_with("the official Redis image will not start: it needs a uid range\n"),
+            "{report}"
+        );
     }
 }

@@ -24,12 +24,23 @@ pub(super) fn rows(host: &dyn Host, arguments: &Arguments) -> Vec<Row> {
     let mut rows = Vec::new();
     // Elsewhere the container has its own programs and images.
     if host.os() == Os::Linux {
-        rows.push(optional("images", "pods run the images that the manifests name", images(arguments)));
+        rows.push(optional(
+            "images",
+            "pods run the images that the manifests name",
+            images(arguments),
+        ));
         rows.extend(stand_ins(host));
     }
     rows.push(optional("cores", "scenarios run at the same time", cores()));
-    rows.push(optional("open files", "scenarios run at the same time, and Redis takes 10000 clients", open_files()));
-    rows.push(Row { is_required: true, ..optional("disk", "volumes of the pods and evidence", disk()) });
+    rows.push(optional(
+        "open files",
+        "scenarios run at the same time, and Redis takes 10000 clients",
+        open_files(),
+    ));
+    rows.push(Row {
+        is_required: true,
+        ..optional("disk", "volumes of the pods and evidence", disk())
+    });
     rows
 }
 
@@ -46,17 +57,39 @@ fn stand_ins(host: &dyn Host) -> [Row; 6] {
             Ok(servers) => servers,
             Err(missing) => return Status::fails(missing.reason, remedy),
         };
-        let new_enough = servers.iter().filter(|(version, _)| Version::find(version).is_none_or(|(version, _)| version >= oldest));
-        let found: Vec<String> = new_enough.map(|(version, path)| format!("{version} at {}", path.display())).collect();
-        if found.is_empty() { Status::fails("each redis-server is older", remedy) } else { Status::Works(found.join(", ")) }
+        let new_enough = servers.iter().filter(|(version, _)| {
+            Version::find(version).is_none_or(|(version, _)| version >= oldest)
+        });
+        let found: Vec<String> =
+            new_enough.map(|(version, path)| format!("{version} at {}", path.display())).collect();
+        if found.is_empty() {
+            Status::fails("each redis-server is older", remedy)
+        } else {
+            Status::Works(found.join(", "))
+        }
     };
     let postgres = match programs.image("postgres") {
-        Ok(image) => Status::Works(image.programs.values().next_back().map(|path| path.display().to_string()).unwrap_or_default()),
-        Err(missing) => Status::fails(missing.reason, format!("install it with {}", apt("postgresql"))),
+        Ok(image) => Status::Works(
+            image
+                .programs
+                .values()
+                .next_back()
+                .map(|path| path.display().to_string())
+                .unwrap_or_default(),
+        ),
+        Err(missing) => {
+            Status::fails(missing.reason, format!("install it with {}", apt("postgresql")))
+        }
     };
-    let without_registries = |name, purpose, status| Row { is_required: is_without_registries(), ..optional(name, purpose, status) };
+    let without_registries = |name, purpose, status| Row {
+        is_required: is_without_registries(),
+        ..optional(name, purpose, status)
+    };
     let program = |name: &str, package: &str| installed(host, name, &["--version"], &apt(package));
-    let redis_7_2 = redis(Version(7, 2), "`ci/bootstrap --all` in a checkout of redis-conformance, which installs Redis 8.8");
+    let redis_7_2 = redis(
+        Version(7, 2),
+        "`ci/bootstrap --all` in a checkout of redis-conformance, which installs Redis 8.8",
+    );
     [
         without_registries(
             "redis-server",
@@ -69,9 +102,17 @@ fn stand_ins(host: &dyn Host) -> [Row; 6] {
             program("redis-cli", "redis-tools"),
         ),
         optional("redis 7.2", "manifests that need Redis 7.2 or later", redis_7_2),
-        optional("exporter", "the metrics exporter beside Redis", program("prometheus-redis-exporter", "prometheus-redis-exporter")),
+        optional(
+            "exporter",
+            "the metrics exporter beside Redis",
+            program("prometheus-redis-exporter", "prometheus-redis-exporter"),
+        ),
         optional("postgresql", "the databases of tenants, which some guarantees need", postgres),
-        optional("promtool", "tests alerts and the queries of dashboards", program("promtool", "prometheus")),
+        optional(
+            "promtool",
+            "tests alerts and the queries of dashboards",
+            program("promtool", "prometheus"),
+        ),
     ]
 }
 
@@ -87,11 +128,24 @@ fn images(arguments: &Arguments) -> Status {
         Ok(config) => config.registries,
         Err(problem) => return Status::fails(problem.error.to_string(), "correct the config file"),
     };
-    let source = if registries.offline { "only those pulled before (registries.offline)" } else { "from registries" };
-    let mirrors: String = registries.mirrors.iter().map(|(registry, mirror)| format!(", {registry} from {mirror}")).collect();
+    let source = if registries.offline {
+        "only those pulled before (registries.offline)"
+    } else {
+        "from registries"
+    };
+    let mirrors: String = registries
+        .mirrors
+        .iter()
+        .map(|(registry, mirror)| format!(", {registry} from {mirror}"))
+        .collect();
     match cache().and_then(|folder| Ok((Store::open(&folder)?.list()?.len(), folder))) {
-        Ok((number, folder)) => Status::Works(format!("{source}{mirrors}; {number} in {}", folder.display())),
-        Err(error) => Status::fails(format!("they cannot be kept: {error}"), "name a folder for images in XDG_CACHE_HOME"),
+        Ok((number, folder)) => {
+            Status::Works(format!("{source}{mirrors}; {number} in {}", folder.display()))
+        }
+        Err(error) => Status::fails(
+            format!("they cannot be kept: {error}"),
+            "name a folder for images in XDG_CACHE_HOME",
+        ),
     }
 }
 
@@ -106,13 +160,17 @@ fn cores() -> Status {
 fn open_files() -> Status {
     match open_files::limit() {
         limit if limit >= open_files::ENOUGH => Status::Works(limit.to_string()),
-        limit => Status::fails(format!("the hard limit is {limit}, enough for `--jobs {}`", open_files::jobs()), open_files::REMEDY),
+        limit => Status::fails(
+            format!("the hard limit is {limit}, enough for `--jobs {}`", open_files::jobs()),
+            open_files::REMEDY,
+        ),
     }
 }
 
 fn disk() -> Status {
     const REMEDY: &str = "free some disk space, or use a folder on another disk: TMPDIR for volumes, --evidence for evidence";
-    let free = |path: &Path| free_mebibytes(path).map_err(|error| format!("{}: {error}", path.display()));
+    let free =
+        |path: &Path| free_mebibytes(path).map_err(|error| format!("{}: {error}", path.display()));
     let temporary = match node::folder_of_runs() {
         Ok(folder) => folder,
         Err(reason) => return Status::fails(reason, REMEDY),
@@ -121,9 +179,13 @@ fn disk() -> Status {
         (Ok(volumes), Ok(evidence)) if volumes >= 512 && evidence >= 64 => {
             Status::Works(format!("{volumes} MiB in {}, {evidence} MiB here", temporary.display()))
         }
-        (Ok(volumes), Ok(evidence)) => {
-            Status::fails(format!("{volumes} MiB in {} (512 wanted), {evidence} MiB here (64 wanted)", temporary.display()), REMEDY)
-        }
+        (Ok(volumes), Ok(evidence)) => Status::fails(
+            format!(
+                "{volumes} MiB in {} (512 wanted), {evidence} MiB here (64 wanted)",
+                temporary.display()
+            ),
+            REMEDY,
+        ),
         (Err(reason), _) | (_, Err(reason)) => Status::fails(reason, REMEDY),
     }
 }

@@ -36,7 +36,11 @@ pub(super) struct DocumentedSystem<'f> {
 impl DocumentedSystem<'_> {
     pub(super) fn summary(&self) -> String {
         let documents = listed(&self.documents);
-        format!("The built-in system {} tests the guarantees of {documents} (manifests: {}).", self.name, listed(&self.manifests))
+        format!(
+            "The built-in system {} tests the guarantees of {documents} (manifests: {}).",
+            self.name,
+            listed(&self.manifests)
+        )
     }
 
     pub(super) fn covers(&self, redis: &Found<'_>) -> bool {
@@ -54,10 +58,18 @@ pub(super) struct SystemSearch<'f> {
 
 impl<'f> SystemSearch<'f> {
     /// The systems of the `named` documents, or else of all below the current folder. Also a remark for each title that gave none.
-    pub(super) fn run(&self, named: &[Markdown]) -> Result<(Vec<DocumentedSystem<'f>>, Vec<String>), Problem> {
+    pub(super) fn run(
+        &self,
+        named: &[Markdown],
+    ) -> Result<(Vec<DocumentedSystem<'f>>, Vec<String>), Problem> {
         // What cannot be read may lie outside the paths that the user gave, so it is no error.
-        let files = if named.is_empty() { markdown_files(Path::new(".")).unwrap_or_default() } else { Vec::new() };
-        let unnamed: Vec<Markdown> = files.iter().filter_map(|file| Markdown::read(&normal(file)).ok()).collect();
+        let files = if named.is_empty() {
+            markdown_files(Path::new(".")).unwrap_or_default()
+        } else {
+            Vec::new()
+        };
+        let unnamed: Vec<Markdown> =
+            files.iter().filter_map(|file| Markdown::read(&normal(file)).ok()).collect();
         let spare = tempfile::tempdir().context("there is no temporary folder")?;
         let features = home(spare.path(), Root::CURRENT)?.join("features");
 
@@ -65,7 +77,8 @@ impl<'f> SystemSearch<'f> {
         let mut remarks = Vec::new();
         for system in self.built_ins.systems() {
             let outlines = outlines(&features.join(system.name))?;
-            let has_a_title = |document: &&Markdown| outlines.keys().any(|title| document.has_title(title));
+            let has_a_title =
+                |document: &&Markdown| outlines.keys().any(|title| document.has_title(title));
             let titled: Vec<&Markdown> = named.iter().chain(&unnamed).filter(has_a_title).collect();
             let Some(first) = titled.first() else { continue };
 
@@ -89,14 +102,25 @@ impl<'f> SystemSearch<'f> {
 
     /// The best document for each title: a second one would make every section ambiguous.
     /// A heading that only contains the title also needs half of the cited sections, or manifests with the system's name.
-    fn confirmed<'m>(&self, system: &BuiltIn, titled: &[&'m Markdown], outlines: &Outlines) -> Vec<&'m Markdown> {
+    fn confirmed<'m>(
+        &self,
+        system: &BuiltIn,
+        titled: &[&'m Markdown],
+        outlines: &Outlines,
+    ) -> Vec<&'m Markdown> {
         let is_deployed = self.found.iter().any(|redis| is_named_after(redis, system));
         let mut documents = Vec::new();
         for (title, headings) in outlines {
-            let sections = |document: &Markdown| headings.iter().filter(|heading| !document.find(heading).is_empty()).count();
+            let sections = |document: &Markdown| {
+                headings.iter().filter(|heading| !document.find(heading).is_empty()).count()
+            };
             let is_exact = |document: &Markdown| document.find(title).contains(&0);
             let candidates = titled.iter().copied().filter(|document| document.has_title(title));
-            let Some(best) = candidates.min_by_key(|document| Reverse((sections(document), is_exact(document)))) else { continue };
+            let Some(best) =
+                candidates.min_by_key(|document| Reverse((sections(document), is_exact(document))))
+            else {
+                continue;
+            };
             if is_deployed || is_exact(best) || sections(best) * 2 >= headings.len() {
                 documents.push(best);
             }
@@ -105,7 +129,12 @@ impl<'f> SystemSearch<'f> {
     }
 
     /// The Redis with the system's name, or else the one that the documents link, or else the nearest.
-    fn redis_of(&self, system: &BuiltIn, documents: &[&Markdown], are_named: bool) -> Option<&'f Found<'f>> {
+    fn redis_of(
+        &self,
+        system: &BuiltIn,
+        documents: &[&Markdown],
+        are_named: bool,
+    ) -> Option<&'f Found<'f>> {
         let document = real(&documents.first()?.path);
         let links = Links::of(documents.iter().copied());
         let is_asked_for = are_named || is_below_any(&document, self.paths);
@@ -119,7 +148,8 @@ impl<'f> SystemSearch<'f> {
             if has_name || may_be_meant {
                 let is_compose = redis.deployment.candidate.kind == Kind::Compose;
                 let tree = real(&self.tree(system, redis)[0]);
-                let nearness = tree.iter().zip(&document).take_while(|(left, right)| left == right).count();
+                let nearness =
+                    tree.iter().zip(&document).take_while(|(left, right)| left == right).count();
                 let evidence = (has_name, linked, nearness, redis.usage.connections.len());
                 ranked.push(((is_compose, Reverse(evidence), redis.is_replica), redis));
             }
@@ -132,7 +162,9 @@ impl<'f> SystemSearch<'f> {
         let candidate = &redis.deployment.candidate;
         if candidate.kind == Kind::Kustomization {
             let tree = home_under(candidate.path(), Root::CURRENT);
-            if is_below_any(&tree, self.paths) && kustomization_in(&tree.join(system.entry), Root::CURRENT).is_some() {
+            if is_below_any(&tree, self.paths)
+                && kustomization_in(&tree.join(system.entry), Root::CURRENT).is_some()
+            {
                 return vec![relative(&real(Path::new(".")), &real(&tree))];
             }
         }
@@ -145,7 +177,10 @@ fn outlines(features: &Path) -> anyhow::Result<Outlines> {
     for guarantee in Document::read_all(features)?.iter().flat_map(|feature| &feature.guarantees) {
         let Some(citation) = guarantee.citation() else { continue };
         let Some(title) = citation.document else { continue };
-        outlines.entry(title).or_default().extend(citation.sections.into_iter().map(|section| section.heading));
+        outlines
+            .entry(title)
+            .or_default()
+            .extend(citation.sections.into_iter().map(|section| section.heading));
     }
     Ok(outlines)
 }
@@ -153,7 +188,8 @@ fn outlines(features: &Path) -> anyhow::Result<Outlines> {
 /// Whether the system's name is a word of its namespace or its path.
 fn is_named_after(redis: &Found<'_>, system: &BuiltIn) -> bool {
     let text = format!("{} {}", redis.workload.namespace, redis.deployment.candidate.name());
-    text.split(|letter: char| !letter.is_alphanumeric()).any(|word| word.eq_ignore_ascii_case(system.name))
+    text.split(|letter: char| !letter.is_alphanumeric())
+        .any(|word| word.eq_ignore_ascii_case(system.name))
 }
 
 pub(super) fn listed(paths: &[PathBuf]) -> String {

@@ -25,7 +25,8 @@ const TOPICS: &str = "persist*|surviv*|lost|lose*|loss|durab*|restart*|failover|
 /// These make a promise only with a number or a firm word. "Redis holds the sessions" describes.
 const WEAK_TOPICS: &str = "master|internal|polic*|metric*|availab*|stor*|memory|limit*|database*|db|port|dns|cach*|queue*|session*|\
     latency|load*|connect*|lock*|pub sub|stream*|key|keys|prefix*|scal*";
-const FIRM: &str = "must|never|always|only|every|each|guarantee*|ensur*|automatic*|within|at most|at least";
+const FIRM: &str =
+    "must|never|always|only|every|each|guarantee*|ensur*|automatic*|within|at most|at least";
 
 /// One Rule.
 #[derive(Debug)]
@@ -50,12 +51,18 @@ pub(super) fn rules(document: &Markdown, topology: Topology) -> Vec<Rule> {
     for index in std::iter::once(None).chain((0..document.sections.len()).map(Some)) {
         let cited = index.map(|index| citation(document, index));
         for (body, source) in bodies(document, index, topology) {
-            match rules.iter_mut().find(|rule| matches!(body, Body::Tried(_)) && rule.body == body) {
+            match rules.iter_mut().find(|rule| matches!(body, Body::Tried(_)) && rule.body == body)
+            {
                 Some(rule) => {
-                    rule.sections.extend(cited.clone().filter(|cited| !rule.sections.contains(cited)));
+                    rule.sections
+                        .extend(cited.clone().filter(|cited| !rule.sections.contains(cited)));
                     rule.sources.extend(source);
                 }
-                None => rules.push(Rule { sections: Vec::from_iter(cited.clone()), sources: Vec::from_iter(source), body }),
+                None => rules.push(Rule {
+                    sections: Vec::from_iter(cited.clone()),
+                    sources: Vec::from_iter(source),
+                    body,
+                }),
             }
         }
     }
@@ -64,8 +71,14 @@ pub(super) fn rules(document: &Markdown, topology: Topology) -> Vec<Rule> {
 
 /// The heading, after as many of those above it as tell it from others.
 fn citation(document: &Markdown, index: usize) -> String {
-    let heading =
-        |index: usize| document.sections[index].heading.replace(['"', '“', '”'], "'").split_whitespace().collect::<Vec<_>>().join(" ");
+    let heading = |index: usize| {
+        document.sections[index]
+            .heading
+            .replace(['"', '“', '”'], "'")
+            .split_whitespace()
+            .collect::<Vec<_>>()
+            .join(" ")
+    };
     let mut cited = heading(index);
     for above in document.lineage(Some(index)).skip(1) {
         if document.find(&cited) == [index] {
@@ -112,29 +125,49 @@ impl Subject {
 
     /// What it names, or else its lead, or else the sentence that it continues: "It keeps them for a day."
     fn of_statement(statement: &Statement, previous: Option<Self>) -> Option<Self> {
-        let continued = previous.filter(|_| statement.words.starts_with("it|its|this|they|their|data|the data|keys"));
-        Self::of(&statement.text).or_else(|| Self::of(&statement.lead.all().join(" "))).or(continued)
+        let continued = previous
+            .filter(|_| statement.words.starts_with("it|its|this|they|their|data|the data|keys"));
+        Self::of(&statement.text)
+            .or_else(|| Self::of(&statement.lead.all().join(" ")))
+            .or(continued)
     }
 }
 
 /// Whether a statement without a scenario deserves a draft.
 fn is_promise(statement: &Statement, is_hypothetical: bool) -> bool {
     let Statement { words, lead, text, .. } = statement;
-    if statement.is_code || statement.is_instruction || text.ends_with([':', '?']) || words.all().len() < 3 {
+    if statement.is_code
+        || statement.is_instruction
+        || text.ends_with([':', '?'])
+        || words.all().len() < 3
+    {
         return false;
     }
     let is_firm = words.has(FIRM);
     let has_number = words.all().iter().any(|word| word.parse::<f64>().is_ok());
-    let has_topic = words.has(TOPICS) || (is_firm || has_number) && (words.has(WEAK_TOPICS) || lead.has(TOPICS));
-    let is_binding = if is_hypothetical { is_firm && statement.is_claim } else { statement.is_claim || is_firm || has_number };
+    let has_topic = words.has(TOPICS)
+        || (is_firm || has_number) && (words.has(WEAK_TOPICS) || lead.has(TOPICS));
+    let is_binding = if is_hypothetical {
+        is_firm && statement.is_claim
+    } else {
+        statement.is_claim || is_firm || has_number
+    };
     is_binding && (has_topic || words.has("must|never|always|at most|at least"))
 }
 
 /// Of one section, or of the text before the first heading. A scenario comes with the statement that it is made from.
-fn bodies(document: &Markdown, index: Option<usize>, topology: Topology) -> Vec<(Body, Option<String>)> {
+fn bodies(
+    document: &Markdown,
+    index: Option<usize>,
+    topology: Topology,
+) -> Vec<(Body, Option<String>)> {
     let heading_of = |index: usize| document.sections[index].heading.as_str();
     // The document's title names its subject, whatever other words it has.
-    let headings: Vec<&str> = document.lineage(index).filter(|index| !document.is_title(*index)).map(heading_of).collect();
+    let headings: Vec<&str> = document
+        .lineage(index)
+        .filter(|index| !document.is_title(*index))
+        .map(heading_of)
+        .collect();
     let above = Words::of(&headings.join(" "));
     if above.has(IGNORED) || headings.iter().any(|heading| heading.eq_ignore_ascii_case("plan")) {
         return Vec::new();
@@ -149,7 +182,9 @@ fn bodies(document: &Markdown, index: Option<usize>, topology: Topology) -> Vec<
     let has_code = all.iter().any(|statement| statement.is_code);
     // A heading such as `maxmemory-policy: allkeys-lru` states a setting.
     if !all.is_empty() {
-        all.extend(statements(&name).into_iter().map(|statement| Statement { is_code: true, ..statement }));
+        all.extend(
+            statements(&name).into_iter().map(|statement| Statement { is_code: true, ..statement }),
+        );
     }
     let mut bodies = Vec::new();
     let mut untried = Vec::new();
@@ -162,11 +197,19 @@ fn bodies(document: &Markdown, index: Option<usize>, topology: Topology) -> Vec<
             Some(Subject::Other) | None => continue,
         };
         let is_tried = is_factual && statement.is_claim && is_only_of_redis;
-        let promises = if is_tried { Claim { statement, heading: &heading, topology }.promises() } else { Vec::new() };
+        let promises = if is_tried {
+            Claim { statement, heading: &heading, topology }.promises()
+        } else {
+            Vec::new()
+        };
         if promises.is_empty() && is_promise(statement, is_hypothetical) {
             untried.push(statement.text.clone());
         }
-        let source = if statement.is_code { format!("code or the heading of the section {name}") } else { statement.text.clone() };
+        let source = if statement.is_code {
+            format!("code or the heading of the section {name}")
+        } else {
+            statement.text.clone()
+        };
         bodies.extend(promises.into_iter().map(|usual| (Body::Tried(usual), Some(source.clone()))));
     }
     // Commands under such a heading promise that they work.

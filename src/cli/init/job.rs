@@ -14,11 +14,12 @@ const GATE: &str = "redis-conformance gate";
 pub(super) fn text(config: Option<&Path>) -> anyhow::Result<String> {
     let here = real(Path::new("."));
     let top = here.ancestors().find(|folder| folder.join(".git").exists()).unwrap_or(&here);
-    let (heading, instruction) = if [top, &here].iter().any(|folder| folder.join(".gitlab-ci.yml").exists()) {
-        ("## GitLab", "Add this to .gitlab-ci.yml")
-    } else {
-        ("## GitHub", "Save this as .github/workflows/redis.yml")
-    };
+    let (heading, instruction) =
+        if [top, &here].iter().any(|folder| folder.join(".gitlab-ci.yml").exists()) {
+            ("## GitLab", "Add this to .gitlab-ci.yml")
+        } else {
+            ("## GitHub", "Save this as .github/workflows/redis.yml")
+        };
     let mut job = documented(heading).context("the manual has no CI job")?.to_owned();
 
     let mut out = String::from("\n");

@@ -23,15 +23,27 @@ impl Links {
         let mut paths = BTreeSet::new();
         let mut applied = Vec::new();
         for document in documents {
-            let texts = document.sections.iter().map(|section| &section.body).chain([&document.preamble]);
-            applied.extend(texts.clone().flat_map(|text| applied_paths(text)).flat_map(|path| files_of(document, &path)));
-            for word in texts.flat_map(|text| text.split(|letter: char| !letter.is_alphanumeric() && !"/._-".contains(letter))) {
+            let texts =
+                document.sections.iter().map(|section| &section.body).chain([&document.preamble]);
+            applied.extend(
+                texts
+                    .clone()
+                    .flat_map(|text| applied_paths(text))
+                    .flat_map(|path| files_of(document, &path)),
+            );
+            for word in texts.flat_map(|text| {
+                text.split(|letter: char| !letter.is_alphanumeric() && !"/._-".contains(letter))
+            }) {
                 let word = word.trim_start_matches('/').trim_end_matches('.');
                 let is_file = is_manifest_name(Path::new(word));
                 if is_file || word.contains('/') {
                     let candidates = [document.path.with_file_name(word), word.into()];
-                    paths
-                        .extend(candidates.iter().find(|path| if is_file { path.is_file() } else { path.is_dir() }).map(|path| real(path)));
+                    paths.extend(
+                        candidates
+                            .iter()
+                            .find(|path| if is_file { path.is_file() } else { path.is_dir() })
+                            .map(|path| real(path)),
+                    );
                 }
             }
         }
@@ -42,7 +54,9 @@ impl Links {
     pub(super) fn count(&self, paths: &[PathBuf]) -> usize {
         let here = real(Path::new("."));
         let paths: Vec<PathBuf> = paths.iter().map(|path| real(path)).collect();
-        let leads_to = |link: &Path, path: &Path| link.starts_with(path) && path != here || path.starts_with(link);
+        let leads_to = |link: &Path, path: &Path| {
+            link.starts_with(path) && path != here || path.starts_with(link)
+        };
         self.named.iter().filter(|link| paths.iter().any(|path| leads_to(link, path))).count()
     }
 }
@@ -52,8 +66,11 @@ fn applied_paths(text: &str) -> Vec<String> {
     let mut paths = Vec::new();
     for command in text.replace("\\\n", " ").split(['\n', '`', ';', '&', '|']) {
         let command = command.split('#').next().unwrap_or_default();
-        let words: Vec<&str> = command.split([' ', '\t', '\r', '=']).filter(|word| !word.is_empty()).collect();
-        if !words.contains(&"kubectl") || !words.iter().any(|word| ["apply", "create"].contains(word)) {
+        let words: Vec<&str> =
+            command.split([' ', '\t', '\r', '=']).filter(|word| !word.is_empty()).collect();
+        if !words.contains(&"kubectl")
+            || !words.iter().any(|word| ["apply", "create"].contains(word))
+        {
             continue;
         }
         for pair in words.windows(2).filter(|pair| ["-f", "--filename"].contains(&pair[0])) {
@@ -66,9 +83,12 @@ fn applied_paths(text: &str) -> Vec<String> {
 /// The file, or the manifests directly in the folder.
 fn files_of(document: &Markdown, path: &str) -> Vec<PathBuf> {
     let candidates = [document.path.with_file_name(path), path.into()];
-    let Some(path) = candidates.iter().find(|path| path.exists()).map(|path| real(path)) else { return Vec::new() };
+    let Some(path) = candidates.iter().find(|path| path.exists()).map(|path| real(path)) else {
+        return Vec::new();
+    };
     let Ok(entries) = Root::CURRENT.entries(&path) else { return vec![path] };
-    let mut files: Vec<PathBuf> = entries.into_iter().filter(|file| is_manifest_name(file)).collect();
+    let mut files: Vec<PathBuf> =
+        entries.into_iter().filter(|file| is_manifest_name(file)).collect();
     files.sort();
     files
 }

@@ -28,7 +28,10 @@ impl Manifests {
         let chosen = choose(&redis.own_file(), &own_files, links);
         let is_whole = own_files == chosen.iter().cloned().collect();
         let here = real(Path::new("."));
-        let files = Self { paths: chosen.iter().map(|file| relative(&here, file)).collect(), with: Vec::new() };
+        let files = Self {
+            paths: chosen.iter().map(|file| relative(&here, file)).collect(),
+            with: Vec::new(),
+        };
         if is_whole { vec![whole, files] } else { vec![files, whole] }
     }
 }
@@ -39,7 +42,8 @@ fn plain_files(redis: &Found<'_>) -> Option<BTreeSet<PathBuf>> {
     if redis.deployment.candidate.kind != Kind::Manifests || !releases.declared.is_empty() {
         return None;
     }
-    let files: BTreeSet<PathBuf> = set.objects.iter().map(|object| real(&object.place.file)).collect();
+    let files: BTreeSet<PathBuf> =
+        set.objects.iter().map(|object| real(&object.place.file)).collect();
     files.iter().all(|file| ManifestFile::read(file).is_some()).then_some(files)
 }
 
@@ -49,13 +53,23 @@ fn choose(of_redis: &Path, of_deployment: &BTreeSet<PathBuf>, links: &Links) -> 
     let is_applied = |file: &Path| links.applied.iter().any(|applied| applied == file);
     let applied = links.applied.iter().filter(|_| is_applied(of_redis));
     let named = links.named.iter().filter(|file| !is_example(&here, file));
-    let files = [of_redis].into_iter().chain(applied.chain(named).chain(of_deployment).map(PathBuf::as_path));
+    let files = [of_redis]
+        .into_iter()
+        .chain(applied.chain(named).chain(of_deployment).map(PathBuf::as_path));
 
     let mut chosen: Vec<ManifestFile> = Vec::new();
-    for file in files.filter(|file| file.starts_with(&here) || of_deployment.contains(*file)).filter_map(ManifestFile::read) {
+    for file in files
+        .filter(|file| file.starts_with(&here) || of_deployment.contains(*file))
+        .filter_map(ManifestFile::read)
+    {
         // Servers that the documents leave out are alternatives, unless the documents do not say what to apply.
-        let may_have_servers = if is_applied(of_redis) { is_applied(&file.path) } else { of_deployment.contains(&file.path) };
-        let is_alternative = file.has_servers && !may_have_servers || chosen.iter().any(|other| other.conflicts_with(&file));
+        let may_have_servers = if is_applied(of_redis) {
+            is_applied(&file.path)
+        } else {
+            of_deployment.contains(&file.path)
+        };
+        let is_alternative = file.has_servers && !may_have_servers
+            || chosen.iter().any(|other| other.conflicts_with(&file));
         if !is_alternative {
             chosen.push(file);
         }
@@ -76,13 +90,18 @@ impl ManifestFile {
         if !path.is_file() || is_kustomization_file(path) {
             return None;
         }
-        let set = ManifestSet::parse(&fs::read_to_string(path).ok()?, path).ok().filter(|set| !set.objects.is_empty())?;
+        let set = ManifestSet::parse(&fs::read_to_string(path).ok()?, path)
+            .ok()
+            .filter(|set| !set.objects.is_empty())?;
         let has_servers = Roles::of(&set).servers().next().is_some();
         Some(Self { path: path.to_owned(), objects: set.objects, has_servers })
     }
 
     fn conflicts_with(&self, other: &Self) -> bool {
-        let differs = |own: &Object| other.objects.iter().any(|theirs| theirs.key() == own.key() && theirs.json != own.json);
-        self.path == other.path || self.objects.iter().filter(|object| object.kind() != "Namespace").any(differs)
+        let differs = |own: &Object| {
+            other.objects.iter().any(|theirs| theirs.key() == own.key() && theirs.json != own.json)
+        };
+        self.path == other.path
+            || self.objects.iter().filter(|object| object.kind() != "Namespace").any(differs)
     }
 }

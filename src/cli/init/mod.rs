@@ -53,7 +53,8 @@ use std::{
 };
 use usual::Topology;
 
-const LEFT_OUT: &str = "    # A secret is left out of `set`. Pass it by --set, or name a file of values.\n";
+const LEFT_OUT: &str =
+    "    # A secret is left out of `set`. Pass it by --set, or name a file of values.\n";
 
 /// Write a config file and a first feature for the Redis below the current folder, and print a CI job.
 #[derive(Debug, Args)]
@@ -109,44 +110,83 @@ impl Init {
     pub(super) fn run(&self, arguments: &Arguments) -> Result<Exit, Problem> {
         let (system, feature_file) = self.names();
         let config_file = arguments.config.as_deref().unwrap_or(Path::new(FILE));
-        let config = Config::find_before(arguments.config.as_deref(), Some(Path::new(&feature_file)), Root::CURRENT);
+        let config = Config::find_before(
+            arguments.config.as_deref(),
+            Some(Path::new(&feature_file)),
+            Root::CURRENT,
+        );
         let config = config.map_err(|error| Problem { exit: Exit::Usage, error: error.into() })?;
         let mut documents = self.documents()?;
         if let Some(missing) = self.values.iter().find(|path| !path.exists()) {
             return Err(Problem::usage(format!("--values: {} does not exist", missing.display())));
         }
 
-        let inventory = inventory(&self.paths, &self.values, &self.charts, &config, OnBuildError::Stop)?;
+        let inventory =
+            inventory(&self.paths, &self.values, &self.charts, &config, OnBuildError::Stop)?;
         let redactor = Redactor::default();
-        let mut found: Vec<Found<'_>> =
-            inventory.deployments.iter().flat_map(|deployment| Found::all(deployment, &config, &redactor)).collect();
+        let mut found: Vec<Found<'_>> = inventory
+            .deployments
+            .iter()
+            .flat_map(|deployment| Found::all(deployment, &config, &redactor))
+            .collect();
         if found.iter().any(|one| one.usage.development != Some(Development::Named)) {
             found.retain(|one| one.usage.development != Some(Development::Named));
         }
         if found.is_empty() {
-            print("Nothing was written: there is no Redis that can run here. `redis-conformance list` says why.\n")?;
+            print(
+                "Nothing was written: there is no Redis that can run here. `redis-conformance list` says why.\n",
+            )?;
             return Ok(Exit::Undecided);
         }
 
-        let (built_in, remarks) = SystemSearch { built_ins: BUILT_INS, found: &found, paths: &self.paths }.run(&documents)?;
-        documents.retain(|document| !built_in.iter().any(|system| system.documents.contains(&document.path)));
-        let example = self.example(self.needing_a_feature(&found, &built_in, &documents), &Links::of(&documents), &config)?;
+        let (built_in, remarks) =
+            SystemSearch { built_ins: BUILT_INS, found: &found, paths: &self.paths }
+                .run(&documents)?;
+        documents.retain(|document| {
+            !built_in.iter().any(|system| system.documents.contains(&document.path))
+        });
+        let example = self.example(
+            self.needing_a_feature(&found, &built_in, &documents),
+            &Links::of(&documents),
+            &config,
+        )?;
 
         let mut entries = String::new();
-        for system in built_in.iter().filter(|system| !config.systems.sources.contains_key(system.name)) {
-            let manifests = Manifests { paths: system.manifests.clone(), with: system.redis.deployment.candidate.with.clone() };
-            let _ = write!(entries, "  {}:\n{}", system.name, self.source_keys(&manifests, &system.documents, &config));
+        for system in
+            built_in.iter().filter(|system| !config.systems.sources.contains_key(system.name))
+        {
+            let manifests = Manifests {
+                paths: system.manifests.clone(),
+                with: system.redis.deployment.candidate.with.clone(),
+            };
+            let _ = write!(
+                entries,
+                "  {}:\n{}",
+                system.name,
+                self.source_keys(&manifests, &system.documents, &config)
+            );
         }
         let are_needed = !entries.is_empty() || (example.is_some() && !documents.is_empty());
-        entries.extend(example.as_ref().map(|example| self.entry(example, (&system, &feature_file), &documents, &config)));
+        entries.extend(
+            example
+                .as_ref()
+                .map(|example| self.entry(example, (&system, &feature_file), &documents, &config)),
+        );
 
         let mut out = String::new();
-        let is_new = write_config(config_file, &uses(&found, &redactor), &entries, are_needed, &mut out)?;
+        let is_new =
+            write_config(config_file, &uses(&found, &redactor), &entries, are_needed, &mut out)?;
         for line in built_in.iter().map(DocumentedSystem::summary).chain(remarks) {
             let _ = writeln!(out, "{}", inert(&line));
         }
         if let Some(example) = &example {
-            example.write_feature(Path::new(&feature_file), &documents, inventory.deployments.len(), &redactor, &mut out)?;
+            example.write_feature(
+                Path::new(&feature_file),
+                &documents,
+                inventory.deployments.len(),
+                &redactor,
+                &mut out,
+            )?;
         } else if built_in.is_empty() || !documents.is_empty() {
             out.push_str("No feature was written: no Redis here can be read from one path. Name its path: `init PATH`.\n");
         }
@@ -169,18 +209,30 @@ impl Init {
         to_draft: &[Markdown],
     ) -> Vec<&'f Found<'f>> {
         if self.documents.is_empty() {
-            return found.iter().filter(|redis| !built_in.iter().any(|system| system.covers(redis))).collect();
+            return found
+                .iter()
+                .filter(|redis| !built_in.iter().any(|system| system.covers(redis)))
+                .collect();
         }
         if to_draft.is_empty() { Vec::new() } else { found.iter().collect() }
     }
 
     fn next_commands(&self, config_file: &Path, systems: &[&str]) -> String {
-        let values = self.values.iter().flat_map(|file| ["--values".to_owned(), file.display().to_string()]);
+        let values =
+            self.values.iter().flat_map(|file| ["--values".to_owned(), file.display().to_string()]);
         let paths = self.paths.iter().map(|path| path.display().to_string());
-        let given: Vec<String> = paths.chain(values).chain(self.charts.charts().arguments(true)).collect();
+        let given: Vec<String> =
+            paths.chain(values).chain(self.charts.charts().arguments(true)).collect();
 
-        let mut out = format!("\nCheck the uses in {}: a stated use turns warnings into errors. Then run:\n\n", config_file.display());
-        let _ = writeln!(out, "  {}", command_line(std::iter::once("verify").chain(given.iter().map(String::as_str))));
+        let mut out = format!(
+            "\nCheck the uses in {}: a stated use turns warnings into errors. Then run:\n\n",
+            config_file.display()
+        );
+        let _ = writeln!(
+            out,
+            "  {}",
+            command_line(std::iter::once("verify").chain(given.iter().map(String::as_str)))
+        );
         for system in systems {
             let _ = writeln!(out, "  {}", command_line(["verify", system].into_iter()));
         }
@@ -189,9 +241,12 @@ impl Init {
 
     /// The name of the system, and its feature. Documents get the first file that is free.
     fn names(&self) -> (String, String) {
-        let further = (2..).map(|number: u32| (format!("my-redis-{number}"), format!("redis-{number}.feature")));
-        let mut all = std::iter::once(("my-redis".to_owned(), "redis.feature".to_owned())).chain(further);
-        all.find(|(_, file)| self.documents.is_empty() || !Path::new(file).exists()).unwrap_or_default()
+        let further = (2..)
+            .map(|number: u32| (format!("my-redis-{number}"), format!("redis-{number}.feature")));
+        let mut all =
+            std::iter::once(("my-redis".to_owned(), "redis.feature".to_owned())).chain(further);
+        all.find(|(_, file)| self.documents.is_empty() || !Path::new(file).exists())
+            .unwrap_or_default()
     }
 
     /// Each once, by its path from the current folder.
@@ -199,7 +254,10 @@ impl Init {
         let mut documents: Vec<Markdown> = Vec::new();
         for path in &self.documents {
             if documents.iter().all(|known| real(&known.path) != real(path)) {
-                documents.push(Markdown::read(&normal(path)).map_err(|error| Problem::usage(format!("{error:#}")))?);
+                documents.push(
+                    Markdown::read(&normal(path))
+                        .map_err(|error| Problem::usage(format!("{error:#}")))?,
+                );
             }
         }
         Ok(documents)
@@ -207,7 +265,12 @@ impl Init {
 
     /// The best example is the Redis that the documents link, or else the one with the most connections.
     /// It must be there when its paths are read as those of a system.
-    fn example<'f>(&self, mut ranked: Vec<&'f Found<'f>>, links: &Links, config: &Config) -> Result<Option<Example<'f>>, Problem> {
+    fn example<'f>(
+        &self,
+        mut ranked: Vec<&'f Found<'f>>,
+        links: &Links,
+        config: &Config,
+    ) -> Result<Option<Example<'f>>, Problem> {
         ranked.sort_by_cached_key(|one| {
             let candidate = &one.deployment.candidate;
             (
@@ -218,11 +281,18 @@ impl Init {
                 one.is_replica,
             )
         });
-        let (options, runtime) =
-            (LoadOptions::new(self.charts.charts().options(&self.values, &[], config), Trust::inherited()), runtime()?);
+        let (options, runtime) = (
+            LoadOptions::new(
+                self.charts.charts().options(&self.values, &[], config),
+                Trust::inherited(),
+            ),
+            runtime()?,
+        );
         for one in ranked {
             for manifests in Manifests::choices(one, links) {
-                let deployment = runtime.block_on(Box::pin(Candidate::of_paths(&manifests.paths, &options).load(&options)));
+                let deployment = runtime.block_on(Box::pin(
+                    Candidate::of_paths(&manifests.paths, &options).load(&options),
+                ));
                 let Ok((set, _)) = &deployment.loaded else { continue };
                 if let Some(example) = Example::of(one, manifests, set, &deployment.roles) {
                     return Ok(Some(example));
@@ -233,21 +303,40 @@ impl Init {
     }
 
     /// The entry under `systems` for the new feature.
-    fn entry(&self, example: &Example<'_>, (system, feature): (&str, &str), documents: &[Markdown], config: &Config) -> String {
-        let documents: Vec<PathBuf> = documents.iter().map(|document| document.path.clone()).collect();
+    fn entry(
+        &self,
+        example: &Example<'_>,
+        (system, feature): (&str, &str),
+        documents: &[Markdown],
+        config: &Config,
+    ) -> String {
+        let documents: Vec<PathBuf> =
+            documents.iter().map(|document| document.path.clone()).collect();
         let keys = self.source_keys(&example.manifests, &documents, config);
-        format!("  {system}:\n    features: {}\n{keys}{}", from_config(Path::new(feature), config), example.start)
+        format!(
+            "  {system}:\n    features: {}\n{keys}{}",
+            from_config(Path::new(feature), config),
+            example.start
+        )
     }
 
     /// The keys of a system that name its manifests and documents.
-    fn source_keys(&self, Manifests { paths, with }: &Manifests, documents: &[PathBuf], config: &Config) -> String {
+    fn source_keys(
+        &self,
+        Manifests { paths, with }: &Manifests,
+        documents: &[PathBuf],
+        config: &Config,
+    ) -> String {
         let text = |path: &Path| from_config(path, config);
         let texts = |paths: &[PathBuf]| paths.iter().map(|path| text(path)).collect::<Value>();
         let charts = self.charts.charts();
         let set: Vec<String> = charts.set.iter().map(|set| charts.secrets.redacted(set)).collect();
         let remark = if set == charts.set { "" } else { LEFT_OUT };
         let keys = [
-            ("manifests", if paths.len() == 1 { Value::from(text(&paths[0])) } else { texts(paths) }),
+            (
+                "manifests",
+                if paths.len() == 1 { Value::from(text(&paths[0])) } else { texts(paths) },
+            ),
             ("with", texts(with)),
             ("values", texts(&self.values)),
             ("set", set.into()),
@@ -257,7 +346,9 @@ impl Init {
             ("release", charts.releases.into()),
             ("documents", texts(documents)),
         ];
-        let keys = keys.iter().filter(|(_, value)| !value.is_null() && value.as_array().is_none_or(|items| !items.is_empty()));
+        let keys = keys.iter().filter(|(_, value)| {
+            !value.is_null() && value.as_array().is_none_or(|items| !items.is_empty())
+        });
         let lines: Vec<String> = keys.map(|(key, value)| format!("    {key}: {value}\n")).collect();
         lines.concat() + remark
     }
@@ -266,14 +357,19 @@ impl Init {
 impl<'d> Found<'d> {
     /// The file of its workload, as a real path.
     fn own_file(&self) -> PathBuf {
-        let server = self.deployment.roles.servers().find(|server| server.id.workload == self.workload);
+        let server =
+            self.deployment.roles.servers().find(|server| server.id.workload == self.workload);
         server.map(|server| real(&server.id.place.file)).unwrap_or_default()
     }
 
     /// The paths of its deployment, and the file of its workload.
     fn files(&self) -> Vec<PathBuf> {
-        let servers = self.deployment.roles.servers().filter(|server| server.id.workload == self.workload);
-        servers.map(|server| server.id.place.file.to_path_buf()).chain(self.deployment.candidate.paths.iter().cloned()).collect()
+        let servers =
+            self.deployment.roles.servers().filter(|server| server.id.workload == self.workload);
+        servers
+            .map(|server| server.id.place.file.to_path_buf())
+            .chain(self.deployment.candidate.paths.iter().cloned())
+            .collect()
     }
 
     fn all(deployment: &'d Deployment, config: &Config, redactor: &Redactor) -> Vec<Self> {
@@ -294,21 +390,41 @@ impl<'d> Found<'d> {
 
     fn paths(&self) -> Vec<PathBuf> {
         let candidate = &self.deployment.candidate;
-        if candidate.paths.len() == 1 { vec![candidate.name().into()] } else { candidate.paths.iter().map(|path| normal(path)).collect() }
+        if candidate.paths.len() == 1 {
+            vec![candidate.name().into()]
+        } else {
+            candidate.paths.iter().map(|path| normal(path)).collect()
+        }
     }
 }
 
 impl<'f> Example<'f> {
-    fn of(found: &'f Found<'f>, manifests: Manifests, set: &ManifestSet, roles: &Roles) -> Option<Self> {
+    fn of(
+        found: &'f Found<'f>,
+        manifests: Manifests,
+        set: &ManifestSet,
+        roles: &Roles,
+    ) -> Option<Self> {
         let key = &found.workload;
         let redis = roles.redis.iter().find(|redis| redis.server.id.workload == *key)?;
-        let others =
-            || roles.redis.iter().map(|other| &other.server.id.workload).filter(|other| *other != key).filter_map(|other| set.get(other));
-        let names = [key.name.clone(), format!("{}/{}", key.namespace, key.name), format!("{}/{}/{}", key.namespace, key.kind, key.name)];
+        let others = || {
+            roles
+                .redis
+                .iter()
+                .map(|other| &other.server.id.workload)
+                .filter(|other| *other != key)
+                .filter_map(|other| set.get(other))
+        };
+        let names = [
+            key.name.clone(),
+            format!("{}/{}", key.namespace, key.name),
+            format!("{}/{}/{}", key.namespace, key.kind, key.name),
+        ];
         let name = names.into_iter().find(|name| !others().any(|other| other.is_called(name)))?;
         let peers = peers(roles, redis);
         let topology = Topology {
-            has_replicas: redis.server.replicas != Some(1) || peers.iter().filter(|(_, is_sentinel)| !is_sentinel).count() > 1,
+            has_replicas: redis.server.replicas != Some(1)
+                || peers.iter().filter(|(_, is_sentinel)| !is_sentinel).count() > 1,
             has_sentinels: peers.iter().any(|(_, is_sentinel)| *is_sentinel),
             is_cluster: redis.is_cluster(),
             is_compose: set.get(key)?.is_of_compose(),
@@ -329,10 +445,15 @@ impl<'f> Example<'f> {
         let text = drafted.unwrap_or_else(|| feature::of_use(&start, &self.found.usage));
 
         if create(file, &text, out)? && !documents.is_empty() {
-            let choice = if deployments > 1 { " For another deployment, run `init PATH`." } else { "" };
+            let choice =
+                if deployments > 1 { " For another deployment, run `init PATH`." } else { "" };
             let workload = self.found.workload.to_string();
-            let workload = if self.topology.is_compose { in_compose_words(&workload) } else { workload };
-            let about = format!("It is about {workload} (manifests: {}).{choice}", built_in::listed(&self.manifests.paths));
+            let workload =
+                if self.topology.is_compose { in_compose_words(&workload) } else { workload };
+            let about = format!(
+                "It is about {workload} (manifests: {}).{choice}",
+                built_in::listed(&self.manifests.paths)
+            );
             let _ = write!(out, "{}", inert(&format!("{about}\n{summary}")));
         }
         Ok(())
@@ -342,17 +463,30 @@ impl<'f> Example<'f> {
 /// A path as the config file names it.
 fn from_config(path: &Path, config: &Config) -> String {
     let here = relative(&real(&config.folder), &real(Path::new(".")));
-    if here == Path::new(".") { path.display().to_string() } else { here.join(path).display().to_string() }
+    if here == Path::new(".") {
+        path.display().to_string()
+    } else {
+        here.join(path).display().to_string()
+    }
 }
 
 /// Writes the config file, or says what an existing one lacks. Returns whether it wrote it.
-fn write_config(file: &Path, uses: &str, entries: &str, are_needed: bool, out: &mut String) -> Result<bool, Problem> {
+fn write_config(
+    file: &Path,
+    uses: &str,
+    entries: &str,
+    are_needed: bool,
+    out: &mut String,
+) -> Result<bool, Problem> {
     let systems = if entries.is_empty() { String::new() } else { format!("systems:\n{entries}") };
     let settings = format!("{uses}{systems}");
     let is_new = create(file, &settings, out)?;
 
     if entries.contains(LEFT_OUT) {
-        let _ = writeln!(out, "A secret of --set is not written to the config file. Pass it to `verify` by --set too.");
+        let _ = writeln!(
+            out,
+            "A secret of --set is not written to the config file. Pass it to `verify` by --set too."
+        );
     }
     if !is_new && are_needed {
         let _ = writeln!(out, "It needs this system:\n\n{}", inert(&systems));
@@ -374,7 +508,11 @@ fn create(path: &Path, text: &str, out: &mut String) -> Result<bool, Problem> {
     let _ = writeln!(
         out,
         "{}",
-        if is_new { format!("Wrote {}.", path.display()) } else { format!("{} exists and was left as it is.", path.display()) }
+        if is_new {
+            format!("Wrote {}.", path.display())
+        } else {
+            format!("{} exists and was left as it is.", path.display())
+        }
     );
     Ok(is_new)
 }
@@ -387,11 +525,16 @@ fn uses(found: &[Found<'_>], redactor: &Redactor) -> String {
         .as_ref()
         .filter(|_| all.iter().all(|usage| usage.kind() == all[0].kind()))
     {
-        Some(purpose) => format!("  {name}: {} # {}\n", purpose.kind, redactor.text(&purpose.evidence).replace(char::is_control, " ")),
+        Some(purpose) => format!(
+            "  {name}: {} # {}\n",
+            purpose.kind,
+            redactor.text(&purpose.evidence).replace(char::is_control, " ")
+        ),
         None if all.iter().any(|usage| usage.purpose.is_some()) => {
             format!("  # {name}: store # several Redis have this name, and their uses differ\n")
         }
         None => format!("  # {name}: store # nothing shows its use\n"),
     };
-    "# What each Redis is used for: cache, queue or store.\nuses:\n".to_owned() + &by_name.into_iter().map(line).collect::<String>()
+    "# What each Redis is used for: cache, queue or store.\nuses:\n".to_owned()
+        + &by_name.into_iter().map(line).collect::<String>()
 }

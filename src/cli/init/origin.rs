@@ -17,7 +17,8 @@ pub(super) fn public_url(remote: &str) -> Option<String> {
         "ssh" if host.contains('.') => format!("https://{}/{path}", host.split(':').next()?),
         _ => return None,
     };
-    let is_plain = url.chars().all(|letter| letter.is_ascii_alphanumeric() || ":/._-~%".contains(letter));
+    let is_plain =
+        url.chars().all(|letter| letter.is_ascii_alphanumeric() || ":/._-~%".contains(letter));
     is_plain.then_some(url)
 }
 
@@ -33,7 +34,10 @@ mod tests {
     #[case("work:a/b", None)]
     #[case("file:///home/ann/b", None)]
     #[case("../a:b", None)]
-    fn only_a_remote_on_a_server_has_an_address(#[case] remote: &str, #[case] expected: Option<&str>) {
+    fn only_a_remote_on_a_server_has_an_address(
+        #[case] remote: &str,
+        #[case] expected: Option<&str>,
+    ) {
         assert_eq!(public_url(remote).as_deref(), expected);
     }
 

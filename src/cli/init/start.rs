@@ -9,13 +9,28 @@ const MOST_NAMED: usize = 10;
 /// The lines of the key, with a comment that names what else could start.
 pub(super) fn key(set: &ManifestSet, roles: &Roles) -> String {
     let started: Vec<String> = set.setting_redis_up(roles).into_iter().map(name).collect();
-    let others: Vec<String> =
-        set.beside_redis(roles).into_iter().map(name).filter(|name| !started.contains(name)).take(MOST_NAMED).collect();
-    let examples =
-        if others.is_empty() { String::new() } else { format!("    # Add what a scenario needs, such as: {}\n", Value::from(others)) };
-    format!("    # What starts beside Redis. On a cluster it can reach the network.\n{examples}    start: {}\n", Value::from(started))
+    let others: Vec<String> = set
+        .beside_redis(roles)
+        .into_iter()
+        .map(name)
+        .filter(|name| !started.contains(name))
+        .take(MOST_NAMED)
+        .collect();
+    let examples = if others.is_empty() {
+        String::new()
+    } else {
+        format!("    # Add what a scenario needs, such as: {}\n", Value::from(others))
+    };
+    format!(
+        "    # What starts beside Redis. On a cluster it can reach the network.\n{examples}    start: {}\n",
+        Value::from(started)
+    )
 }
 
 fn name(object: &Object) -> String {
-    if object.is_of_compose() { object.written_name().to_owned() } else { format!("{}/{}", object.kind(), object.name()) }
+    if object.is_of_compose() {
+        object.written_name().to_owned()
+    } else {
+        format!("{}/{}", object.kind(), object.name())
+    }
 }

@@ -18,7 +18,8 @@ const INSTRUCTIONS: &str = "add|adjust|apply|change|check|choose|configure|conne
     ensure|generate|import|install|make sure|modify|monitor|mount|open|or|please|provide|register|remove|replace|restrict|review|run|see|\
     set|start|stop|test|to|try|update|use|verify|view|wait|you can|you may|for better|for maximum|if your";
 /// What may follow `if` in a promise about a fault.
-const FAULTS: &str = "restart*|delet*|crash*|kill*|fail*|dies|goes|reschedul*|recreat*|pressure|full|reach*";
+const FAULTS: &str =
+    "restart*|delet*|crash*|kill*|fail*|dies|goes|reschedul*|recreat*|pressure|full|reach*";
 
 /// A sentence, an item of a list, a row of a table or a block of code.
 #[derive(Debug)]
@@ -39,20 +40,28 @@ pub(super) struct Statement {
 impl Statement {
     /// Its parts between punctuation. A negation reaches no further.
     pub(super) fn clauses(&self) -> Vec<Words> {
-        let text = [", ", " - ", " but ", " and ", " so "].iter().fold(self.text.clone(), |text, mark| text.replace(mark, ";"));
+        let text = [", ", " - ", " but ", " and ", " so "]
+            .iter()
+            .fold(self.text.clone(), |text, mark| text.replace(mark, ";"));
         text.split([';', '—', '–', '(', ')']).map(Words::of).collect()
     }
 }
 
 fn is_plan(words: &Words) -> bool {
-    let awaits_a_change = words.around("once|after|until").iter().any(|(_, after)| after.first() == Some(&"we"))
-        || words.has("once|until") && words.has("is set|is enabled|is added|is configured|is merged|is in place|lands");
+    let awaits_a_change =
+        words.around("once|after|until").iter().any(|(_, after)| after.first() == Some(&"we"))
+            || words.has("once|until")
+                && words
+                    .has("is set|is enabled|is added|is configured|is merged|is in place|lands");
     awaits_a_change || words.has(PLANS) || words.starts_with("plan|goal|idea")
 }
 
 fn is_hedged(words: &Words) -> bool {
-    let is_of_fault = |after: &[&str]| after.iter().any(|word| is(word, FAULTS) || word.parse::<u64>().is_ok());
-    is_plan(words) || words.has(HEDGES) || words.around("if").iter().any(|(_, after)| !is_of_fault(after.as_slice()))
+    let is_of_fault =
+        |after: &[&str]| after.iter().any(|word| is(word, FAULTS) || word.parse::<u64>().is_ok());
+    is_plan(words)
+        || words.has(HEDGES)
+        || words.around("if").iter().any(|(_, after)| !is_of_fault(after.as_slice()))
 }
 
 /// `Backup: Consider …` begins after its label.
@@ -77,12 +86,25 @@ struct Reader {
 
 impl Reader {
     fn push(&mut self, text: String, is_code: bool, is_open: bool) {
-        let leads: Vec<&str> = self.leads.iter().chain(is_code.then_some(&self.last)).map(String::as_str).collect();
+        let leads: Vec<&str> =
+            self.leads.iter().chain(is_code.then_some(&self.last)).map(String::as_str).collect();
         let (words, lead) = (Words::of(&text), Words::of(&leads.join(" ")));
-        let is_instruction = !is_code && is_instruction(&text) || leads.iter().any(|lead| is_instruction(lead));
-        let is_open = is_open || is_hedged(&lead) || lead.has(NEGATIONS) || !is_code && (is_hedged(&words) || text.ends_with('?'));
+        let is_instruction =
+            !is_code && is_instruction(&text) || leads.iter().any(|lead| is_instruction(lead));
+        let is_open = is_open
+            || is_hedged(&lead)
+            || lead.has(NEGATIONS)
+            || !is_code && (is_hedged(&words) || text.ends_with('?'));
         let is_plan = self.is_open_task || is_plan(&lead) || !is_code && is_plan(&words);
-        self.statements.push(Statement { text, words, lead, is_code, is_instruction, is_plan, is_claim: !is_open && !is_instruction });
+        self.statements.push(Statement {
+            text,
+            words,
+            lead,
+            is_code,
+            is_instruction,
+            is_plan,
+            is_claim: !is_open && !is_instruction,
+        });
     }
 
     fn end_prose(&mut self) {
@@ -104,8 +126,10 @@ impl Reader {
 
 pub(super) fn statements(markdown: &str) -> Vec<Statement> {
     let (mut reader, mut is_struck) = (Reader::default(), false);
-    let options =
-        Options::ENABLE_TABLES | Options::ENABLE_TASKLISTS | Options::ENABLE_STRIKETHROUGH | Options::ENABLE_YAML_STYLE_METADATA_BLOCKS;
+    let options = Options::ENABLE_TABLES
+        | Options::ENABLE_TASKLISTS
+        | Options::ENABLE_STRIKETHROUGH
+        | Options::ENABLE_YAML_STYLE_METADATA_BLOCKS;
     for event in Parser::new_ext(markdown, options) {
         match event {
             Event::Text(text) | Event::Code(text) if !is_struck => reader.text.push_str(&text),
@@ -125,10 +149,14 @@ pub(super) fn statements(markdown: &str) -> Vec<Statement> {
                 reader.leads.pop();
                 reader.last.clear();
             }
-            Event::End(TagEnd::TableHead | TagEnd::MetadataBlock(_)) => (reader.text, reader.cells) = (String::new(), 0),
+            Event::End(TagEnd::TableHead | TagEnd::MetadataBlock(_)) => {
+                (reader.text, reader.cells) = (String::new(), 0)
+            }
             Event::End(TagEnd::CodeBlock) => reader.end_code(),
             Event::Start(Tag::CodeBlock(_) | Tag::Paragraph | Tag::Table(_))
-            | Event::End(TagEnd::Paragraph | TagEnd::Item | TagEnd::TableRow | TagEnd::Heading(_)) => reader.end_prose(),
+            | Event::End(
+                TagEnd::Paragraph | TagEnd::Item | TagEnd::TableRow | TagEnd::Heading(_),
+            ) => reader.end_prose(),
             _ => {}
         }
     }
@@ -138,7 +166,10 @@ pub(super) fn statements(markdown: &str) -> Vec<Statement> {
 /// Each on one line.
 fn sentences(text: &str) -> Vec<String> {
     let (mut all, mut is_over) = (Vec::<String>::new(), true);
-    for word in text.split(|letter: char| letter.is_whitespace() || letter.is_control()).filter(|word| !word.is_empty()) {
+    for word in text
+        .split(|letter: char| letter.is_whitespace() || letter.is_control())
+        .filter(|word| !word.is_empty())
+    {
         match all.last_mut().filter(|_| !is_over || word.starts_with(char::is_lowercase)) {
             Some(sentence) => sentence.extend([" ", word]),
             None => all.push(word.to_owned()),

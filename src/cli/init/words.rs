@@ -2,7 +2,8 @@
 
 use std::fmt;
 
-pub(super) const NEGATIONS: &str = "no|not|never|without|non|nor|neither|cannot|nothing|none|zero|disabl*|off|false|❌|✗";
+pub(super) const NEGATIONS: &str =
+    "no|not|never|without|non|nor|neither|cannot|nothing|none|zero|disabl*|off|false|❌|✗";
 
 /// Each word has a space on both sides. A number is apart from its unit.
 #[derive(Clone, Debug, Default)]
@@ -14,15 +15,26 @@ pub(super) struct Time(String, &'static str);
 
 impl fmt::Display for Time {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} {}", self.0, if self.0 == "1" && self.1 != "ms" { self.1.trim_end_matches('s') } else { self.1 })
+        write!(
+            f,
+            "{} {}",
+            self.0,
+            if self.0 == "1" && self.1 != "ms" { self.1.trim_end_matches('s') } else { self.1 }
+        )
     }
 }
 
 impl Words {
     pub(super) fn of(text: &str) -> Self {
-        let text = text.to_lowercase().replace('’', "'").replace("n't", " not").replace('<', " under ").replace('❌', " ❌ ");
+        let text = text
+            .to_lowercase()
+            .replace('’', "'")
+            .replace("n't", " not")
+            .replace('<', " under ")
+            .replace('❌', " ❌ ");
         let letters: Vec<char> = text.chars().collect();
-        let is_digit = |at: Option<usize>| at.and_then(|at| letters.get(at)).is_some_and(char::is_ascii_digit);
+        let is_digit =
+            |at: Option<usize>| at.and_then(|at| letters.get(at)).is_some_and(char::is_ascii_digit);
         let (mut words, mut is_number) = (String::from(" "), false);
         for (at, &letter) in letters.iter().enumerate() {
             let is_in_number = is_number && is_digit(at.checked_sub(1)) && is_digit(Some(at + 1));
@@ -70,7 +82,10 @@ impl Words {
         for phrase in phrases.split('|') {
             for (at, _) in self.0.match_indices(&needle(phrase)) {
                 let after = self.0[at..].split_whitespace().skip(phrase.split(' ').count());
-                all.push((self.0[..at].split_whitespace().rev().take(NEAR).collect(), after.take(NEAR).collect()));
+                all.push((
+                    self.0[..at].split_whitespace().rev().take(NEAR).collect(),
+                    after.take(NEAR).collect(),
+                ));
             }
         }
         all
@@ -85,10 +100,12 @@ impl Words {
                 "min" | "mins" | "minute" | "minutes" => "minutes",
                 _ => return None,
             };
-            let spelt = ["one", "two", "three", "four", "five", "six", "seven", "eight", "nine", "ten"];
-            let spelt = spelt.iter().position(|word| *word == pair[0]).map(|index| (index + 1).to_string());
-            let is_number =
-                pair[0].starts_with(|letter: char| letter.is_ascii_digit()) && pair[0].parse::<f64>().is_ok_and(|n| n > 0.0 && n < 1e5);
+            let spelt =
+                ["one", "two", "three", "four", "five", "six", "seven", "eight", "nine", "ten"];
+            let spelt =
+                spelt.iter().position(|word| *word == pair[0]).map(|index| (index + 1).to_string());
+            let is_number = pair[0].starts_with(|letter: char| letter.is_ascii_digit())
+                && pair[0].parse::<f64>().is_ok_and(|n| n > 0.0 && n < 1e5);
             Some(Time(spelt.or_else(|| is_number.then(|| pair[0].to_owned()))?, unit))
         };
         self.around(phrases).iter().find_map(|(_, after)| after.windows(2).take(3).find_map(time))
@@ -104,7 +121,9 @@ fn needle(phrase: &str) -> String {
 
 /// Whether a word is one of these, which `|` separates.
 pub(super) fn is(word: &str, words: &str) -> bool {
-    words.split('|').any(|one| one.strip_suffix('*').map_or(word == one, |stem| word.starts_with(stem)))
+    words
+        .split('|')
+        .any(|one| one.strip_suffix('*').map_or(word == one, |stem| word.starts_with(stem)))
 }
 
 #[cfg(test)]

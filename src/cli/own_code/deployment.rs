@@ -46,7 +46,9 @@ pub struct Deployment {
 
 impl fmt::Debug for Deployment {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Deployment").field("is_fixture", &self.served.is_some()).finish_non_exhaustive()
+        f.debug_struct("Deployment")
+            .field("is_fixture", &self.served.is_some())
+            .finish_non_exhaustive()
     }
 }
 
@@ -91,7 +93,9 @@ impl Deployment {
     /// # Errors
     /// No step has sent a request.
     pub async fn answers(&self) -> Result<Vec<Answer>, Error> {
-        let Reply::Answers(answers) = self.ask(Ask::Answers).await? else { return Err(Error::out_of_turn()) };
+        let Reply::Answers(answers) = self.ask(Ask::Answers).await? else {
+            return Err(Error::out_of_turn());
+        };
         Ok(answers.into_iter().map(Answer).collect())
     }
 
@@ -102,7 +106,9 @@ impl Deployment {
     /// # Errors
     /// The manifests have no such Service, or it has several ports and none is named.
     pub async fn address(&self, service: &str) -> Result<SocketAddr, Error> {
-        let Reply::Address(address) = self.ask(Ask::Service(service.to_owned())).await? else { return Err(Error::out_of_turn()) };
+        let Reply::Address(address) = self.ask(Ask::Service(service.to_owned())).await? else {
+            return Err(Error::out_of_turn());
+        };
         Ok(address)
     }
 
@@ -113,7 +119,8 @@ impl Deployment {
     /// # Errors
     /// Redis does not run, or it is a Redis Cluster.
     pub async fn redis(&self) -> Result<redis::Client, Error> {
-        redis::Client::open(self.redis_url().await?).map_err(|error| Error(Refusal::no_verdict(format!("no client can be made: {error}"))))
+        redis::Client::open(self.redis_url().await?)
+            .map_err(|error| Error(Refusal::no_verdict(format!("no client can be made: {error}"))))
     }
 
     /// A new connection of [`Self::redis`] that waits up to a minute to connect and for each reply. By default, `redis` waits half a second
@@ -123,9 +130,14 @@ impl Deployment {
     /// As [`Self::redis`], or the master does not accept the connection. That is no violation by itself:
     /// `Then Redis recovers within 30 seconds` judges an outage.
     pub async fn connection(&self) -> Result<MultiplexedConnection, Error> {
-        let config = AsyncConnectionConfig::new().set_connection_timeout(Some(TIMEOUT)).set_response_timeout(Some(TIMEOUT));
-        let connected = self.redis().await?.get_multiplexed_async_connection_with_config(&config).await;
-        connected.map_err(|error| Error(Refusal::no_verdict(format!("the master does not accept a connection: {error}"))))
+        let config = AsyncConnectionConfig::new()
+            .set_connection_timeout(Some(TIMEOUT))
+            .set_response_timeout(Some(TIMEOUT));
+        let connected =
+            self.redis().await?.get_multiplexed_async_connection_with_config(&config).await;
+        connected.map_err(|error| {
+            Error(Refusal::no_verdict(format!("the master does not accept a connection: {error}")))
+        })
     }
 
     /// The URL behind [`Self::redis`], for any other client. It holds the password.
@@ -133,7 +145,9 @@ impl Deployment {
     /// # Errors
     /// Redis does not run, or it is a Redis Cluster.
     pub async fn redis_url(&self) -> Result<String, Error> {
-        let Reply::Url(url) = self.ask(Ask::Master).await? else { return Err(Error::out_of_turn()) };
+        let Reply::Url(url) = self.ask(Ask::Master).await? else {
+            return Err(Error::out_of_turn());
+        };
         Ok(url.0)
     }
 
@@ -207,7 +221,9 @@ impl Error {
     }
 
     fn out_of_turn() -> Self {
-        Self(Refusal::no_verdict("the reply does not fit the call; this is a bug in redis-conformance"))
+        Self(Refusal::no_verdict(
+            "the reply does not fit the call; this is a bug in redis-conformance",
+        ))
     }
 }
 

@@ -61,7 +61,10 @@ pub struct DeploymentBuilder {
 /// The arguments and the step may hold a password.
 impl fmt::Debug for DeploymentBuilder {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("DeploymentBuilder").field("manifests", &self.manifests).field("program", &self.program).finish_non_exhaustive()
+        f.debug_struct("DeploymentBuilder")
+            .field("manifests", &self.manifests)
+            .field("program", &self.program)
+            .finish_non_exhaustive()
     }
 }
 
@@ -92,7 +95,9 @@ impl DeploymentBuilder {
         let program = program.map_or_else(program::find, Ok).map_err(Error)?;
         arguments.extend(["--".into(), manifests.into()]);
         let ((asks, questions), (starter, started)) = (unbounded_channel(), oneshot::channel());
-        let served = Served::start(&program, &arguments, (Ask::Steps(first_step), starter), questions).map_err(Error)?;
+        let served =
+            Served::start(&program, &arguments, (Ask::Steps(first_step), starter), questions)
+                .map_err(Error)?;
         let deployment = Deployment { asks, served: Some(served) };
         show_notes(started.await.unwrap_or_else(|_| Err(ended())).map_err(Error)?)?;
         Ok(deployment)

@@ -25,12 +25,21 @@ use tokio::{
 /// Passes the test's calls to the run and its replies back, until the run ends.
 pub(in crate::cli) fn conversation() -> anyhow::Result<Conversation> {
     let calls = read_input()?;
-    let converse = Box::new(move |run: Attached, agent: Attached| converse(calls, run, agent).boxed_local());
+    let converse =
+        Box::new(move |run: Attached, agent: Attached| converse(calls, run, agent).boxed_local());
     Ok(Conversation { abandoned: interruption(), converse })
 }
 
-async fn converse(calls: UnboundedReceiver<String>, run: Attached, agent: Attached) -> anyhow::Result<()> {
-    let ports = Ports { agent: Client::over(agent).await?, here: HashMap::new(), listeners: JoinSet::new() };
+async fn converse(
+    calls: UnboundedReceiver<String>,
+    run: Attached,
+    agent: Attached,
+) -> anyhow::Result<()> {
+    let ports = Ports {
+        agent: Client::over(agent).await?,
+        here: HashMap::new(),
+        listeners: JoinSet::new(),
+    };
     tokio::spawn(async move {
         if let Err(error) = pass_calls(calls, run.stdin).await {
             tracing::debug!(%error, "the run has ended, and its output says why");
@@ -39,7 +48,10 @@ async fn converse(calls: UnboundedReceiver<String>, run: Attached, agent: Attach
     pass_replies(run.stdout, ports).await
 }
 
-async fn pass_calls(mut calls: UnboundedReceiver<String>, mut input: impl AsyncWrite + Unpin) -> io::Result<()> {
+async fn pass_calls(
+    mut calls: UnboundedReceiver<String>,
+    mut input: impl AsyncWrite + Unpin,
+) -> io::Result<()> {
     while let Some(line) = calls.recv().await {
         input.write_all(format!("{line}\n").as_bytes()).await?;
         input.flush().await?;
@@ -56,7 +68,9 @@ async fn pass_replies(output: impl AsyncRead + Unpin, mut ports: Ports) -> anyho
         };
         let Some(line) = line else { return Ok(()) };
         match line.parse() {
-            Ok(Message::Reply(Ok(reply))) => Message::Reply(Ok(ports.translate(reply).await?)).send()?,
+            Ok(Message::Reply(Ok(reply))) => {
+                Message::Reply(Ok(ports.translate(reply).await?)).send()?
+            }
             _ => writeln!(io::stdout(), "{line}")?,
         }
     }

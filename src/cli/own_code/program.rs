@@ -21,7 +21,9 @@ pub(super) fn find() -> Result<OsString, Refusal> {
     if let Some(named) = env::var_os("REDIS_CONFORMANCE") {
         return Ok(named);
     }
-    let example = OF_CRATE.get_or_init(|| example().map_err(|error| Refusal::no_verdict(format!("{error:#}")))).clone()?;
+    let example = OF_CRATE
+        .get_or_init(|| example().map_err(|error| Refusal::no_verdict(format!("{error:#}"))))
+        .clone()?;
     Ok(example.map_or_else(|| PROGRAM.into(), PathBuf::into_os_string))
 }
 
@@ -37,14 +39,19 @@ fn example() -> anyhow::Result<Option<PathBuf>> {
         return Ok(Some(program));
     }
     // With a filter or `--test`, Cargo has left out the examples.
-    let failed = format!("{EXAMPLE} cannot be built for this test; run `cargo test --no-run` with the same features first");
+    let failed = format!(
+        "{EXAMPLE} cannot be built for this test; run `cargo test --no-run` with the same features first"
+    );
     let status = output.build_command().current_dir(package).status().context(failed.clone())?;
     ensure!(status.success(), failed);
     Ok(Some(program))
 }
 
 fn is_this_build(program: &Path) -> bool {
-    Command::new(program).arg(build::IDENTIFY).output().is_ok_and(|output| output.stdout.trim_ascii() == build::identity().as_bytes())
+    Command::new(program)
+        .arg(build::IDENTIFY)
+        .output()
+        .is_ok_and(|output| output.stdout.trim_ascii() == build::identity().as_bytes())
 }
 
 /// The folder of a profile, such as `target/debug`, and the options that make Cargo write there.
@@ -57,16 +64,28 @@ struct OutputFolder<'a> {
 
 impl<'a> OutputFolder<'a> {
     fn of(test: &'a Path) -> Option<Self> {
-        let path = test.ancestors().find(|folder| folder.ends_with("deps") || folder.ends_with("build"))?.parent()?;
+        let path = test
+            .ancestors()
+            .find(|folder| folder.ends_with("deps") || folder.ends_with("build"))?
+            .parent()?;
         let profile = if path.ends_with("debug") { OsStr::new("test") } else { path.file_name()? };
         let parent = path.parent()?;
         let has_triple = parent.ends_with(build::TRIPLE);
-        Some(Self { path, target_dir: if has_triple { parent.parent()? } else { parent }, profile, has_triple })
+        Some(Self {
+            path,
+            target_dir: if has_triple { parent.parent()? } else { parent },
+            profile,
+            has_triple,
+        })
     }
 
     fn build_command(&self) -> Command {
         let mut cargo = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
-        cargo.args(["build", "--offline", "--example", PROGRAM, "--profile"]).arg(self.profile).arg("--target-dir").arg(self.target_dir);
+        cargo
+            .args(["build", "--offline", "--example", PROGRAM, "--profile"])
+            .arg(self.profile)
+            .arg("--target-dir")
+            .arg(self.target_dir);
         if self.has_triple {
             cargo.args(["--target", build::TRIPLE]);
         }
@@ -98,7 +117,11 @@ mod tests {
     fn the_example_is_built_beside_the_test(#[case] test: &str, #[case] expected: &str) {
         let test = PathBuf::from(test.replace("TRIPLE", build::TRIPLE));
         let command = OutputFolder::of(&test).unwrap().build_command();
-        let words: Vec<_> = command.get_args().map(OsStr::to_string_lossy).filter(|word| !word.starts_with("--features")).collect();
+        let words: Vec<_> = command
+            .get_args()
+            .map(OsStr::to_string_lossy)
+            .filter(|word| !word.starts_with("--features"))
+            .collect();
         assert_eq!(words[4..].join(" "), expected.replace("TRIPLE", build::TRIPLE));
     }
 }

@@ -29,13 +29,16 @@ use tokio::sync::{
 };
 
 const SERVES: &str = "the test runs";
-const UNREADABLE: &str = "a call of the test cannot be read; use one build for the library and the program";
+const UNREADABLE: &str =
+    "a call of the test cannot be read; use one build for the library and the program";
 
 /// Tells the test that its request is understood, and refuses what cannot be served.
 pub(in crate::cli) fn accept(what: &What) -> Result<(), Problem> {
     Message::Accepted.send().context("standard output cannot be written to")?;
     if what.selection().reads_standard_input() {
-        return Err(Problem::usage("a fixture cannot read manifests from standard input; write them to a file"));
+        return Err(Problem::usage(
+            "a fixture cannot read manifests from standard input; write them to a file",
+        ));
     }
     Ok(())
 }
@@ -53,8 +56,15 @@ pub(in crate::cli) fn run(mut what: What, config: &Config) -> Result<Exit, Probl
     }
     // A test could not say that it passed on a repaired copy.
     what.on_build_error = OnBuildError::Stop;
-    let mut session = Session::open(&what, config, |runtime, events| on_thread(runtime, ignore(events)), false, Keeping::default())?;
-    let served = case(&session, &first_step, what.place.is_local()).and_then(|case| serve(&session, case, lines));
+    let mut session = Session::open(
+        &what,
+        config,
+        |runtime, events| on_thread(runtime, ignore(events)),
+        false,
+        Keeping::default(),
+    )?;
+    let served = case(&session, &first_step, what.place.is_local())
+        .and_then(|case| serve(&session, case, lines));
     session.finish();
     session.close().and(served).map(|()| Exit::Conformant)
 }
@@ -63,7 +73,8 @@ pub(in crate::cli) fn run(mut what: What, config: &Config) -> Result<Exit, Probl
 pub(super) fn read_input() -> anyhow::Result<UnboundedReceiver<String>> {
     let (sender, lines) = unbounded_channel();
     let reader = thread::Builder::new().name("input".into()).spawn(move || {
-        let _until_the_end = io::stdin().lines().map_while(Result::ok).try_for_each(|line| sender.send(line));
+        let _until_the_end =
+            io::stdin().lines().map_while(Result::ok).try_for_each(|line| sender.send(line));
         interrupt();
     });
     reader.context("the thread that reads the test's calls does not start")?;
@@ -80,34 +91,61 @@ fn case(session: &Session, first_step: &str, has_own_cluster: bool) -> Result<Ca
         [only] => Arc::clone(only),
         [] => return Err(Problem::usage(session.subjects.without_redis.join("; "))),
         several => {
-            let names: Vec<&str> = several.iter().map(|subject| subject.system.name.as_str()).collect();
-            return Err(Problem::usage(format!("a fixture runs one deployment; name one of {}", names.join(", "))));
+            let names: Vec<&str> =
+                several.iter().map(|subject| subject.system.name.as_str()).collect();
+            return Err(Problem::usage(format!(
+                "a fixture runs one deployment; name one of {}",
+                names.join(", ")
+            )));
         }
     };
     let place = Place::of_file("the first step");
     // The step may hold a password.
     session.redactor().learn_from_output(first_step.as_bytes());
-    let mut written = parse_steps(first_step).map_err(|_| Problem::usage(format!("the first step is no step; {STEP_FORM}")))?;
+    let mut written = parse_steps(first_step)
+        .map_err(|_| Problem::usage(format!("the first step is no step; {STEP_FORM}")))?;
     written.extend(parse_steps(&format!("Given {SERVES}")).map_err(Problem::usage)?);
     let own = definitions::of(&subject.system.documents, Root::CURRENT).map_err(Problem::usage)?;
-    let steps = expand(&written, &place.file, &own).map_err(|error| Problem::usage(session.redactor().text(&error.to_string())))?;
+    let steps = expand(&written, &place.file, &own)
+        .map_err(|error| Problem::usage(session.redactor().text(&error.to_string())))?;
     // Any other scenario would run again without an exporter that crashes.
-    let tags = [DEPLOYS].into_iter().chain(has_own_cluster.then_some(DISRUPTIVE)).map(str::to_owned).collect();
+    let tags = [DEPLOYS]
+        .into_iter()
+        .chain(has_own_cluster.then_some(DISRUPTIVE))
+        .map(str::to_owned)
+        .collect();
     let scenario = Arc::new(spec::Scenario { name: "fixture".into(), place, steps, tags });
     let (feature, promise) = (String::new(), "Redis starts".to_owned());
-    Ok(Case { subject, feature, guarantee: "test".into(), promise, scenario, redis: None, mutant: None, repetition: 1 })
+    Ok(Case {
+        subject,
+        feature,
+        guarantee: "test".into(),
+        promise,
+        scenario,
+        redis: None,
+        mutant: None,
+        repetition: 1,
+    })
 }
 
 fn serve(session: &Session, case: Case, lines: UnboundedReceiver<String>) -> Result<(), Problem> {
     let (lines, remarks) = (Mutex::new(lines), session.remarks_so_far());
-    let pass_on = async move |scenario: &mut Scenario| pass_on(scenario, &mut *lines.lock().await, &remarks).await;
+    let pass_on = async move |scenario: &mut Scenario| {
+        pass_on(scenario, &mut *lines.lock().await, &remarks).await
+    };
     if !Steps::<()>::new().given(SERVES, pass_on).timeout(Duration::MAX).register() {
-        return Err(Problem::usage("a test program cannot serve a fixture; name the program redis-conformance"));
+        return Err(Problem::usage(
+            "a test program cannot serve a fixture; name the program redis-conformance",
+        ));
     }
-    for result in session.try_cases(Purpose::Verify, &[case]).iter().filter(|_| !session.interrupted()) {
+    for result in
+        session.try_cases(Purpose::Verify, &[case]).iter().filter(|_| !session.interrupted())
+    {
         let is_violation = matches!(result.outcome, Outcome::Failed { .. });
-        let refusal = Refusal::explained(step_and_message(&result.outcome).1, &result.findings, is_violation);
-        send(Err(refusal), session.verdict(Vec::new()).remarks.into_iter().collect()).context("standard output cannot be written to")?;
+        let refusal =
+            Refusal::explained(step_and_message(&result.outcome).1, &result.findings, is_violation);
+        send(Err(refusal), session.verdict(Vec::new()).remarks.into_iter().collect())
+            .context("standard output cannot be written to")?;
     }
     Ok(())
 }

@@ -78,7 +78,9 @@ pub struct Scenario<S = ()> {
 ///
 /// It takes `&mut Scenario<S>`, and then up to six parameters whose types are [`FromStr`]: one for each `{string}`, `{word}`, `{int}`,
 /// `{float}` or `{}` of its expression. It returns nothing, or a `Result<(), E>` whose error is [`Display`].
-#[diagnostic::on_unimplemented(note = "a step is an `async fn(&mut Scenario<S>, A, B, …)` that returns `()` or `Result<(), impl Display>`")]
+#[diagnostic::on_unimplemented(
+    note = "a step is an `async fn(&mut Scenario<S>, A, B, …)` that returns `()` or `Result<(), impl Display>`"
+)]
 pub trait StepFn<S, P>: Sealed<S, P> {}
 
 impl<F: Sealed<S, P>, S, P> StepFn<S, P> for F {}
@@ -129,8 +131,17 @@ impl<S: Default + 'static> Steps<S> {
     }
 
     #[track_caller]
-    fn with<P: 'static, F: StepFn<S, P>>(mut self, keyword: Keyword, expression: &str, function: F) -> Self {
-        self.all.push(RustStep::new(keyword, expression, Box::new(Typed::<F, S, P>(function, PhantomData))));
+    fn with<P: 'static, F: StepFn<S, P>>(
+        mut self,
+        keyword: Keyword,
+        expression: &str,
+        function: F,
+    ) -> Self {
+        self.all.push(RustStep::new(
+            keyword,
+            expression,
+            Box::new(Typed::<F, S, P>(function, PhantomData)),
+        ));
         self
     }
 }
@@ -143,7 +154,11 @@ impl<S: Default + 'static> Default for Steps<S> {
 
 impl<S> fmt::Debug for Steps<S> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_list().entries(self.all.iter().map(|step| format!("{} {}", step.keyword_name(), step.expression))).finish()
+        f.debug_list()
+            .entries(
+                self.all.iter().map(|step| format!("{} {}", step.keyword_name(), step.expression)),
+            )
+            .finish()
     }
 }
 
@@ -154,13 +169,25 @@ impl<F: StepFn<S, P>, S: Default + 'static, P: 'static> Function for Typed<F, S,
         F::PARAMETERS
     }
 
-    fn invoke<'a>(&'a self, kept: &'a mut Option<Box<dyn Any>>, invocation: Invocation) -> LocalBoxFuture<'a, Step> {
+    fn invoke<'a>(
+        &'a self,
+        kept: &'a mut Option<Box<dyn Any>>,
+        invocation: Invocation,
+    ) -> LocalBoxFuture<'a, Step> {
         let Invocation { asks, arguments, doc_string, table } = invocation;
         let deployment = Deployment { asks, served: None };
         Box::pin(async move {
-            let kept =
-                kept.get_or_insert_with(|| Box::new(Scenario { deployment, state: S::default(), doc_string: None, table: Vec::new() }));
-            let scenario = kept.downcast_mut::<Scenario<S>>().ok_or_else(|| Failure::broken("the steps have different states"))?;
+            let kept = kept.get_or_insert_with(|| {
+                Box::new(Scenario {
+                    deployment,
+                    state: S::default(),
+                    doc_string: None,
+                    table: Vec::new(),
+                })
+            });
+            let scenario = kept
+                .downcast_mut::<Scenario<S>>()
+                .ok_or_else(|| Failure::broken("the steps have different states"))?;
             (scenario.doc_string, scenario.table) = (doc_string, table);
             self.0.invoke(scenario, arguments).await
         })
@@ -173,7 +200,11 @@ mod sealed {
     pub trait Sealed<S, P>: Send + Sync + 'static {
         const PARAMETERS: usize;
 
-        fn invoke<'a>(&'a self, scenario: &'a mut Scenario<S>, arguments: Vec<String>) -> LocalBoxFuture<'a, Step>;
+        fn invoke<'a>(
+            &'a self,
+            scenario: &'a mut Scenario<S>,
+            arguments: Vec<String>,
+        ) -> LocalBoxFuture<'a, Step>;
     }
 
     pub trait Returned: 'static {
@@ -195,7 +226,9 @@ impl<E: Display + 'static> Returned for Result<(), E> {
 
 fn parsed<T: FromStr<Err: Display>>(text: &str) -> Step<T> {
     let remedy = "correct the step, or the type in its function";
-    text.parse().map_err(|error| Failure::broken(format!("{text:?} is no {}: {error}; {remedy}", type_name::<T>())))
+    text.parse().map_err(|error| {
+        Failure::broken(format!("{text:?} is no {}: {error}; {remedy}", type_name::<T>()))
+    })
 }
 
 macro_rules! step_fn {

@@ -63,12 +63,18 @@ pub trait DeploymentWorld: World + WorldInventory + Debug {
     #[must_use]
     fn all_steps() -> Collection<Self> {
         let any = Regex::new("^.*$").expect("the pattern is valid");
-        Collection::new().given(None, any.clone(), dispatch).when(None, any.clone(), dispatch).then(None, any, dispatch)
+        Collection::new()
+            .given(None, any.clone(), dispatch)
+            .when(None, any.clone(), dispatch)
+            .then(None, any, dispatch)
     }
 }
 
 /// A step of cucumber-rs fails by a panic.
-fn dispatch<W: DeploymentWorld>(world: &mut W, Context { step, .. }: Context) -> LocalBoxFuture<'_, ()> {
+fn dispatch<W: DeploymentWorld>(
+    world: &mut W,
+    Context { step, .. }: Context,
+) -> LocalBoxFuture<'_, ()> {
     Box::pin(async move {
         let own = W::collection();
         match own.find(&step) {
@@ -81,16 +87,26 @@ fn dispatch<W: DeploymentWorld>(world: &mut W, Context { step, .. }: Context) ->
 
 async fn run_built_in<W: DeploymentWorld>(world: &W, own: &Collection<W>, step: &Step) {
     let Some(deployment) = world.deployment() else {
-        panic!("none of your steps matches, and the World has no Deployment for a built-in step; start one in an earlier step");
+        panic!(
+            "none of your steps matches, and the World has no Deployment for a built-in step; start one in an earlier step"
+        );
     };
-    let later = world.scenario().map(|scenario| later_steps(scenario, step, own)).unwrap_or_default();
-    if let Err(error) = deployment.ask(Ask::StepBefore { step: parsed(step), later }).await.and_then(show_notes) {
+    let later =
+        world.scenario().map(|scenario| later_steps(scenario, step, own)).unwrap_or_default();
+    if let Err(error) =
+        deployment.ask(Ask::StepBefore { step: parsed(step), later }).await.and_then(show_notes)
+    {
         panic!("{error}");
     }
 }
 
-fn later_steps<W>(scenario: &Scenario, step: &Step, own: &Collection<W>) -> Vec<Option<ParsedStep>> {
-    let all = scenario.steps.iter().map(|step| matches!(own.find(step), Ok(None)).then(|| parsed(step)));
+fn later_steps<W>(
+    scenario: &Scenario,
+    step: &Step,
+    own: &Collection<W>,
+) -> Vec<Option<ParsedStep>> {
+    let all =
+        scenario.steps.iter().map(|step| matches!(own.find(step), Ok(None)).then(|| parsed(step)));
     match scenario.steps.iter().position(|other| other == step) {
         Some(index) => all.skip(index + 1).collect(),
         // The step is in a Background, whose rest is unknown.
@@ -105,5 +121,9 @@ fn parsed(step: &Step) -> ParsedStep {
         StepType::Then => "Then",
     };
     let table = step.table.as_ref().map(|table| table.rows.clone());
-    ParsedStep { line: format!("{keyword} {}", step.value), doc_string: step.docstring.clone(), table }
+    ParsedStep {
+        line: format!("{keyword} {}", step.value),
+        doc_string: step.docstring.clone(),
+        table,
+    }
 }

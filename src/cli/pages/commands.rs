@@ -12,7 +12,8 @@ fn the_page_of_commands_is_current() {
     let shared = shared_options(&program);
     let mut page = String::from("# Commands\n\n");
     for command in listed(&program) {
-        let _ = writeln!(page, "- [`{0}`](#{0}): {1}", command.get_name(), text(command.get_about()));
+        let _ =
+            writeln!(page, "- [`{0}`](#{0}): {1}", command.get_name(), text(command.get_about()));
     }
     page.push_str("\n`redis-conformance COMMAND --help` shows the same as this page. See also: [exit codes](exit-codes.md).\n");
     for command in listed(&program) {
@@ -34,7 +35,9 @@ fn listed(program: &Command) -> impl Iterator<Item = &Command> {
 }
 
 fn options(command: &Command) -> impl Iterator<Item = &Arg> {
-    command.get_arguments().filter(|option| !option.is_hide_set() && !matches!(option.get_id().as_str(), "help" | "version"))
+    command.get_arguments().filter(|option| {
+        !option.is_hide_set() && !matches!(option.get_id().as_str(), "help" | "version")
+    })
 }
 
 fn is_among(option: &Arg, others: &[&Arg]) -> bool {
@@ -43,7 +46,8 @@ fn is_among(option: &Arg, others: &[&Arg]) -> bool {
 
 /// The options that mean the same in several commands. A positional argument stays with its command.
 fn shared_options(program: &Command) -> Vec<&Arg> {
-    let all: Vec<&Arg> = listed(program).flat_map(options).filter(|option| !option.is_positional()).collect();
+    let all: Vec<&Arg> =
+        listed(program).flat_map(options).filter(|option| !option.is_positional()).collect();
     let mut shared = Vec::new();
     for (position, option) in all.iter().enumerate() {
         if is_among(option, &all[position + 1..]) && !is_among(option, &shared) {
@@ -56,11 +60,14 @@ fn shared_options(program: &Command) -> Vec<&Arg> {
 fn section(level: &str, mut command: Command, shared: &[&Arg]) -> String {
     let usage = command.render_usage().to_string().replace("Usage: ", "");
     let name = command.get_bin_name().unwrap_or_default().trim_start_matches("redis-conformance ");
-    let mut section = format!("\n{level} {name}\n\n{}.\n\n```text\n{usage}\n```\n", text(command.get_about()));
+    let mut section =
+        format!("\n{level} {name}\n\n{}.\n\n```text\n{usage}\n```\n", text(command.get_about()));
     let not_global = options(&command).filter(|option| option.get_help_heading() != Some(GLOBAL));
-    let (common, own): (Vec<&Arg>, Vec<&Arg>) = not_global.partition(|option| is_among(option, shared));
+    let (common, own): (Vec<&Arg>, Vec<&Arg>) =
+        not_global.partition(|option| is_among(option, shared));
     section.push_str(&table(&own));
-    let names: Vec<String> = common.into_iter().filter_map(Arg::get_long).map(|name| format!("`--{name}`")).collect();
+    let names: Vec<String> =
+        common.into_iter().filter_map(Arg::get_long).map(|name| format!("`--{name}`")).collect();
     if !names.is_empty() {
         let _ = writeln!(section, "\n[Shared options](#shared-options): {}.", names.join(", "));
     }
@@ -73,7 +80,10 @@ fn section(level: &str, mut command: Command, shared: &[&Arg]) -> String {
         let lines: Vec<&str> = examples.lines().map(|line| line.trim_start_matches("  ")).collect();
         let _ = write!(section, "\n```sh\n{}\n```\n", lines.join("\n"));
     }
-    section.extend(listed(&command).map(|command| self::section(&format!("{level}#"), command.clone(), shared)));
+    section.extend(
+        listed(&command)
+            .map(|command| self::section(&format!("{level}#"), command.clone(), shared)),
+    );
     section
 }
 
@@ -89,16 +99,28 @@ fn table(options: &[&Arg]) -> String {
 fn row(option: &Arg) -> String {
     let help = text(option.get_long_help().or(option.get_help()));
     // A cell cannot hold a list.
-    let paragraphs: Vec<&str> = help.split("\n\n").filter(|paragraph| !paragraph.starts_with("- ")).collect();
+    let paragraphs: Vec<&str> =
+        help.split("\n\n").filter(|paragraph| !paragraph.starts_with("- ")).collect();
     let mut meaning = paragraphs.join(" ").trim_end_matches('.').to_owned();
     let name = option.to_string();
-    let values: Vec<String> = option.get_possible_values().iter().map(|value| format!("`{}`", value.get_name())).collect();
+    let values: Vec<String> = option
+        .get_possible_values()
+        .iter()
+        .map(|value| format!("`{}`", value.get_name()))
+        .collect();
     if name.contains("<EVENT>") {
         meaning.push_str(". See the [events](../manifests/events.md)");
-    } else if option.get_action().takes_values() && !option.is_hide_possible_values_set() && !values.is_empty() {
+    } else if option.get_action().takes_values()
+        && !option.is_hide_possible_values_set()
+        && !values.is_empty()
+    {
         let _ = write!(meaning, ". Values: {}", values.join(", "));
     }
-    let defaults: Vec<String> = option.get_default_values().iter().map(|value| format!("`{}`", value.to_string_lossy())).collect();
+    let defaults: Vec<String> = option
+        .get_default_values()
+        .iter()
+        .map(|value| format!("`{}`", value.to_string_lossy()))
+        .collect();
     if option.get_action().takes_values() && !defaults.is_empty() {
         let _ = write!(meaning, ". Default: {}", defaults.join(", "));
     }
@@ -115,12 +137,18 @@ fn every_example_can_be_typed() {
     let mut seen = 0;
     for command in Arguments::command().get_subcommands() {
         let help = notes_and_examples(command);
-        let examples = help.lines().map(str::trim).filter_map(|line| line.strip_prefix("redis-conformance "));
+        let examples =
+            help.lines().map(str::trim).filter_map(|line| line.strip_prefix("redis-conformance "));
         for example in examples {
             seen += 1;
             let words = example.split(" > ").next().unwrap_or_default().split_whitespace();
-            let parsed = Arguments::command().try_get_matches_from(std::iter::once("redis-conformance").chain(words));
-            assert!(parsed.is_ok(), "{example}: {}", parsed.err().map(|error| error.to_string()).unwrap_or_default());
+            let parsed = Arguments::command()
+                .try_get_matches_from(std::iter::once("redis-conformance").chain(words));
+            assert!(
+                parsed.is_ok(),
+                "{example}: {}",
+                parsed.err().map(|error| error.to_string()).unwrap_or_default()
+            );
         }
     }
     assert!(seen > 8, "only {seen} examples were found");

@@ -9,7 +9,9 @@ use crate::{scenario::runbook::page_of_tools, verdicts::Exit};
 use std::fmt::Write as _;
 
 fn assert_current(name: &str, source: &str, page: &str) {
-    let origin = format!("<!-- Generated from {source}; run UPDATE=1 cargo test --lib cli::pages to update it. -->");
+    let origin = format!(
+        "<!-- Generated from {source}; run UPDATE=1 cargo test --lib cli::pages to update it. -->"
+    );
     support::same_as_file(&format!("docs/reference/{name}.md"), &format!("{origin}\n{page}"));
 }
 

@@ -30,9 +30,18 @@ const FREE_PARAMETERS: &str = "\
 #[test]
 fn the_pages_of_steps_are_current() {
     let all = steps::built_in();
-    let (general, special): (Vec<Listed>, Vec<Listed>) = all.iter().cloned().partition(|step| step.is_general);
-    assert_current("steps", SOURCE, &format!("{GENERAL}{}{}", sections(&general), parameters(&all)));
-    assert_current("more-steps", SOURCE, &format!("{SPECIAL}{}{}", contents(&special), sections(&special)));
+    let (general, special): (Vec<Listed>, Vec<Listed>) =
+        all.iter().cloned().partition(|step| step.is_general);
+    assert_current(
+        "steps",
+        SOURCE,
+        &format!("{GENERAL}{}{}", sections(&general), parameters(&all)),
+    );
+    assert_current(
+        "more-steps",
+        SOURCE,
+        &format!("{SPECIAL}{}{}", contents(&special), sections(&special)),
+    );
 }
 
 fn by_topic(steps: &[Listed]) -> impl Iterator<Item = &[Listed]> {
@@ -53,7 +62,13 @@ fn sections(steps: &[Listed]) -> String {
     for of_topic in by_topic(steps) {
         let _ = write!(text, "\n## {}\n\n", of_topic[0].topic);
         for step in of_topic {
-            let _ = writeln!(text, "* `{} {}`<br>{}", step.keywords.join("/"), step.expression, step.explanation);
+            let _ = writeln!(
+                text,
+                "* `{} {}`<br>{}",
+                step.keywords.join("/"),
+                step.expression,
+                step.explanation
+            );
         }
     }
     text
@@ -62,7 +77,12 @@ fn sections(steps: &[Listed]) -> String {
 fn parameters(steps: &[Listed]) -> String {
     let mut text = String::from("\n## Parameters\n\n| parameter | write |\n|---|---|\n");
     for kind in steps::parameters(steps) {
-        let _ = writeln!(text, "| `{{{}}}` | {} |", kind.name, steps::forms(kind, |form| format!("`{form}`")).join(", "));
+        let _ = writeln!(
+            text,
+            "| `{{{}}}` | {} |",
+            kind.name,
+            steps::forms(kind, |form| format!("`{form}`")).join(", ")
+        );
     }
     text + FREE_PARAMETERS
 }

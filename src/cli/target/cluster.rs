@@ -73,31 +73,50 @@ impl Shared {
             let image = self.place.client_image.clone().unwrap_or_else(|| CLIENT_IMAGE.to_owned());
             return Ok(Arc::new(Existing::of(access, image, self.place.namespace.clone())));
         }
-        let own = || format!("redis-conformance-{}", run.rsplit_once('-').map_or(run, |(_, last)| last));
+        let own =
+            || format!("redis-conformance-{}", run.rsplit_once('-').map_or(run, |(_, last)| last));
         let name = self.place.cluster_name.clone().unwrap_or_else(own);
-        let made = Made::named(maker(&self.place), name, self.keep, folder.to_path_buf())?.with_supplier(Arc::clone(&self.supplier));
+        let made = Made::named(maker(&self.place), name, self.keep, folder.to_path_buf())?
+            .with_supplier(Arc::clone(&self.supplier));
         // A cluster that is kept may serve any later run.
-        Ok(Arc::new(if self.needs_few_nodes.load(Ordering::Relaxed) && !self.keep { made.with_few_nodes() } else { made }))
+        Ok(Arc::new(if self.needs_few_nodes.load(Ordering::Relaxed) && !self.keep {
+            made.with_few_nodes()
+        } else {
+            made
+        }))
     }
 
     fn kubeconfig(&self) -> anyhow::Result<PathBuf> {
         if let Some(path) = &self.place.kubeconfig {
             return Ok(path.clone());
         }
-        let listed = env::var_os("KUBECONFIG").and_then(|paths| env::split_paths(&paths).find(|path| path.is_file()));
+        let listed = env::var_os("KUBECONFIG")
+            .and_then(|paths| env::split_paths(&paths).find(|path| path.is_file()));
         let home = || env::var_os("HOME").map(|home| PathBuf::from(home).join(".kube/config"));
-        listed.or_else(home).context("neither KUBECONFIG nor HOME says where the kubeconfig is; name it by --kubeconfig")
+        listed.or_else(home).context(
+            "neither KUBECONFIG nor HOME says where the kubeconfig is; name it by --kubeconfig",
+        )
     }
 }
 
 #[async_trait]
 impl Provider for Shared {
     async fn prepare(&self, run: &str, folder: &Path) -> anyhow::Result<()> {
-        let state = State { source: self.source(run, folder)?, journal: Arc::new(Journal::begin(run)?), cluster: OnceCell::new() };
+        let state = State {
+            source: self.source(run, folder)?,
+            journal: Arc::new(Journal::begin(run)?),
+            cluster: OnceCell::new(),
+        };
         let state = self.state.get_or_init(|| async { state }).await;
-        let (source, journal, programs) = (Arc::clone(&state.source), Arc::clone(&state.journal), self.programs.clone());
+        let (source, journal, programs) =
+            (Arc::clone(&state.source), Arc::clone(&state.journal), self.programs.clone());
         // Kept before anything is made on it, so that whatever comes between is cleared.
-        state.cluster.get_or_try_init(|| source::reach(source, run, programs, journal)).await?.make_ready().await
+        state
+            .cluster
+            .get_or_try_init(|| source::reach(source, run, programs, journal))
+            .await?
+            .make_ready()
+            .await
     }
 
     async fn start(&self, _name: &str, alone: bool) -> Result<Arc<dyn Target>, TargetError> {
@@ -110,7 +129,8 @@ impl Provider for Shared {
     }
 
     fn can_remove_nodes(&self) -> bool {
-        maker(&self.place) == Maker::Kind && self.state.get().is_some_and(|state| !state.source.stays())
+        maker(&self.place) == Maker::Kind
+            && self.state.get().is_some_and(|state| !state.source.stays())
     }
 
     fn needs_few_nodes(&self) {

@@ -32,21 +32,42 @@ const NODES: usize = 5;
 ///
 /// # Errors
 /// When images cannot be kept.
-pub(in crate::cli) fn with_registries(config: &Config, events: UnboundedSender<Event>) -> Result<Programs, Problem> {
-    let (registries, limit) = (config.registries.registries(), config.registries.cache_limit.as_u64());
-    let programs = image::cache()
-        .and_then(|cache| Programs::new(config.built_ins, &config.images).with_registries(&cache, registries, limit, listener(events)));
-    Ok(programs.map_err(|error| anyhow::Error::from(error).context("the folder for images cannot be used"))?)
+pub(in crate::cli) fn with_registries(
+    config: &Config,
+    events: UnboundedSender<Event>,
+) -> Result<Programs, Problem> {
+    let (registries, limit) =
+        (config.registries.registries(), config.registries.cache_limit.as_u64());
+    let programs = image::cache().and_then(|cache| {
+        Programs::new(config.built_ins, &config.images).with_registries(
+            &cache,
+            registries,
+            limit,
+            listener(events),
+        )
+    });
+    Ok(programs.map_err(|error| {
+        anyhow::Error::from(error).context("the folder for images cannot be used")
+    })?)
 }
 
 /// The source of images for the targets that run in Docker.
 #[cfg(any(feature = "docker", feature = "kube"))]
-pub(in crate::cli) fn supplier(config: &Config, events: UnboundedSender<Event>) -> image::supply::Supplier {
-    image::supply::Supplier::new(config.registries.registries(), config.registries.cache_limit.as_u64(), listener(events))
+pub(in crate::cli) fn supplier(
+    config: &Config,
+    events: UnboundedSender<Event>,
+) -> image::supply::Supplier {
+    image::supply::Supplier::new(
+        config.registries.registries(),
+        config.registries.cache_limit.as_u64(),
+        listener(events),
+    )
 }
 
 fn listener(events: UnboundedSender<Event>) -> image::Listener {
-    Box::new(move |image: &str, progress| send(&events, Event::ImageComes { image: image.to_owned(), progress }))
+    Box::new(move |image: &str, progress| {
+        send(&events, Event::ImageComes { image: image.to_owned(), progress })
+    })
 }
 
 /// This machine: a cluster of its own for each scenario.
@@ -95,7 +116,14 @@ impl Provider for Local {
         }
         let servers = self.programs.redis_servers().unwrap_or_default();
         let versions: Vec<&str> = servers.iter().map(|(version, _)| *version).collect();
-        let (runs, whose) = if versions.len() == 1 { ("runs", "") } else { ("run", ", each where its version is nearest") };
-        vec![format!("Redis {} of this machine {runs} in the place of official images{whose}", versions.join(" and "))]
+        let (runs, whose) = if versions.len() == 1 {
+            ("runs", "")
+        } else {
+            ("run", ", each where its version is nearest")
+        };
+        vec![format!(
+            "Redis {} of this machine {runs} in the place of official images{whose}",
+            versions.join(" and ")
+        )]
     }
 }

@@ -23,7 +23,8 @@ use std::{path::PathBuf, sync::Arc};
 use tokio::sync::mpsc::UnboundedSender;
 
 /// The names of targets, and the feature of the package that brings each.
-const TARGETS: &[(&str, &str)] = &[("local", ""), ("docker", "docker"), ("kind", "kind"), ("k3d", "k3d"), ("cluster", "kind")];
+const TARGETS: &[(&str, &str)] =
+    &[("local", ""), ("docker", "docker"), ("kind", "kind"), ("k3d", "k3d"), ("cluster", "kind")];
 
 /// Pods run on Linux; other systems have it in Docker.
 const DEFAULT: &str = if cfg!(target_os = "linux") { "local" } else { "docker" };
@@ -82,7 +83,9 @@ fn known(name: &str) -> Result<String, String> {
     if feature.is_empty() || has_feature(feature) {
         Ok(name.into())
     } else {
-        Err(format!("this program was built without it; install it with `cargo install --locked --path . --features {feature}`"))
+        Err(format!(
+            "this program was built without it; install it with `cargo install --locked --path . --features {feature}`"
+        ))
     }
 }
 
@@ -93,23 +96,27 @@ pub(super) fn has_feature(name: &str) -> bool {
 
 /// The targets that have cargo tests: those of this build that need no further flag.
 pub(super) fn of_cargo_test() -> Vec<&'static str> {
-    let has_tests = |name: &&str| known(name).is_ok() && *name != "cluster" && (*name != "local" || cfg!(target_os = "linux"));
+    let has_tests = |name: &&str| {
+        known(name).is_ok() && *name != "cluster" && (*name != "local" || cfg!(target_os = "linux"))
+    };
     TARGETS.iter().map(|(name, _)| *name).filter(has_tests).collect()
 }
 
 /// Fails within seconds if this machine cannot run the target. A run makes the same checks before it starts anything.
 pub(super) fn check(place: &Place) -> anyhow::Result<()> {
     match place.target.as_str() {
-        "local" => Ok(host::require(&ThisHost { trial: node::trial() }, &[&pods::NFT, &pods::NAMESPACES])?),
+        "local" => {
+            Ok(host::require(&ThisHost { trial: node::trial() }, &[&pods::NFT, &pods::NAMESPACES])?)
+        }
         #[cfg(feature = "docker")]
         "docker" => {
             check_docker_host()?;
             Ok(crate::targets::docker::check()?)
         }
         #[cfg(feature = "kube")]
-        "kind" | "k3d" => {
-            tokio::runtime::Runtime::new()?.block_on(cluster::maker(place).check(place.cluster_name.as_deref().unwrap_or_default()))
-        }
+        "kind" | "k3d" => tokio::runtime::Runtime::new()?.block_on(
+            cluster::maker(place).check(place.cluster_name.as_deref().unwrap_or_default()),
+        ),
         _ => Ok(()),
     }
 }
@@ -131,7 +138,12 @@ impl Place {
             ("--namespace", self.namespace.as_ref()),
             ("--client-image", self.client_image.as_ref()),
         ];
-        named.into_iter().filter_map(|(name, value)| Some([name.to_owned(), value?.clone()])).flatten().chain(real_time).collect()
+        named
+            .into_iter()
+            .filter_map(|(name, value)| Some([name.to_owned(), value?.clone()]))
+            .flatten()
+            .chain(real_time)
+            .collect()
     }
 
     /// Whether the run is to happen in the node, apart from the rest of this machine; in Docker, that is the container's.
@@ -150,10 +162,20 @@ impl Place {
 ///
 /// # Errors
 /// It cannot be used at all here.
-pub(super) fn provider(place: &Place, config: &Config, keep: bool, events: UnboundedSender<Event>) -> Result<Arc<dyn Provider>, Problem> {
+pub(super) fn provider(
+    place: &Place,
+    config: &Config,
+    keep: bool,
+    events: UnboundedSender<Event>,
+) -> Result<Arc<dyn Provider>, Problem> {
     #[cfg(feature = "kube")]
     if !place.is_local() {
-        return Ok(Arc::new(cluster::Shared::new(place, config, keep, local::supplier(config, events))));
+        return Ok(Arc::new(cluster::Shared::new(
+            place,
+            config,
+            keep,
+            local::supplier(config, events),
+        )));
     }
     let _only_clusters_are_kept = (place, keep);
     Ok(Arc::new(local::Local::new(config, events)?))

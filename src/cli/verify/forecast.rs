@@ -15,13 +15,17 @@ pub(super) async fn print_predictions(subject: &Subject) {
         print_error(&format!("predicted: {fault}"));
     }
     if faults.len() > MOST_PREDICTIONS {
-        print_error(&format!("predicted: {} more, which `check` shows", faults.len() - MOST_PREDICTIONS));
+        print_error(&format!(
+            "predicted: {} more, which `check` shows",
+            faults.len() - MOST_PREDICTIONS
+        ));
     }
 }
 
 pub(super) async fn print_obstacles(subject: &Subject, is_local: bool) {
     let has_only_stand_ins = is_local && is_without_registries();
-    let stand_ins = has_only_stand_ins.then(|| Programs::new(subject.config.built_ins, &subject.config.images));
+    let stand_ins =
+        has_only_stand_ins.then(|| Programs::new(subject.config.built_ins, &subject.config.images));
     for obstacle in forecast::obstacles(subject, stand_ins.as_ref()).await {
         print_error(&format!("cannot be tested: {obstacle}"));
     }

@@ -165,7 +165,10 @@ pub(super) struct Verify {
 }
 
 fn size(text: &str) -> Result<ByteSize, &'static str> {
-    text.parse().ok().filter(|size| *size >= ByteSize::mib(1)).ok_or("expected a size of at least 1MiB, such as 500MiB or 2GiB")
+    text.parse()
+        .ok()
+        .filter(|size| *size >= ByteSize::mib(1))
+        .ok_or("expected a size of at least 1MiB, such as 500MiB or 2GiB")
 }
 
 impl Verify {
@@ -174,7 +177,11 @@ impl Verify {
     }
 
     fn tests(&self) -> Option<TestFilter> {
-        if let Some(Request::Tests(filter)) = &self.request { Some(filter.clone()) } else { self.released.tests() }
+        if let Some(Request::Tests(filter)) = &self.request {
+            Some(filter.clone())
+        } else {
+            self.released.tests()
+        }
     }
 
     fn is_comparison(&self) -> bool {
@@ -182,7 +189,11 @@ impl Verify {
     }
 
     fn comparison(&self) -> Comparison {
-        if let Some(Request::Compare(comparison)) = &self.request { comparison.clone() } else { self.released.comparison() }
+        if let Some(Request::Compare(comparison)) = &self.request {
+            comparison.clone()
+        } else {
+            self.released.comparison()
+        }
     }
 
     /// Gives systems the features that a comparison asks for.
@@ -200,12 +211,17 @@ impl Verify {
 
     /// What is tested, with the manifests of `--from`.
     fn what(&self, config: &Config) -> What {
-        let mut what = if self.is_cargo_test() { self.what.or_configured(config) } else { self.what.or_here(config) };
+        let mut what = if self.is_cargo_test() {
+            self.what.or_configured(config)
+        } else {
+            self.what.or_here(config)
+        };
         let Comparison { is_old_supplied: is_supplied, releases, .. } = self.comparison();
         what.old = self.from.clone().map(|path| OldManifests { path, is_supplied });
         what.rendered = releases;
         what.is_one_deployment = matches!(self.request, Some(Request::Compare(_)));
-        what.on_build_error = if self.is_comparison() { OnBuildError::Stop } else { OnBuildError::RepairCopy };
+        what.on_build_error =
+            if self.is_comparison() { OnBuildError::Stop } else { OnBuildError::RepairCopy };
         what.applications.clone_from(&self.applications.workloads);
         what
     }
@@ -239,24 +255,38 @@ impl Verify {
             Some(old) if !old.exists() && !what.selection().is_chart(&old.to_string_lossy()) => {
                 return Err(Problem::usage(format!("--from: {} does not exist", old.display())));
             }
-            Some(_) if names.len() > 1 && !names.iter().all(|name| compose::is_compose_file(name.as_ref(), Root::CURRENT)) => {
+            Some(_)
+                if names.len() > 1
+                    && !names
+                        .iter()
+                        .all(|name| compose::is_compose_file(name.as_ref(), Root::CURRENT)) =>
+            {
                 return Err(Problem::usage("--from needs exactly one path to upgrade to"));
             }
             None if Event::ALL.iter().any(|event| {
-                event.changes_manifests() && (self.events.contains(&Choice::One(*event)) || self.required.contains(event))
+                event.changes_manifests()
+                    && (self.events.contains(&Choice::One(*event)) || self.required.contains(event))
             }) =>
             {
-                return Err(Problem::usage("the event upgrade needs the manifests that run before it: add --from OLD"));
+                return Err(Problem::usage(
+                    "the event upgrade needs the manifests that run before it: add --from OLD",
+                ));
             }
             _ => {}
         }
         limits::check(&config)?;
         self.documents(&config)?;
         if let Some(event) = self.required.iter().find(|event| !self.allows(**event)) {
-            return Err(Problem::usage(format!("--require {event} needs that event: add --event {event}")));
+            return Err(Problem::usage(format!(
+                "--require {event} needs that event: add --event {event}"
+            )));
         }
-        if self.data_size.is_some() && !Event::ALL.iter().any(|event| event.uses_data_size() && self.takes(*event, &config)) {
-            return Err(Problem::usage("--data-size needs an event that uses it: add --event restart-at-capacity or --event disk-full"));
+        if self.data_size.is_some()
+            && !Event::ALL.iter().any(|event| event.uses_data_size() && self.takes(*event, &config))
+        {
+            return Err(Problem::usage(
+                "--data-size needs an event that uses it: add --event restart-at-capacity or --event disk-full",
+            ));
         }
         self.reports.iter().filter(|_| !self.dry_run).try_for_each(ReportFile::check).map(|()| what)
     }
@@ -273,15 +303,21 @@ impl Verify {
     }
 
     /// Gives `then` the cases of this shard. It fails if no shard has any.
-    fn with_planned_cases<T>(&self, arguments: &Arguments, then: impl AsyncFnOnce(Vec<Case>) -> Result<T, Problem>) -> Result<T, Problem> {
+    fn with_planned_cases<T>(
+        &self,
+        arguments: &Arguments,
+        then: impl AsyncFnOnce(Vec<Case>) -> Result<T, Problem>,
+    ) -> Result<T, Problem> {
         let config = arguments.config()?;
         self.with_all_cases(&config, async |subjects, mut cases| {
             for exemption in self.exemptions(&subjects, &config) {
                 print_error(&format!("note: {exemption}"));
             }
             if !subjects.without_redis.is_empty() || cases.is_empty() {
-                let reason = Some(subjects.without_redis.join("; ")).filter(|reason| !reason.is_empty());
-                let reason = reason.unwrap_or_else(|| "the arguments select no scenario".to_owned());
+                let reason =
+                    Some(subjects.without_redis.join("; ")).filter(|reason| !reason.is_empty());
+                let reason =
+                    reason.unwrap_or_else(|| "the arguments select no scenario".to_owned());
                 return Err(Problem { exit: Exit::Undecided, error: anyhow::anyhow!(reason) });
             }
             if let Some(shard) = self.shard
@@ -294,11 +330,19 @@ impl Verify {
     }
 
     /// Gives `then` the cases of all shards. The files of built-in systems exist until it returns.
-    fn with_all_cases<T>(&self, config: &Config, then: impl AsyncFnOnce(Subjects, Vec<Case>) -> Result<T, Problem>) -> Result<T, Problem> {
+    fn with_all_cases<T>(
+        &self,
+        config: &Config,
+        then: impl AsyncFnOnce(Subjects, Vec<Case>) -> Result<T, Problem>,
+    ) -> Result<T, Problem> {
         let spare = tempfile::tempdir().context("no temporary folder can be created")?;
-        let runtime =
-            tokio::runtime::Builder::new_current_thread().enable_all().build().context("the asynchronous runtime does not start")?;
-        let subjects = runtime.block_on(Box::pin(self.what_runs(config).selection().subjects(config, spare.path())))?;
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .build()
+            .context("the asynchronous runtime does not start")?;
+        let subjects = runtime.block_on(Box::pin(
+            self.what_runs(config).selection().subjects(config, spare.path()),
+        ))?;
         let cases = runtime.block_on(self.cases(&subjects, config));
         runtime.block_on(Box::pin(then(subjects, cases)))
     }
@@ -311,23 +355,57 @@ impl Verify {
             subjects.sort_by(|one, other| one.system.name.cmp(&other.system.name));
             subjects.dedup_by(|one, other| Arc::ptr_eq(one, other));
             for subject in subjects {
-                let own: Vec<Case> = cases.iter().filter(|case| Arc::ptr_eq(&case.subject, subject)).cloned().collect();
-                let coverage = Coverage::of(&subject.system, documents.remove(&subject.system.name).unwrap_or_default());
-                mistakes.extend(dry_run(subject, &own, &coverage).await.map_err(anyhow::Error::from)?);
+                let own: Vec<Case> = cases
+                    .iter()
+                    .filter(|case| Arc::ptr_eq(&case.subject, subject))
+                    .cloned()
+                    .collect();
+                let coverage = Coverage::of(
+                    &subject.system,
+                    documents.remove(&subject.system.name).unwrap_or_default(),
+                );
+                mistakes
+                    .extend(dry_run(subject, &own, &coverage).await.map_err(anyhow::Error::from)?);
                 subject.remarks().iter().for_each(|remark| print_error(&format!("note: {remark}")));
                 forecast::print_predictions(subject).await;
                 forecast::print_obstacles(subject, self.what.place.is_local()).await;
             }
             for report in &self.reports {
-                print_error(&format!("note: a dry run has no verdict, so {} is not written", report.path.display()));
+                print_error(&format!(
+                    "note: a dry run has no verdict, so {} is not written",
+                    report.path.display()
+                ));
             }
-            let count =
-                |is_draft: bool| cases.iter().filter(|case| case.repetition == 1 && case.scenario.steps.is_empty() == is_draft).count();
-            let found = if mistakes.is_empty() { "no mistakes".to_owned() } else { plural(mistakes.len(), "mistake") };
-            let drafts = if count(true) == 0 { String::new() } else { format!(" and {}", plural(count(true), "draft")) };
+            let count = |is_draft: bool| {
+                cases
+                    .iter()
+                    .filter(|case| {
+                        case.repetition == 1 && case.scenario.steps.is_empty() == is_draft
+                    })
+                    .count()
+            };
+            let found = if mistakes.is_empty() {
+                "no mistakes".to_owned()
+            } else {
+                plural(mistakes.len(), "mistake")
+            };
+            let drafts = if count(true) == 0 {
+                String::new()
+            } else {
+                format!(" and {}", plural(count(true), "draft"))
+            };
             let shard = self.shard.map(|shard| format!(" of shard {shard}")).unwrap_or_default();
-            let summary = format!("dry run: {found} in {}{drafts}{shard}; nothing was tested\n", plural(count(false), "scenario"));
-            print(&inert(&mistakes.iter().flat_map(|mistake| [mistake.as_str(), "\n"]).chain([summary.as_str()]).collect::<String>()))?;
+            let summary = format!(
+                "dry run: {found} in {}{drafts}{shard}; nothing was tested\n",
+                plural(count(false), "scenario")
+            );
+            print(&inert(
+                &mistakes
+                    .iter()
+                    .flat_map(|mistake| [mistake.as_str(), "\n"])
+                    .chain([summary.as_str()])
+                    .collect::<String>(),
+            ))?;
             Ok(if mistakes.is_empty() { Exit::Conformant } else { Exit::Usage })
         };
         let done = self.check(arguments).and_then(|_| self.with_planned_cases(arguments, report));
@@ -347,7 +425,8 @@ impl Verify {
         let exemptions = self.exemptions(subjects, config);
         let mut possible = Vec::new();
         for case in Case::for_each_redis(cases).await {
-            let is_exempt = exemptions.iter().any(|one| one.covers(&case.subject.system.name, &case.guarantee));
+            let is_exempt =
+                exemptions.iter().any(|one| one.covers(&case.subject.system.name, &case.guarantee));
             // Two versions may choose other members of a set, and a comparison needs the same results of both.
             let is_represented = !self.is_comparison() && case.is_represented().await;
             if !is_exempt && !is_represented && !case.lacks_workers().await {
@@ -355,15 +434,22 @@ impl Verify {
             }
         }
         // An event that was asked for gets an answer, even if it cannot happen.
-        let is_named = |event: Event| !event.changes_manifests() && self.events.contains(&Choice::One(event));
-        let (asked, others) = possible.into_iter().partition::<Vec<_>, _>(|case| case.tagged_event().is_some_and(is_named));
+        let is_named =
+            |event: Event| !event.changes_manifests() && self.events.contains(&Choice::One(event));
+        let (asked, others) = possible
+            .into_iter()
+            .partition::<Vec<_>, _>(|case| case.tagged_event().is_some_and(is_named));
         let unchanged = &self.comparison().unchanged;
         Case::without_redis([asked, Case::applicable(others).await].concat(), unchanged)
     }
 
     /// The selected guarantees that do not run. In a comparison all run, so that a change cannot exempt what it breaks.
     fn exemptions(&self, subjects: &Subjects, config: &Config) -> Vec<Exemption> {
-        if self.is_comparison() { Vec::new() } else { self.what.selection().exemptions(subjects, config) }
+        if self.is_comparison() {
+            Vec::new()
+        } else {
+            self.what.selection().exemptions(subjects, config)
+        }
     }
 
     /// The arguments that choose some of the scenarios, written for a shell.
@@ -379,7 +465,8 @@ impl Verify {
     }
 
     fn takes_defaults(&self) -> bool {
-        self.events.is_empty() || self.events.iter().any(|choice| matches!(choice, Choice::Default | Choice::All))
+        self.events.is_empty()
+            || self.events.iter().any(|choice| matches!(choice, Choice::Default | Choice::All))
     }
 
     /// Whether the event runs. One on request must be named somewhere.
@@ -396,7 +483,8 @@ impl Verify {
         if is_generic(guarantee) && events.clone().next().is_none() {
             // The feature of a use runs only when it is asked for.
             let is_tagged = |tags: &Tags| tags.take(&scenario.tags) && !tags.take(&[]);
-            !self.what.selection().limited_by().is_empty() || self.tags.as_ref().is_some_and(is_tagged)
+            !self.what.selection().limited_by().is_empty()
+                || self.tags.as_ref().is_some_and(is_tagged)
         } else if is_generic(guarantee) {
             events.any(|event| self.takes(event, config))
         } else {

@@ -43,13 +43,17 @@ impl Verify {
         let results = verification.run_cases(&mut selected);
         verification.session.finish();
 
-        let mut run = verification.judge(results, selected.shard.as_ref(), |event| self.allows(event) && !selected.skips(event));
-        run.verdict.exemptions = self.exemptions(&verification.session.subjects, &verification.settings.config);
+        let mut run = verification.judge(results, selected.shard.as_ref(), |event| {
+            self.allows(event) && !selected.skips(event)
+        });
+        run.verdict.exemptions =
+            self.exemptions(&verification.session.subjects, &verification.settings.config);
         verification.add_predictions_and_advice(&mut run, &selected.cases);
         run.verdict.remarks.extend(verification.remark_on_workers(&selected.cases));
         run.unmeasured = verification.why_unmeasured(&run, &selected);
         // Added last: unlike other narrowed runs, the shards together answer for the whole.
-        run.limited_by.extend(self.shard.iter().flat_map(|shard| ["--shard".to_owned(), shard.to_string()]));
+        run.limited_by
+            .extend(self.shard.iter().flat_map(|shard| ["--shard".to_owned(), shard.to_string()]));
 
         let reported = verification.report(&run).map(|()| verification.offer_evidence());
         verification.session.close().and(reported)?;
@@ -62,7 +66,8 @@ impl Verify {
         config.data_budget = self.data_budget.or(config.data_budget);
         config.uses = self.comparison().uses.unwrap_or(config.uses);
         // A limit that is not met needs its cause.
-        config.all_findings = self.all_findings || !self.required.is_empty() || self.limits.limits_loss(&config);
+        config.all_findings =
+            self.all_findings || !self.required.is_empty() || self.limits.limits_loss(&config);
         config
     }
 
@@ -71,7 +76,9 @@ impl Verify {
         let Some(shard) = self.shard else { return Ok(None) };
         self.with_all_cases(config, async |subjects, cases| {
             let has_operator = subjects.all.iter().any(|subject| subject.needs_operator());
-            Ok(Split::of(shard, &cases).await.or_else(|| has_operator.then(|| Split::all_in_the_first(shard))))
+            Ok(Split::of(shard, &cases)
+                .await
+                .or_else(|| has_operator.then(|| Split::all_in_the_first(shard))))
         })
     }
 }
@@ -122,7 +129,11 @@ impl Settings<'_> {
         if self.what.place.is_local() { None } else { Some(self.select_cases(session).cases) }
     }
 
-    fn show_progress(&self, runtime: &Runtime, events: UnboundedReceiver<report::Event>) -> anyhow::Result<JoinHandle<()>> {
+    fn show_progress(
+        &self,
+        runtime: &Runtime,
+        events: UnboundedReceiver<report::Event>,
+    ) -> anyhow::Result<JoinHandle<()>> {
         match self.flags.request {
             Some(Request::Compare(_)) => waits_sent(runtime, events),
             _ => shown(runtime, events, self.arguments.color),
@@ -131,8 +142,10 @@ impl Settings<'_> {
 
     fn select_cases(&self, session: &Session) -> Selected {
         let mut cases = session.wait_for(self.flags.cases(&session.subjects, &self.config));
-        let of_other_shards = self.split.as_ref().map(|split| split.take_others(&mut cases)).unwrap_or_default();
-        let shard = self.split.as_ref().map(|split| session.wait_for(split.scope(&of_other_shards)));
+        let of_other_shards =
+            self.split.as_ref().map(|split| split.take_others(&mut cases)).unwrap_or_default();
+        let shard =
+            self.split.as_ref().map(|split| session.wait_for(split.scope(&of_other_shards)));
         let tests = Plan::select(self.flags.tests(), &self.what.place, &mut cases);
         Selected { cases, of_other_shards, shard, tests }
     }
@@ -150,18 +163,30 @@ impl<'a> Verification<'a> {
     fn open(flags: &'a Verify, arguments: &'a Arguments, config: Config) -> Result<Self, Problem> {
         let config = flags.configured(config);
         let documents = flags.documents(&config)?;
-        let settings = Settings { flags, arguments, what: flags.what_runs(&config), split: flags.split(&config)?, config };
+        let settings = Settings {
+            flags,
+            arguments,
+            what: flags.what_runs(&config),
+            split: flags.split(&config)?,
+            config,
+        };
         let session = settings.open_session()?;
         let coverage = documents::coverage(&session, documents);
-        let origins = if flags.is_comparison() { Vec::new() } else { session.origins(&settings.what) };
+        let origins =
+            if flags.is_comparison() { Vec::new() } else { session.origins(&settings.what) };
         Ok(Self { settings, session, coverage, origins })
     }
 
     /// Gives the results in the order of the cases. As each one comes, a cluster may shrink and a test program gets its outcome.
-    fn run_cases(&self, Selected { cases, shard, tests, .. }: &mut Selected) -> Vec<ScenarioResult> {
+    fn run_cases(
+        &self,
+        Selected { cases, shard, tests, .. }: &mut Selected,
+    ) -> Vec<ScenarioResult> {
         let session = &self.session;
         let mut demand = session.provider().can_remove_nodes().then(|| session.demand(cases));
-        let limits = |system: &str, redis: &str| self.settings.flags.limits.of(system, redis, session, &self.settings.config, &|_| true);
+        let limits = |system: &str, redis: &str| {
+            self.settings.flags.limits.of(system, redis, session, &self.settings.config, &|_| true)
+        };
         session.try_cases_reporting(Purpose::Verify, cases, &limits, &mut |index, result| {
             if let Some(demand) = &mut demand {
                 demand.finish(index);
@@ -184,26 +209,47 @@ impl<'a> Verification<'a> {
         }
     }
 
-    fn send_to_test_program(&self, tests: &mut Plan, index: usize, case: &Case, result: &ScenarioResult, shard: Option<&ShardScope>) {
+    fn send_to_test_program(
+        &self,
+        tests: &mut Plan,
+        index: usize,
+        case: &Case,
+        result: &ScenarioResult,
+        shard: Option<&ShardScope>,
+    ) {
         let is_its_event = |event| case.tagged_event() == Some(event);
-        if let Err(error) = tests.record(index, result, |results| self.judge(results, shard, is_its_event)) {
+        if let Err(error) =
+            tests.record(index, result, |results| self.judge(results, shard, is_its_event))
+        {
             print_error(&format!("error: the test program takes no more results: {error}"));
             self.session.cancel.cancel();
         }
     }
 
     /// The run that these results make, held to the limits. Only the `selected` events can be required.
-    fn judge(&self, results: Vec<ScenarioResult>, shard: Option<&ShardScope>, selected: impl Fn(Event) -> bool) -> Run {
+    fn judge(
+        &self,
+        results: Vec<ScenarioResult>,
+        shard: Option<&ShardScope>,
+        selected: impl Fn(Event) -> bool,
+    ) -> Run {
         let Settings { flags, arguments, config, .. } = &self.settings;
         let verdict = self.verdict(results, shard);
-        let mut run = self.session.run(&flags.what(config), arguments.config.as_deref(), self.session.clock.elapsed(), verdict);
+        let mut run = self.session.run(
+            &flags.what(config),
+            arguments.config.as_deref(),
+            self.session.clock.elapsed(),
+            verdict,
+        );
         run.strict = flags.strict;
         run.required = flags.required.iter().copied().filter(|event| selected(*event)).collect();
         run.chosen_by.extend(flags.documents.arguments());
         run.limited_by.extend(flags.selection());
         flags.limits.enforce(&mut run, &self.session, config, selected);
-        for (flag, size) in [("--data-size", flags.data_size), ("--data-budget", flags.data_budget)] {
-            run.chosen_by.extend(size.iter().flat_map(|size| [flag.to_owned(), size.as_u64().to_string()]));
+        for (flag, size) in [("--data-size", flags.data_size), ("--data-budget", flags.data_budget)]
+        {
+            run.chosen_by
+                .extend(size.iter().flat_map(|size| [flag.to_owned(), size.as_u64().to_string()]));
         }
         run
     }
@@ -211,7 +257,8 @@ impl<'a> Verification<'a> {
     fn verdict(&self, results: Vec<ScenarioResult>, shard: Option<&ShardScope>) -> Verdict {
         let subjects = &self.session.subjects.all;
         let mut verdict = Verdict { shard: shard.cloned(), ..self.session.verdict(results) };
-        verdict.excuse_other_applications(subjects.iter().any(|subject| subject.names_applications()));
+        verdict
+            .excuse_other_applications(subjects.iter().any(|subject| subject.names_applications()));
         if !self.settings.config.all_findings {
             rules::fold_losses(&mut verdict);
         }
@@ -234,9 +281,16 @@ impl<'a> Verification<'a> {
         }
         let session = &self.session;
         let mut readers = Vec::new();
-        for subject in session.subjects.all.iter().filter(|subject| cases_of(subject, cases).next().is_some()) {
+        for subject in
+            session.subjects.all.iter().filter(|subject| cases_of(subject, cases).next().is_some())
+        {
             if !cases_of(subject, cases).all(Case::is_generic) {
-                session.wait_for(add_other_findings(&mut run.verdict, subject, session.redactor(), run.limited_by.is_empty()));
+                session.wait_for(add_other_findings(
+                    &mut run.verdict,
+                    subject,
+                    session.redactor(),
+                    run.limited_by.is_empty(),
+                ));
             }
             readers.extend(session.wait_for(subject.reader(session.redactor())));
         }
@@ -249,7 +303,13 @@ impl<'a> Verification<'a> {
             return None;
         }
         let mut names = BTreeSet::new();
-        for subject in self.session.subjects.all.iter().filter(|subject| cases_of(subject, cases).any(Case::is_generic)) {
+        for subject in self
+            .session
+            .subjects
+            .all
+            .iter()
+            .filter(|subject| cases_of(subject, cases).any(Case::is_generic))
+        {
             if let Ok(set) = self.session.wait_for(subject.manifests()) {
                 names.extend(likely_workers(&set));
             }
@@ -263,7 +323,9 @@ impl<'a> Verification<'a> {
             limit: flags.limits.given().next().map(|(flag, _)| flag),
             upgrade: flags.from.is_some() && flags.takes_defaults(),
             applications: match &what.applications {
-                Some(names) if flags.applications.workloads.is_some() => Applications::OfFlag(names),
+                Some(names) if flags.applications.workloads.is_some() => {
+                    Applications::OfFlag(names)
+                }
                 Some(names) => Applications::OfConfigFile(names),
                 None => Applications::None,
             },
@@ -279,14 +341,22 @@ impl<'a> Verification<'a> {
     fn report(&mut self, run: &Run) -> Result<(), Problem> {
         let flags = self.settings.flags;
         documents::redact(&self.session, &mut self.coverage);
-        let extras = Extras { verbose: flags.verbose, coverage: &self.coverage, origins: &self.origins };
+        let extras =
+            Extras { verbose: flags.verbose, coverage: &self.coverage, origins: &self.origins };
         let style = Style::of(&io::stdout(), self.settings.arguments.color);
-        let text = || Format::named(&flags.format).map(|format| format.render_with(run, extras, &style)).unwrap_or_default();
+        let text = || {
+            Format::named(&flags.format)
+                .map(|format| format.render_with(run, extras, &style))
+                .unwrap_or_default()
+        };
         match &flags.request {
             None => print(&text())?,
             Some(Request::Tests(_) | Request::Serve) => send(&Message::Report(text()))?,
             Some(Request::Compare(_)) => {
-                send(&Message::Finished { results: self.session.results(&run.verdict), reason: run.exit().reason })?;
+                send(&Message::Finished {
+                    results: self.session.results(&run.verdict),
+                    reason: run.exit().reason,
+                })?;
             }
         }
         // `gate` and `fix` have a report of their own.
@@ -324,7 +394,10 @@ fn send(message: &Message) -> anyhow::Result<()> {
 /// What must be known of measured outages where others took of the same machine.
 fn crowded(verdict: &Verdict) -> Option<String> {
     let beside = verdict.beside_outages();
-    let remark =
-        || format!("up to {beside} other scenarios ran at the same time, which makes RTOs longer; for exact figures, use --jobs 1");
+    let remark = || {
+        format!(
+            "up to {beside} other scenarios ran at the same time, which makes RTOs longer; for exact figures, use --jobs 1"
+        )
+    };
     (beside > 0).then(remark)
 }

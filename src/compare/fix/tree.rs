@@ -20,8 +20,12 @@ pub(super) struct Tree(BTreeMap<PathBuf, Vec<u8>>, BTreeSet<PathBuf>);
 
 impl Tree {
     /// Reads these files and folders. Paths are relative to `here`.
-    pub(super) fn read(here: &Path, paths: impl IntoIterator<Item = PathBuf>) -> anyhow::Result<Self> {
-        let (mut tree, mut open, mut seen) = (Self::default(), Vec::from_iter(paths), BTreeSet::new());
+    pub(super) fn read(
+        here: &Path,
+        paths: impl IntoIterator<Item = PathBuf>,
+    ) -> anyhow::Result<Self> {
+        let (mut tree, mut open, mut seen) =
+            (Self::default(), Vec::from_iter(paths), BTreeSet::new());
         while let Some(path) = open.pop() {
             let path = normal(&here.join(path));
             let unreadable = || format!("cannot read {}", path.display());
@@ -30,10 +34,14 @@ impl Tree {
                 if path.metadata().with_context(unreadable)?.mode() & 0o111 != 0 {
                     tree.1.insert(path);
                 }
-            } else if path.is_dir() && !path.ends_with(".git") && !path.ends_with(".redis-conformance") && seen.insert(path.canonicalize()?)
+            } else if path.is_dir()
+                && !path.ends_with(".git")
+                && !path.ends_with(".redis-conformance")
+                && seen.insert(path.canonicalize()?)
             {
-                let entries =
-                    fs::read_dir(&path).and_then(|entries| entries.map(|entry| Ok(entry?.path())).collect::<io::Result<Vec<_>>>());
+                let entries = fs::read_dir(&path).and_then(|entries| {
+                    entries.map(|entry| Ok(entry?.path())).collect::<io::Result<Vec<_>>>()
+                });
                 open.extend(entries.with_context(unreadable)?);
             }
         }
@@ -46,7 +54,8 @@ impl Tree {
         fs::create_dir_all(copy(here))?;
         for (path, content) in &self.0 {
             copy(path).parent().map(fs::create_dir_all).transpose()?;
-            fs::write(copy(path), content).with_context(|| format!("cannot copy {}", path.display()))?;
+            fs::write(copy(path), content)
+                .with_context(|| format!("cannot copy {}", path.display()))?;
             if self.1.contains(path) {
                 fs::set_permissions(copy(path), fs::Permissions::from_mode(0o755))?;
             }
@@ -56,16 +65,29 @@ impl Tree {
 
     /// The tree with these edits, or why they cannot be made.
     pub(super) fn edited(&self, here: &Path, edits: &[Edit]) -> Result<Self, String> {
-        let files = edits.iter().map(Edit::file).collect::<Option<BTreeSet<_>>>().filter(|files| !files.is_empty());
+        let files = edits
+            .iter()
+            .map(Edit::file)
+            .collect::<Option<BTreeSet<_>>>()
+            .filter(|files| !files.is_empty());
         let mut edited = self.clone();
         for file in files.ok_or("it takes a decision or a value that the files do not hold")? {
             let name = file.file_name().unwrap_or_default().display();
-            let content = edited.0.get_mut(&normal(&here.join(file))).ok_or_else(|| format!("{name} is not one of the project's files"))?;
+            let content = edited
+                .0
+                .get_mut(&normal(&here.join(file)))
+                .ok_or_else(|| format!("{name} is not one of the project's files"))?;
             let text = str::from_utf8(content).map_err(|_| format!("{name} is not UTF-8"))?;
             let text = Edit::apply(text, edits.iter().filter(|edit| edit.file() == Some(file)));
-            *content = text.ok_or_else(|| format!("the change does not fit the way {name} is written"))?.into();
+            *content = text
+                .ok_or_else(|| format!("the change does not fit the way {name} is written"))?
+                .into();
         }
-        if edited.0 == self.0 { Err("the files already have the change".into()) } else { Ok(edited) }
+        if edited.0 == self.0 {
+            Err("the files already have the change".into())
+        } else {
+            Ok(edited)
+        }
     }
 
     pub(super) fn has(&self, text: &str) -> bool {
@@ -73,15 +95,26 @@ impl Tree {
     }
 
     /// Each file that differs in `new`, with both contents.
-    fn changes<'t>(&'t self, new: &'t Self) -> impl Iterator<Item = (&'t PathBuf, &'t Vec<u8>, &'t Vec<u8>)> {
-        self.0.iter().zip(new.0.values()).filter(|((_, old), new)| old != new).map(|((path, old), new)| (path, old, new))
+    fn changes<'t>(
+        &'t self,
+        new: &'t Self,
+    ) -> impl Iterator<Item = (&'t PathBuf, &'t Vec<u8>, &'t Vec<u8>)> {
+        self.0
+            .iter()
+            .zip(new.0.values())
+            .filter(|((_, old), new)| old != new)
+            .map(|((path, old), new)| (path, old, new))
     }
 
     pub(super) fn diff(&self, new: &Self, here: &Path, redactor: &Redactor) -> String {
         let of_file = |(path, old, new): (&PathBuf, &Vec<u8>, &Vec<u8>)| {
             let name = crate::manifest::relative(here, path).display().to_string();
-            let [old, new] = [old, new].map(|content| redactor.source(&String::from_utf8_lossy(content)));
-            TextDiff::from_lines(&old, &new).unified_diff().header(&format!("a/{name}"), &format!("b/{name}")).to_string()
+            let [old, new] =
+                [old, new].map(|content| redactor.source(&String::from_utf8_lossy(content)));
+            TextDiff::from_lines(&old, &new)
+                .unified_diff()
+                .header(&format!("a/{name}"), &format!("b/{name}"))
+                .to_string()
         };
         self.changes(new).map(of_file).collect()
     }
@@ -94,22 +127,39 @@ impl Tree {
                 let real = path.canonicalize()?;
                 // A rename would replace a file that may not be written.
                 let metadata = fs::File::options().append(true).open(&real)?.metadata()?;
-                let mut file = tempfile::NamedTempFile::new_in(real.parent().unwrap_or(Path::new("/")))?;
+                let mut file =
+                    tempfile::NamedTempFile::new_in(real.parent().unwrap_or(Path::new("/")))?;
                 file.write_all(content)?;
                 match fchown(&file, Some(metadata.uid()), Some(metadata.gid())) {
                     // Only root can give a file away. Others get it, as with an editor.
-                    Err(error) if error.kind() != io::ErrorKind::PermissionDenied => return Err(error),
+                    Err(error) if error.kind() != io::ErrorKind::PermissionDenied => {
+                        return Err(error);
+                    }
                     _ => {}
                 }
                 file.as_file().set_permissions(metadata.permissions())?;
                 Ok((path.clone(), real, file))
             };
-            staged.push(stage().with_context(|| format!("cannot write {}; no file was changed", path.display()))?);
+            staged.push(stage().with_context(|| {
+                format!("cannot write {}; no file was changed", path.display())
+            })?);
         }
-        if let Some((path, _)) = self.0.iter().find(|(path, old)| !staged.is_empty() && fs::read(path).ok().as_ref() != Some(old)) {
-            bail!("{} changed while the fixes were tested; no file was changed. Run fix again", path.display());
+        if let Some((path, _)) = self
+            .0
+            .iter()
+            .find(|(path, old)| !staged.is_empty() && fs::read(path).ok().as_ref() != Some(old))
+        {
+            bail!(
+                "{} changed while the fixes were tested; no file was changed. Run fix again",
+                path.display()
+            );
         }
-        staged.into_iter().map(|(path, real, file)| file.persist(real).map(|_| path).context("cannot replace a file")).collect()
+        staged
+            .into_iter()
+            .map(|(path, real, file)| {
+                file.persist(real).map(|_| path).context("cannot replace a file")
+            })
+            .collect()
     }
 }
 
@@ -141,7 +191,12 @@ mod tests {
     #[case("a", b"old \xe9", "new", "a is not UTF-8")]
     #[case("a", b"x: &x old\ny: *x", "new", "does not fit the way a is written")]
     #[case("a", b"old", "old", "already have the change")]
-    fn a_refused_edit_has_one_reason(#[case] file: &str, #[case] content: &[u8], #[case] new: &str, #[case] expected: &str) {
+    fn a_refused_edit_has_one_reason(
+        #[case] file: &str,
+        #[case] content: &[u8],
+        #[case] new: &str,
+        #[case] expected: &str,
+    ) {
         let tree = Tree(BTreeMap::from([(PathBuf::from("/a"), content.to_vec())]), BTreeSet::new());
         let edit = Edit::replace(&Place { line: 1, ..Place::of_file(file) }, "", "old", new);
         let reason = tree.edited(Path::new("/"), &[edit]).err().expect("a refusal");
@@ -154,13 +209,21 @@ mod tests {
         let (here, names) = (folder.path(), ["a", "b"]);
         names.iter().try_for_each(|name| fs::write(here.join(name), "old"))?;
         let tree = Tree::read(here, [".".into()])?;
-        let edits = names.map(|name| Edit::replace(&Place { line: 1, ..Place::of_file(name) }, "", "old", "new"));
+        let edits = names.map(|name| {
+            Edit::replace(&Place { line: 1, ..Place::of_file(name) }, "", "old", "new")
+        });
         let edited = tree.edited(here, &edits).map_err(anyhow::Error::msg)?;
         fs::write(here.join("b"), "the user's")?;
         assert!(tree.write(&edited).is_err_and(|error| error.to_string().contains("b changed")));
-        assert_eq!((fs::read_to_string(here.join("a"))?.as_str(), fs::read_dir(here)?.count()), ("old", 2));
+        assert_eq!(
+            (fs::read_to_string(here.join("a"))?.as_str(), fs::read_dir(here)?.count()),
+            ("old", 2)
+        );
         fs::write(here.join("b"), "old")?;
-        assert_eq!((tree.write(&edited)?.len(), fs::read_to_string(here.join("a"))?.as_str()), (2, "new"));
+        assert_eq!(
+            (tree.write(&edited)?.len(), fs::read_to_string(here.join("a"))?.as_str()),
+            (2, "new")
+        );
         Ok(())
     }
 }

@@ -91,7 +91,12 @@ mod tests {
     #[case::many_deployments(20, &[24; 4], &[10; 4], 20)]
     #[case::one_at_a_time(1, &[24, 24], &[1, 1], 1)]
     #[tokio::test(start_paused = true)]
-    async fn runs_share_the_pods(#[case] total: usize, #[case] wanted: &[usize], #[case] shares: &[usize], #[case] most: usize) {
+    async fn runs_share_the_pods(
+        #[case] total: usize,
+        #[case] wanted: &[usize],
+        #[case] shares: &[usize],
+        #[case] most: usize,
+    ) {
         assert_eq!(divide(total, wanted).await, (shares.to_vec(), most));
     }
 }

@@ -23,7 +23,8 @@ const IMPORTS: [&str; 5] = ["import", "from", "require", "require_relative", "-m
 /// Commands that take folders of scripts.
 const FOLDER_RUNNERS: [&str; 2] = ["run-parts", "find"];
 /// Commands that run a file which their arguments need not name.
-const INTERPRETERS: [&str; 9] = ["sh", "bash", "source", ".", "eval", "xargs", "python", "python3", "node"];
+const INTERPRETERS: [&str; 9] =
+    ["sh", "bash", "source", ".", "eval", "xargs", "python", "python3", "node"];
 
 /// What some commands use.
 #[derive(Default)]
@@ -44,20 +45,25 @@ pub(super) fn used_by(commands: &[&str], folders: &[PathBuf], mut files: Vec<Pat
     for command in commands {
         named.read(command);
     }
-    let all_folders: BTreeSet<PathBuf> = files.iter().filter_map(|file| file.parent().map(Path::to_owned)).collect();
+    let all_folders: BTreeSet<PathBuf> =
+        files.iter().filter_map(|file| file.parent().map(Path::to_owned)).collect();
 
     let mut used = Used::default();
     let mut waiting: Vec<(PathBuf, Recipe)> = Vec::new();
     loop {
         for file in files.extract_if(.., |file| named.leads_to(file)) {
             if is_script(&file) {
-                let text = String::from_utf8_lossy(&fs::read(&file).unwrap_or_default()).into_owned();
-                waiting.extend(recipes::of_file(&file, &text).into_iter().map(|recipe| (file.clone(), recipe)));
+                let text =
+                    String::from_utf8_lossy(&fs::read(&file).unwrap_or_default()).into_owned();
+                waiting.extend(
+                    recipes::of_file(&file, &text).into_iter().map(|recipe| (file.clone(), recipe)),
+                );
             } else {
                 used.data.insert(file);
             }
         }
-        let running: Vec<_> = waiting.extract_if(.., |(_, recipe)| recipe.runs_for(&named.targets)).collect();
+        let running: Vec<_> =
+            waiting.extract_if(.., |(_, recipe)| recipe.runs_for(&named.targets)).collect();
         if running.is_empty() {
             break;
         }
@@ -110,11 +116,16 @@ impl Mentions {
         for folder in words.iter().skip_while(|word| !FOLDER_RUNNERS.contains(word)).skip(1) {
             self.add_path(&format!("{}/*", folder.trim_end_matches('/')));
         }
-        let imported: Vec<String> =
-            words.iter().skip_while(|word| !IMPORTS.contains(word)).skip(1).map(|word| word.replace('.', "/")).collect();
+        let imported: Vec<String> = words
+            .iter()
+            .skip_while(|word| !IMPORTS.contains(word))
+            .skip(1)
+            .map(|word| word.replace('.', "/"))
+            .collect();
         for module in &imported {
             // `from store import keys` may mean `store/keys.py`.
-            self.modules.extend([end_of_path(module), end_of_path(&format!("{}/{module}", imported[0]))]);
+            self.modules
+                .extend([end_of_path(module), end_of_path(&format!("{}/{module}", imported[0]))]);
         }
         for pair in words.windows(2).filter(|pair| ["-k", "-f"].contains(&pair[0])) {
             self.applied.insert(end_of_path(pair[1]));
@@ -136,9 +147,16 @@ impl Mentions {
     }
 
     fn leads_to(&self, file: &Path) -> bool {
-        let has_runner = recipes::runners_of(file).iter().any(|runner| self.paths.contains(Path::new(runner)));
-        let mut lengths: Vec<usize> = ends_in(&self.paths, file).chain(has_runner.then_some(1)).collect();
-        lengths.extend(self.patterns.values().filter(|pattern| pattern.matches(file)).map(|pattern| pattern.parts));
+        let has_runner =
+            recipes::runners_of(file).iter().any(|runner| self.paths.contains(Path::new(runner)));
+        let mut lengths: Vec<usize> =
+            ends_in(&self.paths, file).chain(has_runner.then_some(1)).collect();
+        lengths.extend(
+            self.patterns
+                .values()
+                .filter(|pattern| pattern.matches(file))
+                .map(|pattern| pattern.parts),
+        );
         if self.is_meant(file, &lengths) {
             return true;
         }
@@ -146,7 +164,9 @@ impl Mentions {
         if !has_extension(file, &MODULE_EXTENSIONS) {
             return false;
         }
-        let is_of_folder = file.file_stem().is_some_and(|stem| MODULES_OF_FOLDERS.iter().any(|known| stem == *known));
+        let is_of_folder = file
+            .file_stem()
+            .is_some_and(|stem| MODULES_OF_FOLDERS.iter().any(|known| stem == *known));
         let module = if is_of_folder { file.with_file_name("") } else { file.with_extension("") };
         let lengths: Vec<usize> = ends_in(&self.modules, &module).collect();
         // A package may be installed from any folder, but `import redis` means no `app/redis.py`.
@@ -157,12 +177,16 @@ impl Mentions {
         let lengths: Vec<usize> = ends_in(&self.applied, folder).collect();
         // A variable may hand on a kustomization.
         let is_in_a_word = ends_in(&self.paths, folder).any(|length| length > 1);
-        self.is_meant(folder, &lengths) || is_in_a_word && folder.join("kustomization.yaml").is_file()
+        self.is_meant(folder, &lengths)
+            || is_in_a_word && folder.join("kustomization.yaml").is_file()
     }
 
     /// Whether an end of one of these lengths begins where the commands can be. `pod/$NAME` means no file of `src/pod`.
     fn is_meant(&self, path: &Path, lengths: &[usize]) -> bool {
-        lengths.iter().filter_map(|length| path.ancestors().nth(*length)).any(|start| self.may_be_in(start))
+        lengths
+            .iter()
+            .filter_map(|length| path.ancestors().nth(*length))
+            .any(|start| self.may_be_in(start))
     }
 
     fn may_be_in(&self, folder: &Path) -> bool {
@@ -182,14 +206,19 @@ struct Pattern {
 impl Pattern {
     fn of(text: &str) -> Self {
         let literal = text.split(['*', '?']).max_by_key(|piece| piece.len()).unwrap_or_default();
-        Self { glob: Glob::shell(text), parts: text.split('/').count(), literal: literal.to_owned() }
+        Self {
+            glob: Glob::shell(text),
+            parts: text.split('/').count(),
+            literal: literal.to_owned(),
+        }
     }
 
     fn matches(&self, file: &Path) -> bool {
         if !file.to_string_lossy().contains(&self.literal) {
             return false;
         }
-        let end: PathBuf = file.iter().skip(file.iter().count().saturating_sub(self.parts)).collect();
+        let end: PathBuf =
+            file.iter().skip(file.iter().count().saturating_sub(self.parts)).collect();
         self.glob.matches(&end.to_string_lossy())
     }
 }
@@ -219,7 +248,10 @@ fn has_extension(file: &Path, extensions: &[&str]) -> bool {
 }
 
 fn is_script(file: &Path) -> bool {
-    has_extension(file, &SHELL_EXTENSIONS) || has_extension(file, &MODULE_EXTENSIONS) || recipes::has_recipes(file) || has_shebang(file)
+    has_extension(file, &SHELL_EXTENSIONS)
+        || has_extension(file, &MODULE_EXTENSIONS)
+        || recipes::has_recipes(file)
+        || has_shebang(file)
 }
 
 /// Only a file without an extension is opened.
@@ -237,11 +269,14 @@ pub(super) fn has_shebang(file: &Path) -> bool {
 mod tests {
     use super::*;
 
-    const MAKEFILE: &str =
-        "TOOLS = ops\n.PHONY: lint restore\nlint:\n\tsh ops/lint.sh\n\nrestore: stop\n\t@$(TOOLS)/a.sh\nstop:\n\t./ops/b.sh\n";
+    const MAKEFILE: &str = "TOOLS = ops\n.PHONY: lint restore\nlint:\n\tsh ops/lint.sh\n\nrestore: stop\n\t@$(TOOLS)/a.sh\nstop:\n\t./ops/b.sh\n";
 
     /// The files that `select` takes of those that the command uses.
-    fn used(command: &str, files: &[(&str, &str)], select: fn(Used) -> BTreeSet<PathBuf>) -> Vec<String> {
+    fn used(
+        command: &str,
+        files: &[(&str, &str)],
+        select: fn(Used) -> BTreeSet<PathBuf>,
+    ) -> Vec<String> {
         let top = tempfile::tempdir().unwrap();
         let mut paths = Vec::new();
         for (name, text) in files {
@@ -251,7 +286,10 @@ mod tests {
             paths.push(path);
         }
         let selected = select(used_by(&[command], &[top.path().to_owned()], paths));
-        selected.iter().map(|file| file.strip_prefix(top.path()).unwrap().display().to_string()).collect()
+        selected
+            .iter()
+            .map(|file| file.strip_prefix(top.path()).unwrap().display().to_string())
+            .collect()
     }
 
     fn called(command: &str, files: &[(&str, &str)]) -> Vec<String> {
@@ -266,8 +304,12 @@ mod tests {
     #[case("test -s k8s; kubectl apply -f ops/ -f -", &["ops"])]
     #[case("cat job.yaml; kubectl wait job/$NAME", &[])]
     fn other_files_and_applied_folders_are_found(#[case] command: &str, #[case] expected: &[&str]) {
-        let files = [("ops/job.yaml", ""), ("ops/restore.env", ""), ("k8s/job/kustomization.yaml", "")];
-        assert_eq!(used(command, &files, |used| used.data.into_iter().chain(used.applied).collect()), expected);
+        let files =
+            [("ops/job.yaml", ""), ("ops/restore.env", ""), ("k8s/job/kustomization.yaml", "")];
+        assert_eq!(
+            used(command, &files, |used| used.data.into_iter().chain(used.applied).collect()),
+            expected
+        );
     }
 
     #[rstest::rstest]
@@ -311,7 +353,10 @@ mod tests {
         let files = [
             ("Makefile", MAKEFILE),
             ("web/Makefile", "build:\n\tsh ../ops/lint.sh\n"),
-            ("package.json", "{\n  \"scripts\": {\n    \"lint\": \"ops/lint.sh\",\n    \"db:restore\": \"sh ops/b.sh\"\n  }\n}\n"),
+            (
+                "package.json",
+                "{\n  \"scripts\": {\n    \"lint\": \"ops/lint.sh\",\n    \"db:restore\": \"sh ops/b.sh\"\n  }\n}\n",
+            ),
             ("Taskfile.yml", "includes: {db: ./db/Taskfile.yml}\n"),
             ("db/Taskfile.yml", "tasks:\n  restore: ops/a.sh\n"),
             ("goal.mk", ".DEFAULT_GOAL := b\na:\n\tops/a.sh\nb:\n\tops/b.sh\n"),

@@ -31,7 +31,8 @@ impl EarlyResults {
         let Some(rules) = &set.rules else { return Self { scenarios } };
         for (side, state) in set.states.iter().enumerate() {
             for case in state.iter().flat_map(State::cases) {
-                scenarios.entry(case.scenario.fingerprint()).or_default().by_side[side].push(AwaitedCase { case, result: None });
+                scenarios.entry(case.scenario.fingerprint()).or_default().by_side[side]
+                    .push(AwaitedCase { case, result: None });
             }
         }
 
@@ -69,7 +70,9 @@ impl AwaitedScenario {
     fn add(&mut self, side: usize, result: &ScenarioResult) -> bool {
         let mut was_awaited = false;
         for awaited in &mut self.by_side[side] {
-            if awaited.result.is_none() && is_result_of(result, &awaited.case.guarantee, &awaited.case.scenario) {
+            if awaited.result.is_none()
+                && is_result_of(result, &awaited.case.guarantee, &awaited.case.scenario)
+            {
                 awaited.result = Some(result.clone());
                 was_awaited = true;
             }
@@ -82,9 +85,14 @@ impl AwaitedScenario {
     }
 
     fn is_regression(&self) -> bool {
-        let has_ended = self.by_side.iter().all(|cases| !cases.is_empty() && cases.iter().all(|case| case.result.is_some()));
+        let has_ended = self
+            .by_side
+            .iter()
+            .all(|cases| !cases.is_empty() && cases.iter().all(|case| case.result.is_some()));
         // A pass with a warning becomes a failure if the base turns out not to deploy.
-        let held_before = self.results(0).all(|result| result.outcome == Outcome::Passed && result.findings.is_empty());
+        let held_before = self
+            .results(0)
+            .all(|result| result.outcome == Outcome::Passed && result.findings.is_empty());
         has_ended && held_before && self.results(1).any(is_violated)
     }
 }

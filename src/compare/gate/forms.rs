@@ -28,7 +28,11 @@ struct Form<'f> {
 ///
 /// # Errors
 /// The change makes one unreadable.
-pub(super) async fn of_system(sides: &[Side<'_>; 2], names: &Names, sources: &BTreeSet<PathBuf>) -> Result<Vec<Set>, Problem> {
+pub(super) async fn of_system(
+    sides: &[Side<'_>; 2],
+    names: &Names,
+    sources: &BTreeSet<PathBuf>,
+) -> Result<Vec<Set>, Problem> {
     let mut sets = Vec::new();
     for variant in [None].into_iter().chain(variants(sides, names).into_iter().map(Some)) {
         let set = Form { names, variant }.set(sides).await?;
@@ -53,7 +57,8 @@ fn variants<'s>(sides: &'s [Side<'_>; 2], names: &Names) -> Vec<[&'s String; 2]>
 }
 
 fn variant_names<'s>(side: &'s Side<'_>, names: &Names) -> BTreeSet<&'s String> {
-    let declared = names[side.version.side].as_ref().and_then(|name| side.config.systems.variants.get(name));
+    let declared =
+        names[side.version.side].as_ref().and_then(|name| side.config.systems.variants.get(name));
     declared.into_iter().flat_map(BTreeMap::keys).collect()
 }
 
@@ -69,16 +74,27 @@ pub(super) fn sole_values(side: &Side<'_>, systems: &[Names]) -> Vec<PathBuf> {
 impl Form<'_> {
     /// A version that does not declare the form renders it as the other does: a declaration neither adds nor removes a Redis.
     async fn set(&self, sides: &[Side<'_>; 2]) -> Result<Option<Set>, Problem> {
-        let name = self.variant.iter().fold(label(self.names), |system, [_, variant]| format!("{system}/{variant}"));
+        let name = self
+            .variant
+            .iter()
+            .fold(label(self.names), |system, [_, variant]| format!("{system}/{variant}"));
         let mut set = Set { name, ..Set::default() };
         for (index, side) in sides.iter().enumerate() {
             let own = self.selection(side, side);
             let is_declared = own.is_some();
-            let Some(what) = own.or_else(|| self.borrowed(side, &sides[1 - index])) else { continue };
+            let Some(what) = own.or_else(|| self.borrowed(side, &sides[1 - index])) else {
+                continue;
+            };
             match self.state(side, &what).await {
-                Ok(state) => set.put(index, state.map(|state| state.into_form(&set.name, what.of_a_path()))),
-                Err(problem) if index == 0 => set.gaps[0].push(Gap::of_unreadable(side, &set.name, &problem, true)),
-                Err(problem) if is_declared && set.states[0].is_some() => return Err(side.version.reworded(&problem)),
+                Ok(state) => {
+                    set.put(index, state.map(|state| state.into_form(&set.name, what.of_a_path())))
+                }
+                Err(problem) if index == 0 => {
+                    set.gaps[0].push(Gap::of_unreadable(side, &set.name, &problem, true))
+                }
+                Err(problem) if is_declared && set.states[0].is_some() => {
+                    return Err(side.version.reworded(&problem));
+                }
                 // The guarantees of the system report it.
                 Err(_) => return Ok(None),
             }
@@ -98,7 +114,9 @@ impl Form<'_> {
         let name = self.names[declaring.version.side].as_ref()?;
         let what = side.version.what(side.asked);
         match self.variant {
-            None => Some(what.of_system(name, &declaring.config).applied_by(name, &declaring.config)),
+            None => {
+                Some(what.of_system(name, &declaring.config).applied_by(name, &declaring.config))
+            }
             Some(wanted) => what
                 .variants(name, &declaring.config)
                 .find(|(variant, _)| *variant == wanted[declaring.version.side])
@@ -123,21 +141,36 @@ impl Form<'_> {
     }
 }
 
-async fn render(side: &Side<'_>, what: &Selection, candidate: &Candidate) -> Result<Rendered, Problem> {
-    if let Some(path) = declared_files(side, what).into_iter().find(|path| !what.trust.admits_path(path)) {
+async fn render(
+    side: &Side<'_>,
+    what: &Selection,
+    candidate: &Candidate,
+) -> Result<Rendered, Problem> {
+    if let Some(path) =
+        declared_files(side, what).into_iter().find(|path| !what.trust.admits_path(path))
+    {
         return Err(anyhow::anyhow!(what.trust.refuse_path(path)).into());
     }
     let loaded = candidate.load(&what.load_options(&side.config)).await.loaded;
-    side.load(&what.of_a_path(), &side.version.as_path(&candidate.path().to_string_lossy()), Some(loaded)).await
+    side.load(
+        &what.of_a_path(),
+        &side.version.as_path(&candidate.path().to_string_lossy()),
+        Some(loaded),
+    )
+    .await
 }
 
 /// The paths that come from the config file, and not from the command line.
 fn declared_files<'w>(side: &Side<'_>, what: &'w Selection) -> Vec<&'w PathBuf> {
     let given = side.version.what(side.asked);
-    let is_given = |path: &PathBuf| given.manifests.iter().chain(given.shared_files()).any(|other| other == path);
+    let is_given = |path: &PathBuf| {
+        given.manifests.iter().chain(given.shared_files()).any(|other| other == path)
+    };
     what.manifests.iter().chain(what.shared_files()).filter(|path| !is_given(path)).collect()
 }
 
 fn has_files(side: &Side<'_>, what: &Selection) -> bool {
-    declared_files(side, what).into_iter().all(|path| side.version.in_repository(path).is_some() && side.version.folder.join(path).exists())
+    declared_files(side, what).into_iter().all(|path| {
+        side.version.in_repository(path).is_some() && side.version.folder.join(path).exists()
+    })
 }

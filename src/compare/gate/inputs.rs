@@ -27,17 +27,25 @@ pub(super) type Files = BTreeMap<PathBuf, String>;
 pub(super) fn files(subject: &Subject, version: &Version, of_shell: &ShellFiles) -> Files {
     let is_readable = |file: &PathBuf| file.is_file() && subject.options.trust.admits_path(file);
     let mut files = Files::new();
-    let found = looked_up(subject, version).into_iter().chain(of_shell.required.union(&of_shell.possible).cloned());
+    let found = looked_up(subject, version)
+        .into_iter()
+        .chain(of_shell.required.union(&of_shell.possible).cloned());
     for file in found.filter(|file| version.trust.is_inside(file)).filter(is_readable) {
         // In a runbook, a comment marks the block.
         let content = if is_manifest_name(&file) { meaning(&file) } else { fs::read(&file).ok() };
-        files.insert(version.portable(&normal(&file)).to_owned(), digest((content, is_executable(&file))));
+        files.insert(
+            version.portable(&normal(&file)).to_owned(),
+            digest((content, is_executable(&file))),
+        );
     }
     for (file, running) in &of_shell.recipes {
         files.insert(version.portable(&normal(file)).to_owned(), digest(running));
     }
     for file in named(subject, version).into_iter().filter(is_readable) {
-        files.insert(version.portable(&normal(&file)).to_owned(), digest((fs::read(&file).ok(), is_executable(&file))));
+        files.insert(
+            version.portable(&normal(&file)).to_owned(),
+            digest((fs::read(&file).ok(), is_executable(&file))),
+        );
     }
     files
 }
@@ -47,11 +55,20 @@ fn is_executable(file: &Path) -> bool {
 }
 
 /// The files that these variants are made from.
-pub(super) async fn of_variants(subject: &Subject, names: &[&String], version: &Version, listing: &LoadOptions) -> BTreeSet<PathBuf> {
+pub(super) async fn of_variants(
+    subject: &Subject,
+    names: &[&String],
+    version: &Version,
+    listing: &LoadOptions,
+) -> BTreeSet<PathBuf> {
     let mut roots = Vec::new();
     for name in names {
         let Variant::Overlay(folder, _) = subject.variant(name).await else { continue };
-        let project = if *name == "compose" { compose::files_of(&folder, version.root()) } else { Vec::new() };
+        let project = if *name == "compose" {
+            compose::files_of(&folder, version.root())
+        } else {
+            Vec::new()
+        };
         let paths = if project.is_empty() { vec![folder] } else { project };
         roots.extend(Candidate::of_paths(&paths, listing).roots(listing));
     }
@@ -61,7 +78,11 @@ pub(super) async fn of_variants(subject: &Subject, names: &[&String], version: &
 /// The files that a team's steps name, by themselves or by their folder.
 fn named(subject: &Subject, version: &Version) -> Vec<PathBuf> {
     let name = &subject.system.name;
-    let folders = subject.config.named_folders(name).into_iter().filter(|folder| version.in_repository(folder).is_some());
+    let folders = subject
+        .config
+        .named_folders(name)
+        .into_iter()
+        .filter(|folder| version.in_repository(folder).is_some());
     let in_folders = folders.flat_map(|folder| files_below(&folder, version.root()));
     subject.config.named_files(name).into_iter().chain(in_folders).collect()
 }
@@ -71,7 +92,13 @@ fn looked_up(subject: &Subject, version: &Version) -> Vec<PathBuf> {
     let system = &subject.system;
     let tree = version.folder.join(&system.tree);
     let folders = neighbourhood(&tree, version.root());
-    let scenarios = || system.documents.iter().flat_map(|document| &document.guarantees).flat_map(|guarantee| &guarantee.scenarios);
+    let scenarios = || {
+        system
+            .documents
+            .iter()
+            .flat_map(|document| &document.guarantees)
+            .flat_map(|guarantee| &guarantee.scenarios)
+    };
     let has = |property| scenarios().any(|scenario| scenario.steps.have(property));
 
     let mut files = Vec::new();
@@ -90,7 +117,11 @@ fn looked_up(subject: &Subject, version: &Version) -> Vec<PathBuf> {
         files.extend(folders.first().map(|folder| folder.join("README.md")));
         files.extend(of_tree());
     } else if built_in.is_some() {
-        files.extend(of_tree().into_iter().filter(|file| file.extension().is_none_or(|extension| extension != "md")));
+        files.extend(
+            of_tree()
+                .into_iter()
+                .filter(|file| file.extension().is_none_or(|extension| extension != "md")),
+        );
     }
     files
 }

@@ -44,7 +44,9 @@ impl Job {
     pub(super) fn event_count(&self, is_single: bool) -> usize {
         let choices = if self.events.is_empty() { &[Choice::Default] } else { &self.events[..] };
         let mut events = Event::ALL.to_vec();
-        events.retain(|event| *event != Event::Upgrade && choices.iter().any(|choice| choice.includes(*event)));
+        events.retain(|event| {
+            *event != Event::Upgrade && choices.iter().any(|choice| choice.includes(*event))
+        });
         events.retain(|event| !is_single || !event.spec().needs.has_several_pods());
         events.len()
     }
@@ -58,7 +60,12 @@ fn of_events(set: &Set, asked: &Request<'_>) -> Vec<Job> {
     let mut job = Job { kind: JobKind::Events, events: asked.events.to_vec(), scenarios: None };
     let runs_defaults = asked.events.is_empty() || asked.events.contains(&Choice::Default);
     let is_named = |event: &Event| asked.events.iter().any(|choice| choice.includes(*event));
-    let touched: Vec<Choice> = set.touched_events().into_iter().filter(|event| !is_named(event)).map(Choice::One).collect();
+    let touched: Vec<Choice> = set
+        .touched_events()
+        .into_iter()
+        .filter(|event| !is_named(event))
+        .map(Choice::One)
+        .collect();
     if touched.is_empty() || !runs_defaults || !asked.what.guarantees.is_empty() {
         return vec![job];
     }
@@ -75,17 +82,27 @@ fn of_scenarios(set: &Set, rules: &Rules, asked: &Request<'_>) -> Vec<Job> {
     let cases = set.cases();
 
     // The base may have a selected Rule under another id.
-    let ids: Vec<String> = cases.iter().map(|case| case.guarantee.clone()).filter(|id| asked.what.takes(id)).collect();
+    let ids: Vec<String> =
+        cases.iter().map(|case| case.guarantee.clone()).filter(|id| asked.what.takes(id)).collect();
     let followed = rules.scenarios_of(&ids);
     let mut kinds = BTreeMap::new();
-    for case in cases.iter().filter(|case| asked.what.takes(&case.guarantee) || followed.contains(&case.scenario.fingerprint())) {
-        kinds.insert(case.scenario.fingerprint(), if is_split { kind_of(case) } else { JobKind::Scenarios });
+    for case in cases.iter().filter(|case| {
+        asked.what.takes(&case.guarantee) || followed.contains(&case.scenario.fingerprint())
+    }) {
+        kinds.insert(
+            case.scenario.fingerprint(),
+            if is_split { kind_of(case) } else { JobKind::Scenarios },
+        );
     }
 
     // An edited Rule can be judged only with both versions of all its scenarios.
     let edited = rules.scenarios_of(&rules.changed_ids());
     let has_both_versions = set.states.iter().all(Option::is_some);
-    let last_of_edited = edited.iter().filter_map(|scenario| kinds.get(scenario).copied()).max().filter(|_| has_both_versions);
+    let last_of_edited = edited
+        .iter()
+        .filter_map(|scenario| kinds.get(scenario).copied())
+        .max()
+        .filter(|_| has_both_versions);
     let mut jobs = BTreeMap::<JobKind, BTreeSet<String>>::new();
     for (scenario, kind) in kinds {
         if edited.contains(&scenario) {
@@ -94,7 +111,13 @@ fn of_scenarios(set: &Set, rules: &Rules, asked: &Request<'_>) -> Vec<Job> {
             jobs.entry(kind).or_default().insert(scenario);
         }
     }
-    jobs.into_iter().map(|(kind, scenarios)| Job { kind, events: asked.events.to_vec(), scenarios: Some(scenarios) }).collect()
+    jobs.into_iter()
+        .map(|(kind, scenarios)| Job {
+            kind,
+            events: asked.events.to_vec(),
+            scenarios: Some(scenarios),
+        })
+        .collect()
 }
 
 fn kind_of(case: &Case) -> JobKind {

@@ -19,8 +19,12 @@ fn touched(old: &ManifestSet, new: &ManifestSet) -> Vec<Event> {
     let is_touched = |event: &Event| {
         let decided_by = event.traits().decided_by;
         after.redis.iter().any(|now| {
-            let same = before.redis.iter().find(|redis| redis.server.id.workload == now.server.id.workload);
-            let only = before.redis.first().filter(|_| before.redis.len() == 1 && after.redis.len() == 1);
+            let same = before
+                .redis
+                .iter()
+                .find(|redis| redis.server.id.workload == now.server.id.workload);
+            let only =
+                before.redis.first().filter(|_| before.redis.len() == 1 && after.redis.len() == 1);
             same.or(only).is_some_and(|was| decided_by(old, was) != decided_by(new, now))
         })
     };
@@ -38,9 +42,14 @@ mod tests {
     #[case("10Gi", "1Gi", &[Event::DiskFull])]
     #[case("failureThreshold: 3", "failureThreshold: 1", &[Event::RestartAtCapacity])]
     #[case("redis:7-alpine", "redis:7", &[])]
-    fn a_change_runs_the_events_that_it_decides(#[case] from: &str, #[case] to: &str, #[case] events: &[Event]) {
+    fn a_change_runs_the_events_that_it_decides(
+        #[case] from: &str,
+        #[case] to: &str,
+        #[case] events: &[Event],
+    ) {
         let old = include_str!("../../../fixtures/survival/control-single/redis.yaml");
-        let [old, new] = [old, &old.replace(from, to)].map(|text| ManifestSet::parse(text, "redis.yaml").expect("a set"));
+        let [old, new] = [old, &old.replace(from, to)]
+            .map(|text| ManifestSet::parse(text, "redis.yaml").expect("a set"));
         assert_eq!(touched(&old, &new), events);
     }
 }

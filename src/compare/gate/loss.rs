@@ -14,9 +14,24 @@ pub(super) struct Loss {
 }
 
 impl Loss {
-    pub(super) fn new(id: &str, severity: Severity, subject: &ObjectKey, place: Place, text: String, fix: &str) -> Self {
-        let finding = Finding { title: crate::rules::title(id), ..Finding::warning(id, subject.to_string(), text, Some(place)) };
-        let finding = Finding { severity, basis: Basis::Predicted, fix: Some(Fix::advice(fix.to_owned(), true)), ..finding };
+    pub(super) fn new(
+        id: &str,
+        severity: Severity,
+        subject: &ObjectKey,
+        place: Place,
+        text: String,
+        fix: &str,
+    ) -> Self {
+        let finding = Finding {
+            title: crate::rules::title(id),
+            ..Finding::warning(id, subject.to_string(), text, Some(place))
+        };
+        let finding = Finding {
+            severity,
+            basis: Basis::Predicted,
+            fix: Some(Fix::advice(fix.to_owned(), true)),
+            ..finding
+        };
         Self { finding, stops_redis: false }
     }
 }

@@ -44,8 +44,8 @@ mod values;
 mod version;
 
 use crate::{
-    compare::versions::Repository, config_file, manifest::normal, report::Compared, scenario::problem::Problem,
-    targets::local::node::Scratch, verdicts::change::Changes,
+    compare::versions::Repository, config_file, manifest::normal, report::Compared,
+    scenario::problem::Problem, targets::local::node::Scratch, verdicts::change::Changes,
 };
 use anyhow::Context as _;
 pub(crate) use request::Request;
@@ -73,7 +73,9 @@ pub(crate) fn compare(
     compared: &mut Compared,
 ) -> Result<(), Problem> {
     if asked.what.reads_standard_input() {
-        return Err(Problem::usage("gate takes both versions of the manifests from git; name their path instead of `-`"));
+        return Err(Problem::usage(
+            "gate takes both versions of the manifests from git; name their path instead of `-`",
+        ));
     }
     let here = asked.here;
     let repository = Repository::of(here).map_err(anyhow::Error::from)?;
@@ -86,39 +88,54 @@ pub(crate) fn compare(
     // Each version has its own copy of every file of the repository, however the user names it.
     let in_version = |path: &Path| {
         let whole = normal(&here.join(path));
-        let is_meant_from_here = path.is_relative() && (compared.folder == repository.below || !whole.exists());
+        let is_meant_from_here =
+            path.is_relative() && (compared.folder == repository.below || !whole.exists());
         match whole.strip_prefix(&repository.top) {
-            Ok(below) if !is_meant_from_here => {
-                compared.folder.iter().map(|_| Path::new("..")).chain([below, ".".as_ref()]).collect::<PathBuf>().components().collect()
-            }
+            Ok(below) if !is_meant_from_here => compared
+                .folder
+                .iter()
+                .map(|_| Path::new(".."))
+                .chain([below, ".".as_ref()])
+                .collect::<PathBuf>()
+                .components()
+                .collect(),
             Err(_) if whole.exists() => whole,
             _ => path.to_owned(),
         }
     };
-    (asked.what, asked.config) = (asked.what.with_paths(in_version), asked.config.as_deref().map(in_version));
+    (asked.what, asked.config) =
+        (asked.what.with_paths(in_version), asked.config.as_deref().map(in_version));
     if changed.is_empty() {
         return Ok(());
     }
     let scratch = Scratch::create().context("there is no temporary folder")?;
     let folder = scratch.path().canonicalize().context("the temporary folder cannot be read")?;
-    let version =
-        |side, id| Version::write(&repository, id, side, &folder, &compared.folder, &asked.what.trust).map_err(anyhow::Error::from);
+    let version = |side, id| {
+        Version::write(&repository, id, side, &folder, &compared.folder, &asked.what.trust)
+            .map_err(anyhow::Error::from)
+    };
     let (before, after) = thread::scope(|scope| {
         let (base, head) = (scope.spawn(|| version(0, &ends.base)), version(1, &ends.head));
         (base.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)), head)
     });
     let versions = [before?, after?];
     let config_files = repository.files_named(config_file::FILE).map_err(anyhow::Error::from)?;
-    let unused = configs::choose(&mut asked, &versions, &config_files, &changed, &mut compared.changes);
+    let unused =
+        configs::choose(&mut asked, &versions, &config_files, &changed, &mut compared.changes);
     test(&mut asked, runtime, cancel, versions, &changed, &unused, &mut compared.changes)
 }
 
 /// The commits, and in the report their names as a reader knows them.
-fn ends(asked: &Request<'_>, repository: &Repository, compared: &mut Compared) -> Result<Ends, Problem> {
+fn ends(
+    asked: &Request<'_>,
+    repository: &Repository,
+    compared: &mut Compared,
+) -> Result<Ends, Problem> {
     if asked.staged && asked.base == "HEAD" && repository.is_new() {
         compared.base = "nothing: this is the first commit".into();
         compared.head = "what is staged".into();
-        let [base, head] = [repository.nothing(), repository.staged()].map(|id| id.map_err(anyhow::Error::from));
+        let [base, head] =
+            [repository.nothing(), repository.staged()].map(|id| id.map_err(anyhow::Error::from));
         return Ok(Ends { base: base?, head: head? });
     }
     let named = repository.commit(asked.base).map_err(anyhow::Error::from)?;
@@ -127,8 +144,12 @@ fn ends(asked: &Request<'_>, repository: &Repository, compared: &mut Compared) -
     // What others have done to the base since is no part of this change.
     let fork = repository.fork(&named, &commit);
     if fork.is_none() {
-        let remedy = "get the whole history: `git fetch --unshallow`, or `fetch-depth: 0` in GitHub Actions";
-        compared.changes.undecided.push(format!("this clone does not show where the change left {}; {remedy}", asked.base));
+        let remedy =
+            "get the whole history: `git fetch --unshallow`, or `fetch-depth: 0` in GitHub Actions";
+        compared.changes.undecided.push(format!(
+            "this clone does not show where the change left {}; {remedy}",
+            asked.base
+        ));
     }
     let base = fork.unwrap_or(named);
     compared.base = format!("{} ({})", asked.base, short(&base));
@@ -138,8 +159,15 @@ fn ends(asked: &Request<'_>, repository: &Repository, compared: &mut Compared) -
     }
     let uncommitted = repository.uncommitted().map_err(anyhow::Error::from)?;
     if uncommitted > 0 {
-        let files = if uncommitted == 1 { "1 file has".to_owned() } else { format!("{uncommitted} files have") };
-        compared.changes.remarks.push(format!("{files} changes that are not committed and were not tested"));
+        let files = if uncommitted == 1 {
+            "1 file has".to_owned()
+        } else {
+            format!("{uncommitted} files have")
+        };
+        compared
+            .changes
+            .remarks
+            .push(format!("{files} changes that are not committed and were not tested"));
     }
     compared.head = format!("HEAD ({})", short(&commit));
     Ok(Ends { base, head: commit })
@@ -170,7 +198,9 @@ fn test(
         untrusted::confine(&mut versions, asked, &configs[0], asked.variables, changes)?;
     }
     let rendering = Box::pin(sets::sets(asked, &mut versions, changed, changes));
-    let mut sets = runtime.block_on(cancel.run_until_cancelled(rendering)).ok_or_else(Problem::interrupted)??;
+    let mut sets = runtime
+        .block_on(cancel.run_until_cancelled(rendering))
+        .ok_or_else(Problem::interrupted)??;
     // So far, only a broken base makes the comparison partial.
     if changes.is_partial {
         repaired::check_features(&versions, changed, &sets, changes);

@@ -40,9 +40,13 @@ impl VerdictCache {
 
     /// Takes a verdict, unless the next run may say more.
     pub(super) fn add(&self, key: String, verdict: &Results) {
-        let has_failed_pull = verdict.remarks.iter().any(|remark| matches!(remark.kind, RemarkKind::FailedPull { .. }));
+        let has_failed_pull = verdict
+            .remarks
+            .iter()
+            .any(|remark| matches!(remark.kind, RemarkKind::FailedPull { .. }));
         let may_get_image = has_failed_pull && !is_without_registries();
-        if !verdict.scenarios.is_empty() && verdict.scenarios.iter().all(is_final) && !may_get_image {
+        if !verdict.scenarios.is_empty() && verdict.scenarios.iter().all(is_final) && !may_get_image
+        {
             self.0.borrow_mut().push((key, verdict.clone()));
         }
     }
@@ -68,7 +72,8 @@ pub(super) struct DockerImages {
 
 impl DockerImages {
     pub(super) fn find() -> Self {
-        let docker = which::which("docker").ok().filter(|_| !is_without_registries()).map(Docker::by);
+        let docker =
+            which::which("docker").ok().filter(|_| !is_without_registries()).map(Docker::by);
         Self { docker, ids: RefCell::default() }
     }
 
@@ -105,8 +110,13 @@ pub(super) fn digest_of_programs(config: &Config, version: &Version, config_file
     let mut contents = Vec::new();
     for program in config.images.values() {
         let is_in_path = program.components().count() == 1;
-        let path = if is_in_path { which::which(program).unwrap_or_default() } else { normal(&program.under(version.root())) };
-        let is_in_repository = path.starts_with(&version.top) || path.starts_with(&version.top_of_base);
+        let path = if is_in_path {
+            which::which(program).unwrap_or_default()
+        } else {
+            normal(&program.under(version.root()))
+        };
+        let is_in_repository =
+            path.starts_with(&version.top) || path.starts_with(&version.top_of_base);
         let Some(folder) = path.parent().filter(|_| is_in_repository) else {
             installed.push(identity(&path));
             continue;
@@ -114,9 +124,13 @@ pub(super) fn digest_of_programs(config: &Config, version: &Version, config_file
 
         // The copy of the config file names the folders of this run.
         let mut files = files_below(folder, version.root());
-        files.retain(|file| !file.is_symlink() && file.is_file() && file.file_name() != config_file.file_name());
+        files.retain(|file| {
+            !file.is_symlink() && file.is_file() && file.file_name() != config_file.file_name()
+        });
         files.sort();
-        contents.extend(files.iter().map(|file| digest((file.strip_prefix(folder).ok(), fs::read(file).ok()))));
+        contents.extend(
+            files.iter().map(|file| digest((file.strip_prefix(folder).ok(), fs::read(file).ok()))),
+        );
     }
     digest((installed, contents))
 }
@@ -142,27 +156,39 @@ fn bad_results(verdict: &Results) -> BTreeSet<BadResult<'_>> {
     let mut all = BTreeSet::new();
     for result in &verdict.scenarios {
         let fate = result.survival.as_ref().map(|survival| survival.fate);
-        if matches!(result.outcome, Outcome::Failed { .. }) || fate.is_some_and(|fate| fate != Fate::Keeps) {
+        if matches!(result.outcome, Outcome::Failed { .. })
+            || fate.is_some_and(|fate| fate != Fate::Keeps)
+        {
             let redis = result.survival.as_ref().map(|survival| survival.redis.as_str());
             let errors = result.errors().map(|error| error.id.as_str()).collect();
-            all.insert(BadResult { guarantee: &result.guarantee, scenario: &result.scenario, redis, fate, errors });
+            all.insert(BadResult {
+                guarantee: &result.guarantee,
+                scenario: &result.scenario,
+                redis,
+                fate,
+                errors,
+            });
         }
     }
     all
 }
 
 fn is_final(scenario: &ScenarioResult) -> bool {
-    let is_tried = scenario.survival.as_ref().is_none_or(|survival| survival.fate != Fate::NotTried);
+    let is_tried =
+        scenario.survival.as_ref().is_none_or(|survival| survival.fate != Fate::NotTried);
     match scenario.outcome {
         Outcome::Broken { .. } => false,
-        Outcome::Skipped { .. } => is_tried && scenario.cause.as_ref().is_some_and(|cause| cause.absent),
+        Outcome::Skipped { .. } => {
+            is_tried && scenario.cause.as_ref().is_some_and(|cause| cause.absent)
+        }
         _ => is_tried,
     }
 }
 
 /// The programs and images that decide a verdict.
 fn machine() -> impl Hash {
-    let programs = [env::current_exe().ok(), which::which("redis-server").ok()].map(|path| identity(&path?));
+    let programs =
+        [env::current_exe().ok(), which::which("redis-server").ok()].map(|path| identity(&path?));
     let tools = PROGRAMS.map(|name| which::which(name).is_ok());
     (ENGINE, crate::base::build::VERSION, programs, tools, images())
 }
@@ -179,7 +205,8 @@ fn images() -> Option<Vec<(String, String)>> {
         return None;
     }
     let cached = Store::open(&cache().ok()?).ok()?.list().ok()?;
-    let mut images: Vec<_> = cached.into_iter().map(|image| (image.reference, image.digest)).collect();
+    let mut images: Vec<_> =
+        cached.into_iter().map(|image| (image.reference, image.digest)).collect();
     images.sort();
     Some(images)
 }
@@ -224,8 +251,12 @@ mod tests {
     /// JOB-1 and JOB-2 hold, unless they are named.
     fn verdict(violated: &[&str]) -> Results {
         let result = |id| {
-            let failure = Outcome::Failed { step: "Then it holds".into(), message: "it does not".into() };
-            ScenarioResult::sample(id, if violated.contains(&id) { failure } else { Outcome::Passed })
+            let failure =
+                Outcome::Failed { step: "Then it holds".into(), message: "it does not".into() };
+            ScenarioResult::sample(
+                id,
+                if violated.contains(&id) { failure } else { Outcome::Passed },
+            )
         };
         Results { scenarios: vec![result("JOB-1"), result("JOB-2")], ..Results::default() }
     }
@@ -238,8 +269,12 @@ mod tests {
         for id in ["old", "new"] {
             let program = folder.path().join(id);
             crate::write_script(&program, &format!("#!/bin/sh\necho '[{{\"Id\": \"{id}\"}}]'\n"));
-            let images = DockerImages { docker: Some(Docker::by(program)), ids: RefCell::default() };
-            assert_eq!(images.of_set(&set), BTreeSet::from([("shop-web".to_owned(), id.to_owned())]));
+            let images =
+                DockerImages { docker: Some(Docker::by(program)), ids: RefCell::default() };
+            assert_eq!(
+                images.of_set(&set),
+                BTreeSet::from([("shop-web".to_owned(), id.to_owned())])
+            );
         }
     }
 
@@ -248,7 +283,11 @@ mod tests {
     #[case::a_violation_in_both_versions(&["JOB-1"], &["JOB-1", "JOB-2"], true)]
     #[case::a_violation_in_one_run(&["JOB-1"], &[], false)]
     #[case::beside_an_old_one(&["JOB-1", "JOB-2"], &["JOB-1"], false)]
-    fn a_violation_counts_if_it_was_seen_twice(#[case] own: &[&str], #[case] other: &[&str], #[case] is_confirmed: bool) {
+    fn a_violation_counts_if_it_was_seen_twice(
+        #[case] own: &[&str],
+        #[case] other: &[&str],
+        #[case] is_confirmed: bool,
+    ) {
         assert_eq!(is_confirmed_by(&verdict(own), &verdict(other)), is_confirmed);
     }
 }

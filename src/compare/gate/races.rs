@@ -58,7 +58,10 @@ pub(super) async fn repeat(
     while let Some(Suspect { set, index, jobs }) = suspects.next() {
         let change = &changes.changes[index];
         let name = changes.worded(&change.system, change.short_name());
-        (runs.asked.progress)(&format!("repeating {name} in {}, because a race may have made it worse", set.name));
+        (runs.asked.progress)(&format!(
+            "repeating {name} in {}, because a race may have made it worse",
+            set.name
+        ));
 
         let mut not_worse = Changes::default();
         for TimedJob { job, .. } in &jobs {
@@ -76,9 +79,16 @@ pub(super) async fn repeat(
 }
 
 /// What each repeat of the job shows by itself.
-async fn run_again(runs: &Runs<'_>, judge: &Judge<'_>, set: &Set, job: &Job, cancel: &CancellationToken) -> Result<Vec<Changes>, Problem> {
+async fn run_again(
+    runs: &Runs<'_>,
+    judge: &Judge<'_>,
+    set: &Set,
+    job: &Job,
+    cancel: &CancellationToken,
+) -> Result<Vec<Changes>, Problem> {
     let stop = &cancel.child_token();
-    let repeats = (0..REPEATS).map(|_| JobRun { runs, set, job, stop, is_repeat: true, on_scenario: &|_, _| {} }.run());
+    let repeats = (0..REPEATS)
+        .map(|_| JobRun { runs, set, job, stop, is_repeat: true, on_scenario: &|_, _| {} }.run());
 
     // Every run is awaited, so that it can clean up.
     let mut ended = join_all(repeats).await;
@@ -104,11 +114,16 @@ fn suspects<'s>(results: &[(&'s Set, Tried)], changes: &Changes) -> Vec<Suspect<
 
 /// The guarantees and the events of a system are two sets of one name.
 fn possible_races(set: &Set, tried: &Tried, changes: &Changes) -> Vec<usize> {
-    let is_single = |subject: &str| set.states[1].as_ref().is_none_or(|state| state.is_single(Some(subject)));
+    let is_single =
+        |subject: &str| set.states[1].as_ref().is_none_or(|state| state.is_single(Some(subject)));
     let mut races = changes.possible_races(&set.name, is_single);
     races.retain(|index| {
         let change = &changes.changes[*index];
-        if change.is_of_guarantee() { set.has_guarantees() && !fails_on_files(set, tried, &change.subject) } else { set.rules.is_none() }
+        if change.is_of_guarantee() {
+            set.has_guarantees() && !fails_on_files(set, tried, &change.subject)
+        } else {
+            set.rules.is_none()
+        }
     });
     races
 }
@@ -117,7 +132,9 @@ fn possible_races(set: &Set, tried: &Tried, changes: &Changes) -> Vec<usize> {
 fn fails_on_files(set: &Set, tried: &Tried, guarantee: &str) -> bool {
     let held = scenarios_where(set, tried, 0, |_, result| result.outcome == Outcome::Passed);
     let violated = scenarios_where(set, tried, 1, |case, result| {
-        case.guarantee == guarantee && result.outcome.standing() == Standing::Violated && case.reads_only_files()
+        case.guarantee == guarantee
+            && result.outcome.standing() == Standing::Violated
+            && case.reads_only_files()
     });
     violated.keys().any(|scenario| held.contains_key(scenario))
 }
@@ -131,7 +148,8 @@ fn job_of_event(tried: &Tried, change: &Change) -> Option<TimedJob> {
     }
 
     let results = tried.results[1..].iter().flat_map(|results| &results.scenarios);
-    let of_event = results.filter(|result| result.survival.as_ref().is_some_and(|survival| survival.event == event));
+    let of_event = results
+        .filter(|result| result.survival.as_ref().is_some_and(|survival| survival.event == event));
     let took = of_event.map(|result| result.took).max().unwrap_or_default();
     Some(TimedJob { job: Job { kind: JobKind::Events, events, scenarios: None }, took })
 }
@@ -155,11 +173,17 @@ fn jobs_of_guarantee(set: &Set, rules: &Rules, tried: &Tried, guarantee: &str) -
     let held = scenarios_where(set, tried, 0, |_, result| result.outcome == Outcome::Passed);
     let mut suspects = Vec::from_iter(suspects);
     suspects.sort_by_key(|(scenario, took)| (!held.contains_key(scenario), *took));
-    suspects.into_iter().map(|(scenario, took)| job_of_scenarios(BTreeSet::from([scenario]), took)).collect()
+    suspects
+        .into_iter()
+        .map(|(scenario, took)| job_of_scenarios(BTreeSet::from([scenario]), took))
+        .collect()
 }
 
 fn job_of_scenarios(scenarios: BTreeSet<String>, took: Duration) -> TimedJob {
-    TimedJob { job: Job { kind: JobKind::Scenarios, events: Vec::new(), scenarios: Some(scenarios) }, took }
+    TimedJob {
+        job: Job { kind: JobKind::Scenarios, events: Vec::new(), scenarios: Some(scenarios) },
+        took,
+    }
 }
 
 /// By their fingerprints, the times of the scenarios that have such a result in one version.
@@ -171,7 +195,10 @@ fn scenarios_where(
 ) -> BTreeMap<String, Duration> {
     let mut scenarios = BTreeMap::new();
     for case in set.states[side].iter().flat_map(State::cases) {
-        let mut results = tried.results[side].scenarios.iter().filter(|result| is_result_of(result, &case.guarantee, &case.scenario));
+        let mut results = tried.results[side]
+            .scenarios
+            .iter()
+            .filter(|result| is_result_of(result, &case.guarantee, &case.scenario));
         if let Some(result) = results.find(|result| condition(&case, result)) {
             scenarios.insert(case.scenario.fingerprint(), result.took);
         }

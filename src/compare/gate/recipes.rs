@@ -19,13 +19,18 @@ const RUNNERS: [(&[&str], &[&str]); 4] = [
 ];
 
 /// Options of the runners that take a value.
-const OPTIONS_WITH_VALUE: [&str; 8] = ["-C", "-f", "-d", "-t", "--directory", "--file", "--dir", "--prefix"];
+const OPTIONS_WITH_VALUE: [&str; 8] =
+    ["-C", "-f", "-d", "-t", "--directory", "--file", "--dir", "--prefix"];
 /// Variables that count without a reference.
 const IMPLICIT_VARIABLES: [&str; 3] = ["SHELL", "PATH", "MAKEFLAGS"];
 
-static ASSIGNMENT: LazyLock<Regex> = LazyLock::new(|| Regex::new(r"^(export\s+)?([\w.]+)\s*[:?+!]*=").expect("a constant expression"));
+static ASSIGNMENT: LazyLock<Regex> = LazyLock::new(|| {
+    Regex::new(r"^(export\s+)?([\w.]+)\s*[:?+!]*=").expect("a constant expression")
+});
 /// `$(NAME)`, `${NAME}`, `{{name}}` or `export NAME`.
-static REFERENCE: LazyLock<Regex> = LazyLock::new(|| Regex::new(r"(?:\$[({]?|\{\{ *|export +)(\w+)").expect("a constant expression"));
+static REFERENCE: LazyLock<Regex> = LazyLock::new(|| {
+    Regex::new(r"(?:\$[({]?|\{\{ *|export +)(\w+)").expect("a constant expression")
+});
 
 /// A target, or a variable under the name `=NAME`.
 #[derive(Default)]
@@ -46,12 +51,21 @@ impl Recipe {
 fn is_asked(target: &str, asked: &BTreeSet<String>) -> bool {
     // npm also runs `prerestore` and `postrestore`.
     let of_hook = target.strip_prefix("pre").or(target.strip_prefix("post"));
-    if target.contains(['%', '$']) || asked.contains(target) || of_hook.is_some_and(|target| asked.contains(target)) {
+    if target.contains(['%', '$'])
+        || asked.contains(target)
+        || of_hook.is_some_and(|target| asked.contains(target))
+    {
         return true;
     }
     // A Taskfile that is included as `db` has the task `db:restore`.
-    let is_included = asked.iter().any(|word| word.strip_suffix(target).is_some_and(|start| start.ends_with(':')));
-    is_included || asked.iter().filter(|word| word.contains('*')).any(|pattern| Glob::stars(pattern).matches(target))
+    let is_included = asked
+        .iter()
+        .any(|word| word.strip_suffix(target).is_some_and(|start| start.ends_with(':')));
+    is_included
+        || asked
+            .iter()
+            .filter(|word| word.contains('*'))
+            .any(|pattern| Glob::stars(pattern).matches(target))
 }
 
 fn name_in_lower_case(file: &Path) -> String {
@@ -60,12 +74,17 @@ fn name_in_lower_case(file: &Path) -> String {
 
 pub(super) fn runners_of(file: &Path) -> &'static [&'static str] {
     let name = name_in_lower_case(file);
-    RUNNERS.iter().find(|(_, files)| files.contains(&name.as_str())).map_or(&[], |(runners, _)| runners)
+    RUNNERS
+        .iter()
+        .find(|(_, files)| files.contains(&name.as_str()))
+        .map_or(&[], |(runners, _)| runners)
 }
 
 pub(super) fn has_recipes(file: &Path) -> bool {
     let name = name_in_lower_case(file);
-    let is_included = name.starts_with("makefile.") || name.starts_with("taskfile.") || file.extension().is_some_and(|end| end == "mk");
+    let is_included = name.starts_with("makefile.")
+        || name.starts_with("taskfile.")
+        || file.extension().is_some_and(|end| end == "mk");
     is_included || !runners_of(file).is_empty()
 }
 
@@ -96,11 +115,16 @@ pub(super) fn of_file(file: &Path, text: &str) -> Vec<Recipe> {
         return vec![Recipe { text: text.to_owned(), ..Recipe::default() }];
     }
 
-    let is_nested = file.extension().is_some_and(|end| end == "json" || end == "yml" || end == "yaml");
-    let lines: Vec<&str> = text.lines().filter(|line| !line.trim().is_empty() && !line.trim_start().starts_with('#')).collect();
+    let is_nested =
+        file.extension().is_some_and(|end| end == "json" || end == "yml" || end == "yaml");
+    let lines: Vec<&str> = text
+        .lines()
+        .filter(|line| !line.trim().is_empty() && !line.trim_start().starts_with('#'))
+        .collect();
     let mut recipes = vec![Recipe::default()];
     let mut has_default = is_nested || text.contains(".DEFAULT_GOAL");
-    for (index, line) in lines.iter().enumerate().filter(|(_, line)| is_nested || indent(line) == 0) {
+    for (index, line) in lines.iter().enumerate().filter(|(_, line)| is_nested || indent(line) == 0)
+    {
         let body = lines[index + 1..].iter().take_while(|next| indent(next) > indent(line));
         let body: String = body.flat_map(|line| [*line, "\n"]).collect();
         if let Some(recipe) = variable(line, &body) {
@@ -122,12 +146,16 @@ pub(super) fn of_file(file: &Path, text: &str) -> Vec<Recipe> {
         }
     }
 
-    let exports_all = lines.iter().any(|line| line.trim() == "export" || line.starts_with(".EXPORT_ALL") || line.starts_with("set export"));
+    let exports_all = lines.iter().any(|line| {
+        line.trim() == "export" || line.starts_with(".EXPORT_ALL") || line.starts_with("set export")
+    });
     if exports_all {
         recipes[0].prerequisites.push("=*".to_owned());
     }
     for recipe in &mut recipes {
-        recipe.prerequisites.extend(REFERENCE.captures_iter(&recipe.text).map(|found| format!("={}", &found[1])));
+        recipe
+            .prerequisites
+            .extend(REFERENCE.captures_iter(&recipe.text).map(|found| format!("={}", &found[1])));
     }
     recipes
 }
@@ -138,9 +166,14 @@ fn variable(line: &str, body: &str) -> Option<Recipe> {
     let name = &found[2];
     let text = format!("{line}\n{body}");
     if name == ".DEFAULT_GOAL" {
-        return Some(Recipe { targets: vec![DEFAULT.to_owned()], prerequisites: names(&line[found[0].len()..]), text });
+        return Some(Recipe {
+            targets: vec![DEFAULT.to_owned()],
+            prerequisites: names(&line[found[0].len()..]),
+            text,
+        });
     }
-    let is_implicit = found.get(1).is_some() || name.starts_with('.') || IMPLICIT_VARIABLES.contains(&name);
+    let is_implicit =
+        found.get(1).is_some() || name.starts_with('.') || IMPLICIT_VARIABLES.contains(&name);
     if is_implicit {
         return None;
     }
@@ -163,7 +196,10 @@ fn header(line: &str) -> Option<(&str, &str)> {
 }
 
 fn names(targets: &str) -> Vec<String> {
-    targets.split_whitespace().map(|target| target.trim_matches(['"', '\'', '@', ':']).to_owned()).collect()
+    targets
+        .split_whitespace()
+        .map(|target| target.trim_matches(['"', '\'', '@', ':']).to_owned())
+        .collect()
 }
 
 fn indent(line: &str) -> usize {
@@ -177,19 +213,37 @@ mod tests {
     #[rstest::rstest]
     #[case("Makefile", "A := a.sh\r\nlint: ; c.sh\r\nstop restore:\r\n\t$(A)\r\n\r\n\tb.sh\r\n")]
     #[case("justfile", "a := 'a.sh'\nlint:\n  c.sh\n@restore name='x':\n  {{a}}; b.sh\n")]
-    #[case("Taskfile.yml", "tasks:\n  lint:\n    cmds: [c.sh]\n  restore:\n    cmds:\n    - a.sh\n    - b.sh\n")]
+    #[case(
+        "Taskfile.yml",
+        "tasks:\n  lint:\n    cmds: [c.sh]\n  restore:\n    cmds:\n    - a.sh\n    - b.sh\n"
+    )]
     #[case("Taskfile.yml", "vars: {A: a.sh}\ntasks:\n  lint: c.sh\n  restore: b.sh\n")]
     #[case("Makefile.ops", ".ONESHELL:\nA ?= x:a.sh\nrestore:\n\tb.sh ${A}\nlint:\n\tc.sh\n")]
     #[case("Makefile", "# c.sh\nexport A = a.sh\nUNUSED := $(shell c.sh)\nrestore:\n\tb.sh\n")]
-    #[case("package.json", "{\"main\": \"c.sh\",\n \"scripts\": {\n  \"prerestore\": \"a.sh\",\n  \"restore\": \"b.sh\"\n }\n}")]
+    #[case(
+        "package.json",
+        "{\"main\": \"c.sh\",\n \"scripts\": {\n  \"prerestore\": \"a.sh\",\n  \"restore\": \"b.sh\"\n }\n}"
+    )]
     fn only_the_named_target_runs(#[case] file: &str, #[case] text: &str) {
         let recipes = of_file(Path::new(file), text);
         let mut asked = BTreeSet::from(["restore".to_owned()]);
         asked.extend(
-            recipes.iter().filter(|recipe| recipe.runs_for(&asked)).flat_map(|recipe| recipe.prerequisites.clone()).collect::<Vec<_>>(),
+            recipes
+                .iter()
+                .filter(|recipe| recipe.runs_for(&asked))
+                .flat_map(|recipe| recipe.prerequisites.clone())
+                .collect::<Vec<_>>(),
         );
-        let text: String = recipes.into_iter().filter(|recipe| recipe.runs_for(&asked)).map(|recipe| recipe.text).collect();
-        assert_eq!(["a.sh", "b.sh", "c.sh"].map(|script| text.contains(script)), [true, true, false], "{text}");
+        let text: String = recipes
+            .into_iter()
+            .filter(|recipe| recipe.runs_for(&asked))
+            .map(|recipe| recipe.text)
+            .collect();
+        assert_eq!(
+            ["a.sh", "b.sh", "c.sh"].map(|script| text.contains(script)),
+            [true, true, false],
+            "{text}"
+        );
     }
 
     #[rstest::rstest]

@@ -46,7 +46,8 @@ impl Request<'_> {
 
     /// The config file of a version.
     pub(super) fn config(&self, root: &Root) -> Result<Config, Problem> {
-        let config = Config::find(self.config.as_deref(), root).map_err(|error| Problem { exit: Exit::Usage, error: error.into() })?;
+        let config = Config::find(self.config.as_deref(), root)
+            .map_err(|error| Problem { exit: Exit::Usage, error: error.into() })?;
         (self.check_config)(&config)?;
         let mut config = config.with_built_ins(self.built_ins).map_err(Problem::usage)?;
         self.declare_built_ins(&mut config, root);
@@ -63,7 +64,11 @@ impl Request<'_> {
             } else {
                 continue;
             };
-            config.systems.sources.entry(system.name.into()).or_insert(Source { manifests, ..Source::default() });
+            config
+                .systems
+                .sources
+                .entry(system.name.into())
+                .or_insert(Source { manifests, ..Source::default() });
         }
     }
 }

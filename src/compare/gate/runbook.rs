@@ -44,19 +44,31 @@ pub(super) fn procedures(system: &System, root: &Root) -> Vec<Procedure> {
         let runbook = folder.join("README.md").under(root);
         let Ok(document) = Document::read(&runbook) else { continue };
         for block in document.blocks {
-            all.extend(block.id.map(|id| Procedure { id, script: block.text, runbook: runbook.clone() }));
+            all.extend(block.id.map(|id| Procedure {
+                id,
+                script: block.text,
+                runbook: runbook.clone(),
+            }));
         }
     }
     all
 }
 
 fn scenarios(system: &System) -> impl Iterator<Item = &Arc<Scenario>> {
-    system.documents.iter().flat_map(|document| &document.guarantees).flat_map(|guarantee| &guarantee.scenarios)
+    system
+        .documents
+        .iter()
+        .flat_map(|document| &document.guarantees)
+        .flat_map(|guarantee| &guarantee.scenarios)
 }
 
 fn ids_in_steps(system: &System) -> BTreeSet<&str> {
-    let running = scenarios(system).flat_map(|scenario| &scenario.steps).filter(|step| Property::RunsRunbook.is_of(step));
-    running.map(|step| Property::RunsRunbook.first_argument(step).unwrap_or(CERTIFICATE_PROCEDURE)).collect()
+    let running = scenarios(system)
+        .flat_map(|scenario| &scenario.steps)
+        .filter(|step| Property::RunsRunbook.is_of(step));
+    running
+        .map(|step| Property::RunsRunbook.first_argument(step).unwrap_or(CERTIFICATE_PROCEDURE))
+        .collect()
 }
 
 /// The commands that the features run outside any pod.
@@ -74,8 +86,13 @@ fn commands_in_steps(system: &System) -> Vec<&str> {
 /// Those, and the procedures that the features name.
 pub(super) fn scripts_in_steps(system: &System, root: &Root) -> Vec<String> {
     let ids = ids_in_steps(system);
-    let named = procedures(system, root).into_iter().filter(|procedure| ids.contains(procedure.id.as_str()));
-    named.map(|procedure| procedure.script).chain(commands_in_steps(system).into_iter().map(str::to_owned)).collect()
+    let named = procedures(system, root)
+        .into_iter()
+        .filter(|procedure| ids.contains(procedure.id.as_str()));
+    named
+        .map(|procedure| procedure.script)
+        .chain(commands_in_steps(system).into_iter().map(str::to_owned))
+        .collect()
 }
 
 /// The files of a repository that the shell steps of a system may use.
@@ -89,7 +106,11 @@ pub(super) struct ShellFiles {
     pub(super) recipes: BTreeMap<PathBuf, String>,
 }
 
-pub(super) fn shell_files(subject: &Subject, version: &Version, listing: &LoadOptions) -> ShellFiles {
+pub(super) fn shell_files(
+    subject: &Subject,
+    version: &Version,
+    listing: &LoadOptions,
+) -> ShellFiles {
     let ids = ids_in_steps(&subject.system);
     let mut procedures = procedures(&subject.system, version.root());
     procedures.retain(|procedure| ids.contains(procedure.id.as_str()));
@@ -102,18 +123,24 @@ pub(super) fn shell_files(subject: &Subject, version: &Version, listing: &LoadOp
     let mut starts = vec![normal(&version.folder.join(subject.config.root()))];
     starts.extend(procedures.iter().map(|procedure| runbook_root(&procedure.runbook)));
     let mut of_repository = files_below(&version.top, version.root());
-    of_repository.retain(|file| !file.is_symlink() || file.is_file() && version.trust.is_inside(file));
-    let Used { mut scripts, data: mut required, applied, unnamed_scripts } = used_by(&commands, &starts, of_repository);
+    of_repository
+        .retain(|file| !file.is_symlink() || file.is_file() && version.trust.is_inside(file));
+    let Used { mut scripts, data: mut required, applied, unnamed_scripts } =
+        used_by(&commands, &starts, of_repository);
     required.extend(scripts.keys().cloned());
 
-    let roots: Vec<PathBuf> = applied.iter().flat_map(|folder| Candidate::named(folder, listing).roots(listing)).collect();
+    let roots: Vec<PathBuf> = applied
+        .iter()
+        .flat_map(|folder| Candidate::named(folder, listing).roots(listing))
+        .collect();
     if !roots.is_empty() {
         let of_applied = InputGraph::within(&version.top, listing.clone()).inputs(&roots).files;
         required.extend(of_applied.iter().map(|file| version.folder.join(file)));
     }
 
     // Git names the target of a link as changed.
-    let targets: Vec<PathBuf> = required.iter().filter_map(|file| file.canonicalize().ok()).collect();
+    let targets: Vec<PathBuf> =
+        required.iter().filter_map(|file| file.canonicalize().ok()).collect();
     required.extend(targets);
     required.retain(|file| version.in_repository(file).is_some() && file.is_file());
     // The dependencies in a `package.json` run too.

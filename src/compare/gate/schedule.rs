@@ -24,7 +24,12 @@ use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 use tokio_util::sync::CancellationToken;
 
 /// Adds to `changes` what the change does to these sets. After an error or an interrupt, that is what the finished jobs show.
-pub(super) async fn test(runs: &Runs<'_>, all: &[Set], cancel: &CancellationToken, changes: &mut Changes) -> Result<(), Problem> {
+pub(super) async fn test(
+    runs: &Runs<'_>,
+    all: &[Set],
+    cancel: &CancellationToken,
+    changes: &mut Changes,
+) -> Result<(), Problem> {
     let judge = Judge { configs: runs.configs, asked: runs.asked, all };
     let mut schedule = Schedule::new(runs, &judge);
     loop {
@@ -108,14 +113,18 @@ impl SetProgress<'_> {
         if self.done.contains_key(&early.kind) {
             return false;
         }
-        self.early.entry(early.kind).or_insert_with(|| EarlyResults::of(self.set)).add(early.side, &early.result)
+        self.early
+            .entry(early.kind)
+            .or_insert_with(|| EarlyResults::of(self.set))
+            .add(early.side, &early.result)
     }
 
     fn not_run(&self) -> NotRun {
         let mut cases = self.set.cases();
         cases.retain(|case| self.open.iter().any(|job| job.has(case)));
         for early in self.early.values() {
-            let ended = early.regressions().results.into_iter().flat_map(|results| results.scenarios);
+            let ended =
+                early.regressions().results.into_iter().flat_map(|results| results.scenarios);
             for result in ended {
                 cases.retain(|case| !is_result_of(&result, &case.guarantee, &case.scenario));
             }
@@ -141,12 +150,20 @@ impl<'s> Schedule<'s> {
         let mut names: Vec<&str> = sets.iter().map(|set| set.name.as_str()).collect();
         names.dedup();
         if !names.is_empty() {
-            (runs.asked.progress)(&format!("testing {} before and after the change", names.join(", ")));
+            (runs.asked.progress)(&format!(
+                "testing {} before and after the change",
+                names.join(", ")
+            ));
         }
 
         let leaders = sharing::leaders(&sets, runs.configs);
-        let progress =
-            |(set, leader)| SetProgress { set, open: Job::all_of(set, runs.asked), done: BTreeMap::new(), early: BTreeMap::new(), leader };
+        let progress = |(set, leader)| SetProgress {
+            set,
+            open: Job::all_of(set, runs.asked),
+            done: BTreeMap::new(),
+            early: BTreeMap::new(),
+            leader,
+        };
         let sets = sets.into_iter().zip(leaders).map(progress).collect();
         Self { runs, judge, sets, has_checked_files: false, announced: BTreeSet::new() }
     }
@@ -202,8 +219,13 @@ impl<'s> Schedule<'s> {
     /// Each with the index of its set. The first round only checks the files.
     fn next_jobs(&mut self) -> Vec<(usize, Job)> {
         let mut jobs = Vec::new();
-        for (index, progress) in self.sets.iter().enumerate().filter(|(_, progress)| progress.leader.is_none()) {
-            let ready = progress.open.iter().filter(|job| self.has_checked_files || job.kind == JobKind::FileChecks);
+        for (index, progress) in
+            self.sets.iter().enumerate().filter(|(_, progress)| progress.leader.is_none())
+        {
+            let ready = progress
+                .open
+                .iter()
+                .filter(|job| self.has_checked_files || job.kind == JobKind::FileChecks);
             jobs.extend(ready.map(|job| (index, job.clone())));
         }
         self.has_checked_files = true;
@@ -224,7 +246,11 @@ impl<'s> Schedule<'s> {
         }
 
         if !news.is_empty() {
-            (self.runs.asked.progress)(&format!("worse so far in {}: {}", progress.set.name, news.join(", ")));
+            (self.runs.asked.progress)(&format!(
+                "worse so far in {}: {}",
+                progress.set.name,
+                news.join(", ")
+            ));
         }
         !news.is_empty()
     }
@@ -240,7 +266,9 @@ impl<'s> Schedule<'s> {
             }
 
             let tried = leader.tried();
-            if sharing::have_same_lines(leader.set, follower.set) || self.judge.alone(leader.set, &tried).is_uneventful() {
+            if sharing::have_same_lines(leader.set, follower.set)
+                || self.judge.alone(leader.set, &tried).is_uneventful()
+            {
                 let copy = sharing::copy_results(&tried, leader.set, follower.set);
                 self.sets[index].done.insert(JobKind::Events, copy);
                 self.sets[index].open.clear();
@@ -283,6 +311,7 @@ async fn run_job(
             tracing::debug!("the round has ended before its job");
         }
     };
-    let tried = JobRun { runs, set, job, stop, is_repeat: false, on_scenario: &on_scenario }.run().await;
+    let tried =
+        JobRun { runs, set, job, stop, is_repeat: false, on_scenario: &on_scenario }.run().await;
     EndedJob { index, kind: job.kind, tried }
 }

@@ -37,7 +37,8 @@ pub(super) struct Set {
 
 impl Set {
     pub(super) fn put(&mut self, side: usize, state: Option<State>) {
-        (self.names[side], self.states[side]) = (state.as_ref().map(|state| state.name.clone()), state);
+        (self.names[side], self.states[side]) =
+            (state.as_ref().map(|state| state.name.clone()), state);
     }
 
     /// Whether it has a Redis in that version, or may have one.
@@ -47,8 +48,15 @@ impl Set {
 
     /// The Redis workloads for which nothing differs, if something differs for another one.
     pub(super) fn unchanged(&self) -> Vec<String> {
-        let [Some(old), Some(new)] = self.states.each_ref().map(|state| state.as_ref().map(State::by_redis)) else { return Vec::new() };
-        new.iter().filter(|(redis, content)| old.get(*redis) == Some(content) && old != new).map(|(redis, _)| redis.clone()).collect()
+        let [Some(old), Some(new)] =
+            self.states.each_ref().map(|state| state.as_ref().map(State::by_redis))
+        else {
+            return Vec::new();
+        };
+        new.iter()
+            .filter(|(redis, content)| old.get(*redis) == Some(content) && old != new)
+            .map(|(redis, _)| redis.clone())
+            .collect()
     }
 
     pub(super) fn contents(&self) -> [Option<&String>; 2] {
@@ -62,7 +70,8 @@ impl Set {
     }
 
     pub(super) fn needs_run(&self) -> bool {
-        self.has_other_content() || self.rules.as_ref().is_some_and(|rules| !rules.changed_ids().is_empty())
+        self.has_other_content()
+            || self.rules.as_ref().is_some_and(|rules| !rules.changed_ids().is_empty())
     }
 
     /// Whether both versions have a Redis, and what it needs differs.
@@ -76,7 +85,8 @@ impl Set {
 
     /// Whether a run with another version of this file would not test the change.
     pub(super) fn requires(&self, file: &Path) -> bool {
-        reads(&self.sources, file) || self.states.iter().flatten().any(|state| reads(&state.required_files, file))
+        reads(&self.sources, file)
+            || self.states.iter().flatten().any(|state| reads(&state.required_files, file))
     }
 
     /// Whether only shell steps need this file, and find the same in both versions of it.
@@ -103,7 +113,9 @@ impl Set {
     pub(super) fn caches_with_other_storage(&self) -> Vec<ObjectKey> {
         let [Some(before), Some(after)] = &self.states else { return Vec::new() };
         let differs = |key: &ObjectKey| {
-            let [old, new] = [before, after].map(|state| state.evident_caches.get(key).map(|saves| (*saves, claims(&state.needed, key))));
+            let [old, new] = [before, after].map(|state| {
+                state.evident_caches.get(key).map(|saves| (*saves, claims(&state.needed, key)))
+            });
             new.is_some() && old != new
         };
         before.evident_caches.keys().filter(|key| differs(key)).cloned().collect()
@@ -112,8 +124,13 @@ impl Set {
     /// The images that the change brings into a set that existed before.
     pub(super) fn new_images(&self) -> impl Iterator<Item = &str> {
         let images = |side: usize| {
-            let containers = self.states[side].iter().flat_map(|state| state.needed.workloads()).flat_map(|workload| workload.containers());
-            containers.filter_map(|container| container.json["image"].as_str()).collect::<BTreeSet<_>>()
+            let containers = self.states[side]
+                .iter()
+                .flat_map(|state| state.needed.workloads())
+                .flat_map(|workload| workload.containers());
+            containers
+                .filter_map(|container| container.json["image"].as_str())
+                .collect::<BTreeSet<_>>()
         };
         let old = images(0);
         images(1).into_iter().filter(move |image| !old.is_empty() && !old.contains(image))

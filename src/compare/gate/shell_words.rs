@@ -4,13 +4,16 @@ use regex::Regex;
 use std::sync::LazyLock;
 
 /// `${NAME:-default}`.
-static DEFAULT: LazyLock<Regex> = LazyLock::new(|| Regex::new(r"\$\{\w+:?[-=]([^}]*)\}").expect("a constant expression"));
+static DEFAULT: LazyLock<Regex> =
+    LazyLock::new(|| Regex::new(r"\$\{\w+:?[-=]([^}]*)\}").expect("a constant expression"));
 /// A variable of a shell, of `make` or of a template, or alternatives in braces or brackets.
 static ANY_TEXT: LazyLock<Regex> = LazyLock::new(|| {
-    Regex::new(r"\$\{[^}]*\}|\$\(\w+\)|\$+[\w@<*]+|\{\{[^}]*\}\}|\{[\w.-]*(,[\w.-]*)+\}|\[\w-\w\]").expect("a constant expression")
+    Regex::new(r"\$\{[^}]*\}|\$\(\w+\)|\$+[\w@<*]+|\{\{[^}]*\}\}|\{[\w.-]*(,[\w.-]*)+\}|\[\w-\w\]")
+        .expect("a constant expression")
 });
 /// What may stand before the program of a command.
-const PREFIXES: [&str; 11] = ["if", "then", "else", "do", "while", "until", "!", "exec", "env", "time", "sudo"];
+const PREFIXES: [&str; 11] =
+    ["if", "then", "else", "do", "while", "until", "!", "exec", "env", "time", "sudo"];
 
 /// The commands that run outside any pod, and the files that are their input.
 pub(super) fn commands(script: &str) -> Vec<Vec<String>> {
@@ -32,7 +35,8 @@ pub(super) fn program<'a>(words: &[&'a str]) -> Option<&'a str> {
 }
 
 fn without_variables(script: &str) -> String {
-    let lines: Vec<&str> = script.lines().filter(|line| !line.trim_start().starts_with('#')).collect();
+    let lines: Vec<&str> =
+        script.lines().filter(|line| !line.trim_start().starts_with('#')).collect();
     let code = lines.join("\n").replace("\\\n", " ").replace("$(MAKE)", "make");
     let code = DEFAULT.replace_all(&code, "$1");
     let code = ANY_TEXT.replace_all(&code, "*");
@@ -77,7 +81,8 @@ fn with_input_apart(command: &str) -> Vec<String> {
 
 /// The name of an assignment keeps its `=`.
 fn words(command: &str) -> Vec<String> {
-    let words = command.split(|letter: char| letter.is_whitespace() || ",>()[]{}@\\".contains(letter));
+    let words =
+        command.split(|letter: char| letter.is_whitespace() || ",>()[]{}@\\".contains(letter));
     words.flat_map(|word| word.split_inclusive('=')).map(str::to_owned).collect()
 }
 

@@ -99,8 +99,18 @@ fn digest_of_feature(Document { name, path, guarantees }: &Document, version: &V
         let Scenario { name, place, steps, tags } = scenario.as_ref();
         let steps = steps.with_roles().enumerate().map(|(index, (step, role))| {
             let lines = scenario.lines(index);
-            let lines: Vec<_> = lines.iter().map(|written| (written.step(), line(&written.place, version))).collect();
-            digest((lines, role, step.ty, &step.value, &step.docstring, step.table.as_ref().map(|table| &table.rows)))
+            let lines: Vec<_> = lines
+                .iter()
+                .map(|written| (written.step(), line(&written.place, version)))
+                .collect();
+            digest((
+                lines,
+                role,
+                step.ty,
+                &step.value,
+                &step.docstring,
+                step.table.as_ref().map(|table| &table.rows),
+            ))
         });
         digest((name, line(place, version), steps.collect::<Vec<_>>(), tags))
     };
@@ -112,78 +122,144 @@ fn digest_of_feature(Document { name, path, guarantees }: &Document, version: &V
 
 impl State {
     /// `None` without a Redis that can run on the target.
-    pub(super) async fn of(side: &Side<'_>, rendered: &Rendered, candidate: Option<&Candidate>) -> Option<Self> {
+    pub(super) async fn of(
+        side: &Side<'_>,
+        rendered: &Rendered,
+        candidate: Option<&Candidate>,
+    ) -> Option<Self> {
         let Rendered { subject, set: whole } = rendered;
-        let (System { name, .. }, images, runs_operators) = (&subject.system, side.settings(), !side.asked.what.is_local);
+        let (System { name, .. }, images, runs_operators) =
+            (&subject.system, side.settings(), !side.asked.what.is_local);
         let roles = Roles::of(whole);
-        let resources: Vec<_> = subject.untested().iter().filter(|_| runs_operators).filter_map(|one| one.resource(whole)).collect();
+        let resources: Vec<_> = subject
+            .untested()
+            .iter()
+            .filter(|_| runs_operators)
+            .filter_map(|one| one.resource(whole))
+            .collect();
         let is_system = subject.config.systems.sources.contains_key(name);
         // With a candidate, only the events run on the manifests of a system.
         let has_guarantees = is_system && candidate.is_none();
         let variants = if has_guarantees { variants_of(subject).await } else { BTreeMap::new() };
         // One that cannot be read may have a Redis.
-        let is_in_variant = variants.values().any(|set| set.as_ref().is_none_or(|set| !Roles::of(set).redis.is_empty()));
+        let is_in_variant = variants
+            .values()
+            .any(|set| set.as_ref().is_none_or(|set| !Roles::of(set).redis.is_empty()));
         if roles.redis.is_empty() && resources.is_empty() && !is_in_variant {
             return None;
         }
         let (mut needed, applications) = (whole.relevant(&roles), subject.applications().await);
-        for object in resources.iter().flat_map(|resource| crate::manifest::operator::named_by(resource, &whole.objects).chain([*resource]))
-        {
+        for object in resources.iter().flat_map(|resource| {
+            crate::manifest::operator::named_by(resource, &whole.objects).chain([*resource])
+        }) {
             if needed.set.get(&object.key()).is_none() {
                 needed.set.objects.push(object.clone());
             }
         }
         let upgraded = subject.upgraded().await;
         // Guarantees may judge any field, and a client that restarts in an upgrade may get another password than Redis has.
-        let secrets = |set: &ManifestSet| set.of_kind("Secret").map(Object::hash).collect::<BTreeSet<_>>();
-        let is_exact = candidate.is_none() || upgraded.as_ref().is_some_and(|set| secrets(set) != secrets(&needed.set));
-        let compared = |set: &ManifestSet| if is_exact { set.clone() } else { without_versions(set, &applications) };
-        let hashes = digest((compared(&needed.set.with_annotated_lives()).hashes(), upgraded.as_ref().map(|set| compared(set).hashes())));
-        let clients = Applications::of_set(&compared(whole)).fingerprint() + &subject.workers().await.fingerprint();
+        let secrets =
+            |set: &ManifestSet| set.of_kind("Secret").map(Object::hash).collect::<BTreeSet<_>>();
+        let is_exact = candidate.is_none()
+            || upgraded.as_ref().is_some_and(|set| secrets(set) != secrets(&needed.set));
+        let compared = |set: &ManifestSet| {
+            if is_exact { set.clone() } else { without_versions(set, &applications) }
+        };
+        let hashes = digest((
+            compared(&needed.set.with_annotated_lives()).hashes(),
+            upgraded.as_ref().map(|set| compared(set).hashes()),
+        ));
+        let clients = Applications::of_set(&compared(whole)).fingerprint()
+            + &subject.workers().await.fingerprint();
         // A policy may select a client by its version.
-        let faults = applications.connections.iter().filter(|connection| connection.fault.is_some()).count();
-        let features: Vec<String> = subject.system.documents.iter().map(|document| digest_of_feature(document, side.version)).collect();
+        let faults =
+            applications.connections.iter().filter(|connection| connection.fault.is_some()).count();
+        let features: Vec<String> = subject
+            .system
+            .documents
+            .iter()
+            .map(|document| digest_of_feature(document, side.version))
+            .collect();
         let mut files = Files::new();
         let mut required_files = BTreeSet::new();
         let mut read_by_steps = None;
         if has_guarantees {
             let of_shell = runbook::shell_files(subject, side.version, &side.listing);
-            let of_variants = inputs::of_variants(subject, &Vec::from_iter(variants.keys()), side.version, &side.listing).await;
+            let of_variants = inputs::of_variants(
+                subject,
+                &Vec::from_iter(variants.keys()),
+                side.version,
+                &side.listing,
+            )
+            .await;
             files = inputs::files(subject, side.version, &of_shell);
-            required_files = of_shell.required.union(&of_variants).filter_map(|file| side.version.in_repository(file)).collect();
+            required_files = of_shell
+                .required
+                .union(&of_variants)
+                .filter_map(|file| side.version.in_repository(file))
+                .collect();
             // Steps may read any object. Their features are compared scenario by scenario.
-            read_by_steps = Some(digest((whole.with_annotated_lives().hashes(), &files, subject.config.read_by_steps(name))));
+            read_by_steps = Some(digest((
+                whole.with_annotated_lives().hashes(),
+                &files,
+                subject.config.read_by_steps(name),
+            )));
         }
-        let of_variants: Vec<_> =
-            variants.iter().map(|(name, set)| (name, set.as_ref().map(|set| set.with_annotated_lives().hashes()))).collect();
+        let of_variants: Vec<_> = variants
+            .iter()
+            .map(|(name, set)| (name, set.as_ref().map(|set| set.with_annotated_lives().hashes())))
+            .collect();
         let surroundings = digest((images, clients, faults, read_by_steps, of_variants));
         let content = digest((&hashes, &surroundings));
         let read = if has_guarantees { whole.as_ref() } else { &needed.set };
         let lines = read.objects.iter().flat_map(|object| object.places.values());
         let lines = lines.chain(applications.connections.iter().map(|one| &one.place));
-        let lines = lines.chain(subject.releases().into_iter().flat_map(Releases::places_of_values));
+        let lines =
+            lines.chain(subject.releases().into_iter().flat_map(Releases::places_of_values));
         let places = digest(CacheKey {
             content: &content,
             features: if is_system && !has_guarantees { &[] } else { &features },
-            fields: needed.set.objects.iter().map(|object| object.places.keys().collect()).collect(),
-            connections: applications.connections.iter().map(|one| (&one.clients[..], &*one.setting)).collect(),
+            fields: needed
+                .set
+                .objects
+                .iter()
+                .map(|object| object.places.keys().collect())
+                .collect(),
+            connections: applications
+                .connections
+                .iter()
+                .map(|one| (&one.clients[..], &*one.setting))
+                .collect(),
             values: subject.releases().map(Releases::values),
             lines: lines.map(|place| line(place, side.version)).collect(),
         });
-        let redis: Vec<&ObjectKey> = roles.redis.iter().map(|redis| &redis.server.id.workload).collect();
+        let redis: Vec<&ObjectKey> =
+            roles.redis.iter().map(|redis| &redis.server.id.workload).collect();
         let claims = redis.iter().flat_map(|key| claims(whole, key)).collect();
-        let redis = redis.into_iter().map(ToString::to_string).chain(resources.iter().map(|resource| resource.key().to_string())).collect();
+        let redis = redis
+            .into_iter()
+            .map(ToString::to_string)
+            .chain(resources.iter().map(|resource| resource.key().to_string()))
+            .collect();
         let text = |path: &PathBuf| path.display().to_string();
-        let paths: Vec<String> = candidate.map_or(subject.paths(), |candidate| candidate.paths.as_slice()).iter().map(text).collect();
+        let paths: Vec<String> = candidate
+            .map_or(subject.paths(), |candidate| candidate.paths.as_slice())
+            .iter()
+            .map(text)
+            .collect();
         let with = candidate.map(|candidate| candidate.with.clone()).unwrap_or_default();
         let caches = roles.redis.iter().filter(|one| applications.evident_cache(one).is_some());
         Some(Self {
-            evident_caches: caches.map(|one| (one.server.id.workload.clone(), !one.server.config.saves().is_empty())).collect(),
+            evident_caches: caches
+                .map(|one| (one.server.id.workload.clone(), !one.server.config.saves().is_empty()))
+                .collect(),
             upgraded,
             rendered: rendered.clone(),
             applications: Arc::clone(&applications),
             name: candidate.and(paths.last()).unwrap_or(name).clone(),
-            needs_arguments: !with.is_empty() || candidate.is_some_and(|candidate| candidate.kind == Kind::Compose || paths.len() > 1),
+            needs_arguments: !with.is_empty()
+                || candidate
+                    .is_some_and(|candidate| candidate.kind == Kind::Compose || paths.len() > 1),
             paths,
             with,
             switches: Vec::new(),
@@ -207,14 +283,20 @@ impl State {
 
     /// The scenarios of its guarantees, without drafts.
     pub(super) fn cases(&self) -> Vec<Case> {
-        Case::of(std::slice::from_ref(&self.rendered.subject), 1, |_, scenario| self.has_guarantees && !scenario.steps.is_empty())
+        Case::of(std::slice::from_ref(&self.rendered.subject), 1, |_, scenario| {
+            self.has_guarantees && !scenario.steps.is_empty()
+        })
     }
 
     /// Whether this Redis has one pod and no peers. For any other name: whether each has.
     pub(super) fn is_single(&self, name: Option<&str>) -> bool {
         let roles = Roles::of(&self.needed);
         let is_single = |redis| unmet_need(&roles, redis, Event::Failover).is_some();
-        match roles.redis.iter().find(|redis| Some(redis.server.id.workload.to_string().as_str()) == name) {
+        match roles
+            .redis
+            .iter()
+            .find(|redis| Some(redis.server.id.workload.to_string().as_str()) == name)
+        {
             Some(named) => is_single(named),
             None => !roles.redis.is_empty() && roles.redis.iter().all(is_single),
         }
@@ -229,7 +311,9 @@ impl State {
     pub(super) fn arguments(&self) -> Vec<String> {
         let with = self.with.iter().map(|file| format!("--with={}", file.display()));
         let values = self.values.iter().map(|file| format!("--values={}", file.display()));
-        with.chain(self.switches.iter().map(|switch| format!("--set={switch}"))).chain(values).collect()
+        with.chain(self.switches.iter().map(|switch| format!("--set={switch}")))
+            .chain(values)
+            .collect()
     }
 
     /// For each Redis workload, what decides its results: without the objects that only other servers need.
@@ -240,7 +324,10 @@ impl State {
             for redis in &roles.redis {
                 let (mut own, peers) = (roles.clone(), peers(&roles, redis));
                 own.redis.retain(|other| peers.iter().any(|(peer, _)| peer.id == other.server.id));
-                let text = digest((set.relevant(&own).set.with_annotated_lives().hashes(), &self.surroundings));
+                let text = digest((
+                    set.relevant(&own).set.with_annotated_lives().hashes(),
+                    &self.surroundings,
+                ));
                 all.entry(redis.server.id.workload.to_string()).or_default().push_str(&text);
             }
         }
@@ -252,9 +339,14 @@ impl State {
 /// the pods that run.
 fn without_versions(set: &ManifestSet, applications: &Applications) -> ManifestSet {
     let strip = |object: &Object| {
-        let (mut json, client) = (object.json.clone(), Workload::of(object).filter(|_| applications.only_uses_redis(&object.key())));
-        let labels =
-            [("/metadata/labels", !["Pod", "Namespace"].contains(&object.kind())), ("/spec/template/metadata/labels", client.is_some())];
+        let (mut json, client) = (
+            object.json.clone(),
+            Workload::of(object).filter(|_| applications.only_uses_redis(&object.key())),
+        );
+        let labels = [
+            ("/metadata/labels", !["Pod", "Namespace"].contains(&object.kind())),
+            ("/spec/template/metadata/labels", client.is_some()),
+        ];
         for (at, _) in labels.into_iter().filter(|(_, is_unused)| *is_unused) {
             for name in ["app.kubernetes.io/version", "helm.sh/chart"] {
                 pointer::remove(&mut json, &pointer::join(at, name));
@@ -275,9 +367,21 @@ pub(super) fn without_tag(image: &str) -> &str {
     image.rsplit_once(':').filter(|(_, tag)| !tag.contains('/')).map_or(image, |(name, _)| name)
 }
 
-fn running(whole: &ManifestSet, needed: &ManifestSet, mut keys: BTreeSet<ObjectKey>) -> ManifestSet {
+fn running(
+    whole: &ManifestSet,
+    needed: &ManifestSet,
+    mut keys: BTreeSet<ObjectKey>,
+) -> ManifestSet {
     keys.extend(needed.objects.iter().chain(whole.of_kind("Secret")).map(Object::key));
-    ManifestSet { objects: whole.objects.iter().filter(|object| keys.contains(&object.key())).cloned().collect(), remarks: Vec::new() }
+    ManifestSet {
+        objects: whole
+            .objects
+            .iter()
+            .filter(|object| keys.contains(&object.key()))
+            .cloned()
+            .collect(),
+        remarks: Vec::new(),
+    }
 }
 
 /// The claims of a workload's pods, by the names that they have on a cluster.
@@ -285,13 +389,21 @@ pub(super) fn claims(set: &ManifestSet, key: &ObjectKey) -> Vec<String> {
     let Some(workload) = set.get(key).and_then(Workload::of) else { return Vec::new() };
     let object = workload.object;
     let mounted = object.items_at(&format!("{}/volumes", workload.pod_spec()));
-    let mounted = mounted.filter_map(|(_, volume)| volume.pointer("/persistentVolumeClaim/claimName")?.as_str().map(ToOwned::to_owned));
+    let mounted = mounted.filter_map(|(_, volume)| {
+        volume.pointer("/persistentVolumeClaim/claimName")?.as_str().map(ToOwned::to_owned)
+    });
     let templates = object.items_at("/spec/volumeClaimTemplates");
-    let templates = templates.filter_map(|(_, claim)| Some(format!("{}-{}", claim.pointer("/metadata/name")?.as_str()?, key.name)));
+    let templates = templates.filter_map(|(_, claim)| {
+        Some(format!("{}-{}", claim.pointer("/metadata/name")?.as_str()?, key.name))
+    });
     let on_host = |name: &str| {
-        let volume = set.of_kind("PersistentVolumeClaim").find(|claim| claim.name() == name)?.json["metadata"]["annotations"]
+        let volume = set.of_kind("PersistentVolumeClaim").find(|claim| claim.name() == name)?.json
+            ["metadata"]["annotations"]
             .get(compose::VOLUME)?;
         Some(volume.as_str()?.to_owned())
     };
-    mounted.chain(templates).map(|name| on_host(&name).unwrap_or_else(|| format!("claim {}/{name}", key.namespace))).collect()
+    mounted
+        .chain(templates)
+        .map(|name| on_host(&name).unwrap_or_else(|| format!("claim {}/{name}", key.namespace)))
+        .collect()
 }

@@ -28,25 +28,45 @@ impl Uses {
         )
     }
 
-    fn of_versions(sets: [&ManifestSet; 2], [old, new]: &[Config; 2], evident_caches: &[ObjectKey]) -> Self {
-        let [before, after] = sets.map(|set| Roles::of(set).redis.into_iter().map(|redis| redis.server.id.workload).collect::<Vec<_>>());
+    fn of_versions(
+        sets: [&ManifestSet; 2],
+        [old, new]: &[Config; 2],
+        evident_caches: &[ObjectKey],
+    ) -> Self {
+        let [before, after] = sets.map(|set| {
+            Roles::of(set)
+                .redis
+                .into_iter()
+                .map(|redis| redis.server.id.workload)
+                .collect::<Vec<_>>()
+        });
         let (mut uses, mut config) = (Self::default(), old.clone());
         for (index, key) in after.iter().enumerate() {
             let was = sets[0].counterpart(sets[1], index).map(|index| &before[index]);
             let (of_base, of_change) = (old.stated_use(was.unwrap_or(key)), new.stated_use(key));
             // Without a stated use, every loss counts, but for that of an evident cache.
-            let judged = if was.is_none() { of_change } else { of_base.or(of_change.filter(|kind| *kind != Use::Cache)) };
+            let judged = if was.is_none() {
+                of_change
+            } else {
+                of_base.or(of_change.filter(|kind| *kind != Use::Cache))
+            };
             let judged = judged.or(evident_caches.contains(key).then_some(Use::Cache));
             was.into_iter().chain([key]).for_each(|key| config.restate_use(key, judged));
             uses.caches.extend(was.filter(|_| judged == Some(Use::Cache)).cloned());
             if was.is_some() && of_base != of_change {
-                let [from, to] = [of_base, of_change].map(|kind| kind.map_or("unstated".into(), |kind| kind.to_string()));
-                let judged = judged.map_or("a Redis that must keep its data".into(), |kind| format!("a {kind}"));
+                let [from, to] = [of_base, of_change]
+                    .map(|kind| kind.map_or("unstated".into(), |kind| kind.to_string()));
+                let judged = judged
+                    .map_or("a Redis that must keep its data".into(), |kind| format!("a {kind}"));
                 uses.restated.push(format!("the use of {key} changes from {from} to {to}; this change is judged for {judged}"));
             }
         }
-        uses.are_all_caches = !after.is_empty() && before.iter().chain(&after).all(|key| config.stated_use(key) == Some(Use::Cache));
-        Self { stated: Some(config.uses).filter(|stated| *stated != old.uses || *stated != new.uses), ..uses }
+        uses.are_all_caches = !after.is_empty()
+            && before.iter().chain(&after).all(|key| config.stated_use(key) == Some(Use::Cache));
+        Self {
+            stated: Some(config.uses).filter(|stated| *stated != old.uses || *stated != new.uses),
+            ..uses
+        }
     }
 }
 
@@ -63,7 +83,12 @@ mod tests {
     #[case::first_stated_as_a_store(["", "a: store"], "a", Some(Use::Store), true)]
     #[case::renamed(["a: cache", "b: cache"], "b", Some(Use::Cache), false)]
     #[case::renamed_to_a_cache(["b: cache", "b: cache"], "b", None, true)]
-    fn both_versions_have_one_use(#[case] stated: [&str; 2], #[case] name: &str, #[case] judged: Option<Use>, #[case] is_reported: bool) {
+    fn both_versions_have_one_use(
+        #[case] stated: [&str; 2],
+        #[case] name: &str,
+        #[case] judged: Option<Use>,
+        #[case] is_reported: bool,
+    ) {
         let sets = ["a", name].map(|name| {
             let pod =
                 format!("apiVersion: v1\nkind: Pod\nmetadata: {{name: {name}}}\nspec: {{containers: [{{name: redis, image: redis}}]}}");
@@ -76,7 +101,8 @@ mod tests {
         });
         let uses = Uses::of_versions(sets.each_ref(), &configs, &[]);
         for (set, config) in sets.iter().zip(configs) {
-            let config = Config { uses: uses.stated.clone().unwrap_or(config.uses), ..Config::default() };
+            let config =
+                Config { uses: uses.stated.clone().unwrap_or(config.uses), ..Config::default() };
             assert_eq!(config.stated_use(&set.objects[0].key()), judged);
         }
         assert_eq!(!uses.restated.is_empty(), is_reported);

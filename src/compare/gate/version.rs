@@ -49,7 +49,9 @@ impl Version {
         trust: &Trust,
     ) -> Result<Self, VersionError> {
         // Compose names a project after its folder, without these signs. So both copies give the name that the repository gives.
-        let name = compose::project_name(&repository.top.file_name().unwrap_or_default().to_string_lossy());
+        let name = compose::project_name(
+            &repository.top.file_name().unwrap_or_default().to_string_lossy(),
+        );
         let tops = ["~", "+"].map(|sign| scratch.join(format!("{name}{sign}")));
         let [top, other, top_of_base] = [side, 1 - side, 0].map(|side| tops[side].clone());
         let left_out = repository.write(id, &top)?;
@@ -105,7 +107,11 @@ impl Version {
 
     /// A path as an argument of `verify`. A folder may have the name of a system.
     pub(super) fn as_path(&self, name: &str) -> String {
-        if self.folder.join(name).exists() && !name.contains('/') { format!("./{name}") } else { name.to_owned() }
+        if self.folder.join(name).exists() && !name.contains('/') {
+            format!("./{name}")
+        } else {
+            name.to_owned()
+        }
     }
 
     /// The same problem with the text of [`Self::describe`].
@@ -116,6 +122,8 @@ impl Version {
     /// An error as a reader knows the files.
     pub(super) fn describe(&self, problem: &Problem) -> String {
         let text = format!("{:#}", problem.error);
-        [&self.folder, &self.top].iter().fold(text, |text, folder| text.replace(&format!("{}/", folder.display()), ""))
+        [&self.folder, &self.top]
+            .iter()
+            .fold(text, |text, folder| text.replace(&format!("{}/", folder.display()), ""))
     }
 }

@@ -21,7 +21,9 @@ pub struct Changes {
 }
 
 impl From<Engine> for Changes {
-    fn from(Engine { changes, remarks, undecided, findings, error, of_compose, .. }: Engine) -> Self {
+    fn from(
+        Engine { changes, remarks, undecided, findings, error, of_compose, .. }: Engine,
+    ) -> Self {
         Self { changes, remarks, undecided, findings, error, of_compose }
     }
 }

@@ -86,7 +86,15 @@ impl Guarantee<'_> {
     pub fn is_absent(&self) -> bool {
         let scenarios: Vec<_> = self.scenarios.iter().map(|scenario| scenario.engine()).collect();
         let Self { system, feature, promise, standing, .. } = *self;
-        engine::Guarantee { system, feature, id: self.id.clone(), promise, standing, scenarios: scenarios.iter().collect() }.is_absent()
+        engine::Guarantee {
+            system,
+            feature,
+            id: self.id.clone(),
+            promise,
+            standing,
+            scenarios: scenarios.iter().collect(),
+        }
+        .is_absent()
     }
 }
 
@@ -108,7 +116,12 @@ impl From<engine::Verdict> for Verdict {
 
 impl From<Verdict> for engine::Verdict {
     fn from(Verdict { scenarios, remarks, interrupted }: Verdict) -> Self {
-        Self { scenarios: scenarios.into_iter().map(Into::into).collect(), remarks, interrupted, ..Self::default() }
+        Self {
+            scenarios: scenarios.into_iter().map(Into::into).collect(),
+            remarks,
+            interrupted,
+            ..Self::default()
+        }
     }
 }
 
@@ -121,10 +134,20 @@ impl Verdict {
     #[must_use]
     pub fn guarantees(&self) -> Vec<Guarantee<'_>> {
         let borrowed = |guarantee: engine::Guarantee<'_>| {
-            let scenarios = self.scenarios.iter().filter(|it| guarantee.is_about(&it.system, &it.feature, &it.guarantee));
+            let scenarios = self
+                .scenarios
+                .iter()
+                .filter(|it| guarantee.is_about(&it.system, &it.feature, &it.guarantee));
             let scenarios: Vec<_> = scenarios.collect();
             let ScenarioResult { system, feature, promise, .. } = *scenarios.first()?;
-            Some(Guarantee { system, feature, id: guarantee.id, promise, standing: guarantee.standing, scenarios })
+            Some(Guarantee {
+                system,
+                feature,
+                id: guarantee.id,
+                promise,
+                standing: guarantee.standing,
+                scenarios,
+            })
         };
         self.engine().guarantees().into_iter().filter_map(borrowed).collect()
     }
@@ -144,7 +167,9 @@ impl Verdict {
     /// Each Redis whose survival was tried, in the order of the run.
     #[must_use]
     pub fn survivals(&self) -> Vec<survival::Survivals<'_>> {
-        self.engine().survivals_in(self.scenarios.iter().map(|scenario| (&scenario.system, scenario.survival.as_deref())))
+        self.engine().survivals_in(
+            self.scenarios.iter().map(|scenario| (&scenario.system, scenario.survival.as_deref())),
+        )
     }
 
     /// The most scenarios that ran beside one while its outage was measured.
@@ -162,6 +187,7 @@ impl Verdict {
     /// The exit code that these events ask for: a loss fails, and so does an event that was not tried.
     #[must_use]
     pub fn exit_with(&self, strict: bool, required: &[survival::Event]) -> Ending {
-        self.engine().exit_with(strict, &required.iter().map(|&event| event.into()).collect::<Vec<_>>())
+        self.engine()
+            .exit_with(strict, &required.iter().map(|&event| event.into()).collect::<Vec<_>>())
     }
 }

@@ -87,6 +87,7 @@ impl FromStr for Event {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        Self::of(text.parse()?).ok_or_else(|| format!("this type has no variant for the event {text}"))
+        Self::of(text.parse()?)
+            .ok_or_else(|| format!("this type has no variant for the event {text}"))
     }
 }

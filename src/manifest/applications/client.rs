@@ -41,7 +41,8 @@ impl<'c> Client<'c> {
         let mut settings = settings::of(set, container);
         if settings.iter().any(Setting::is_bundled) {
             let image = container.image();
-            let is_no_client = !container.workload.object.is_built() && NO_CLIENTS.split(' ').any(|name| name == image.base());
+            let is_no_client = !container.workload.object.is_built()
+                && NO_CLIENTS.split(' ').any(|name| name == image.base());
             settings.retain(|setting| !is_no_client || !setting.is_bundled());
         }
         Self { container, settings, has_hidden_settings: has_hidden_settings(set, container) }
@@ -51,7 +52,9 @@ impl<'c> Client<'c> {
     pub(super) fn has_own_files(&self) -> bool {
         self.container.workload.object.is_built()
             || volumes(self.container).any(|volume| {
-                ["configMap", "secret", "projected", "hostPath"].iter().any(|kind| volume.get(kind).is_some())
+                ["configMap", "secret", "projected", "hostPath"]
+                    .iter()
+                    .any(|kind| volume.get(kind).is_some())
                     || json::text(volume, "/persistentVolumeClaim/claimName").starts_with("folder-")
             })
     }
@@ -59,23 +62,34 @@ impl<'c> Client<'c> {
     /// Whether a setting of any name may give it this port.
     pub(super) fn may_know_port(&self, port: u16) -> bool {
         let port = port.to_string();
-        let may_be_it = |setting: &Setting| setting.known().map_or_else(|| setting.has_word(&["port"]), |value| value.trim() == port);
+        let may_be_it = |setting: &Setting| {
+            setting
+                .known()
+                .map_or_else(|| setting.has_word(&["port"]), |value| value.trim() == port)
+        };
         self.has_hidden_settings || self.settings.iter().any(may_be_it)
     }
 }
 
 fn volumes<'c>(container: &'c Container<'c>) -> impl Iterator<Item = &'c serde_json::Value> {
-    container.items("volumeMounts").filter_map(|(_, mount)| Some(container.workload.volume(json::text(mount, "/name"))?.1))
+    container
+        .items("volumeMounts")
+        .filter_map(|(_, mount)| Some(container.workload.volume(json::text(mount, "/name"))?.1))
 }
 
 /// Whether a container gets variables or secret files that no file holds.
 pub(super) fn has_hidden_settings(set: &Index<'_>, container: &Container<'_>) -> bool {
     let object = container.workload.object;
-    let is_missing = |kind, name: &str| !name.is_empty() && set.named(kind, object.namespace(), name).is_none();
-    let annotations = json::map(&object.json, &format!("{}/metadata/annotations", container.workload.template));
+    let is_missing =
+        |kind, name: &str| !name.is_empty() && set.named(kind, object.namespace(), name).is_none();
+    let annotations =
+        json::map(&object.json, &format!("{}/metadata/annotations", container.workload.template));
     container.items("envFrom").any(|(_, from)| {
-        is_missing("Secret", json::text(from, "/secretRef/name")) || is_missing("ConfigMap", json::text(from, "/configMapRef/name"))
-    }) || volumes(container).any(|volume| is_missing("Secret", json::text(volume, "/secret/secretName")) || volume.get("csi").is_some())
-        || annotations.keys().any(|name| name.contains("vault"))
+        is_missing("Secret", json::text(from, "/secretRef/name"))
+            || is_missing("ConfigMap", json::text(from, "/configMapRef/name"))
+    }) || volumes(container).any(|volume| {
+        is_missing("Secret", json::text(volume, "/secret/secretName"))
+            || volume.get("csi").is_some()
+    }) || annotations.keys().any(|name| name.contains("vault"))
         || object.lacks_env_file()
 }

@@ -45,13 +45,24 @@ impl Sources {
             Some(FaultKind::Login) => vec![&self.user, &self.password],
             Some(FaultKind::UserLost) => vec![&self.user],
             Some(FaultKind::Database) => vec![&self.database],
-            Some(FaultKind::SwitchedOff | FaultKind::Url | FaultKind::Host | FaultKind::Blocked | FaultKind::Replica) | None => Vec::new(),
+            Some(
+                FaultKind::SwitchedOff
+                | FaultKind::Url
+                | FaultKind::Host
+                | FaultKind::Blocked
+                | FaultKind::Replica,
+            )
+            | None => Vec::new(),
         };
         [&self.host].into_iter().chain(own)
     }
 
     /// Whether the files alone show that the connection fails from the start.
     pub(crate) fn prove(&self, fault: &Fault) -> bool {
-        !fault.kind.needs_event() && self.of(Some(fault.kind)).chain([&fault.source]).all(|source| *source <= Source::Written)
+        !fault.kind.needs_event()
+            && self
+                .of(Some(fault.kind))
+                .chain([&fault.source])
+                .all(|source| *source <= Source::Written)
     }
 }

@@ -77,7 +77,9 @@ pub(crate) struct Applications {
 /// The passwords are not shown.
 impl fmt::Debug for Applications {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Applications").field("connections", &self.connections).finish_non_exhaustive()
+        f.debug_struct("Applications")
+            .field("connections", &self.connections)
+            .finish_non_exhaustive()
     }
 }
 
@@ -113,12 +115,16 @@ impl Usage {
 
     /// Whether the user or a setting of a client says that it is a cache, which grows until it is full.
     pub(crate) fn is_written_cache(&self) -> bool {
-        self.purpose.as_ref().is_some_and(|purpose| purpose.kind == Use::Cache && purpose.is_written())
+        self.purpose
+            .as_ref()
+            .is_some_and(|purpose| purpose.kind == Use::Cache && purpose.is_written())
     }
 
     /// Whether a client or the user shows that its data must be kept.
     pub(crate) fn needs_data(&self) -> bool {
-        self.purpose.as_ref().is_some_and(|purpose| purpose.kind != Use::Cache && purpose.origin != Origin::Settings)
+        self.purpose
+            .as_ref()
+            .is_some_and(|purpose| purpose.kind != Use::Cache && purpose.origin != Origin::Settings)
     }
 }
 
@@ -133,9 +139,12 @@ impl Applications {
         let Some(first) = roles.redis.first() else { return applications };
         let proxies = roles.proxies(set);
         let network = Network::of(set, roles, &proxies);
-        let parts = roles.servers().map(|server| &server.id).chain(proxies.iter().map(|proxy| &proxy.id));
-        let parts: HashSet<_> =
-            parts.chain(roles.exporters.iter().map(|exporter| &exporter.id)).map(|id| (&id.workload, &id.pointer)).collect();
+        let parts =
+            roles.servers().map(|server| &server.id).chain(proxies.iter().map(|proxy| &proxy.id));
+        let parts: HashSet<_> = parts
+            .chain(roles.exporters.iter().map(|exporter| &exporter.id))
+            .map(|id| (&id.workload, &id.pointer))
+            .collect();
         let (mut all, mut doubtful) = (Vec::new(), Vec::new());
         for workload in set.all.workloads() {
             let key = workload.object.key();
@@ -147,7 +156,9 @@ impl Applications {
                     continue;
                 }
                 let client = Client::of(set, &container);
-                if client.settings.iter().any(Setting::is_bundled) && client.evidence(&network) == Evidence::Nothing {
+                if client.settings.iter().any(Setting::is_bundled)
+                    && client.evidence(&network) == Evidence::Nothing
+                {
                     doubtful.push(container.clone());
                 } else {
                     all.extend(applications.read(&network, &client));
@@ -156,10 +167,15 @@ impl Applications {
             applications.users.extend(is_user.then_some(key));
         }
         // Reports name the first client.
-        all.extend(doubtful.iter().flat_map(|container| applications.read(&network, &Client::of(set, container))));
+        all.extend(
+            doubtful
+                .iter()
+                .flat_map(|container| applications.read(&network, &Client::of(set, container))),
+        );
         compare_bundles(&mut all);
         compare_clients(&network, &mut all);
-        applications.clients = all.iter().filter(|one| !one.is_external).map(|one| one.workload.clone()).collect();
+        applications.clients =
+            all.iter().filter(|one| !one.is_external).map(|one| one.workload.clone()).collect();
         let mut known = BTreeMap::new();
         for mut connection in all {
             if connection.redis.is_empty() {
@@ -168,12 +184,18 @@ impl Applications {
             }
             applications.add(set, connection, &mut known);
         }
-        applications.for_development =
-            set.all.objects.iter().filter_map(|object| object.development().map(|kind| (object.key(), kind))).collect();
+        applications.for_development = set
+            .all
+            .objects
+            .iter()
+            .filter_map(|object| object.development().map(|kind| (object.key(), kind)))
+            .collect();
         applications.unknown_policies = policies::enforced_in_part(set, roles);
         applications.undecided_links = policies::undecided_links(set, roles);
         let claims = restore::by_claim(set);
-        let restores = roles.redis.iter().filter_map(|redis| Some((redis.server.id.workload.clone(), restore::find(set, redis, &claims)?)));
+        let restores = roles.redis.iter().filter_map(|redis| {
+            Some((redis.server.id.workload.clone(), restore::find(set, redis, &claims)?))
+        });
         Self { restores: restores.collect(), names: Names::of(set.all), ..applications }
     }
 
@@ -181,49 +203,97 @@ impl Applications {
     pub(crate) fn without_redis(set: &Index<'_>) -> Self {
         let (roles, mut applications) = (Roles::default(), Self::default());
         let network = Network::of(set, &roles, &[]);
-        let containers = set.all.workloads().flat_map(|workload| workload.containers()).filter(|container| !container.init);
-        let connections = containers.flat_map(|container| applications.read(&network, &Client::of(set, &container))).collect();
+        let containers = set
+            .all
+            .workloads()
+            .flat_map(|workload| workload.containers())
+            .filter(|container| !container.init);
+        let connections = containers
+            .flat_map(|container| applications.read(&network, &Client::of(set, &container)))
+            .collect();
         Self { connections, ..applications }
     }
 
     /// The connections of one container.
     fn read(&mut self, network: &Network<'_>, client: &Client<'_>) -> Vec<Connection> {
-        let (container, workload, settings) = (client.container, &client.container.workload, &client.settings);
-        let (off, configured): (Vec<_>, Vec<_>) = configured::all(settings).into_iter().partition(|one| one.switched_off_by.is_some());
-        let mut found: Vec<_> = configured.iter().filter_map(|one| Some((one, Connection::of(network, client, one)?))).collect();
-        let working: Vec<_> = found.iter().filter(|(_, connection)| connection.fault.is_none()).map(|(one, _)| one.stem).collect();
+        let (container, workload, settings) =
+            (client.container, &client.container.workload, &client.settings);
+        let (off, configured): (Vec<_>, Vec<_>) =
+            configured::all(settings).into_iter().partition(|one| one.switched_off_by.is_some());
+        let mut found: Vec<_> = configured
+            .iter()
+            .filter_map(|one| Some((one, Connection::of(network, client, one)?)))
+            .collect();
+        let working: Vec<_> = found
+            .iter()
+            .filter(|(_, connection)| connection.fault.is_none())
+            .map(|(one, _)| one.stem)
+            .collect();
         let has_variable = found.iter().any(|(one, _)| !one.setting.is_in_file);
         // A file may have defaults that a variable overrides, and settings for other environments.
-        found.retain(|(one, connection)| !one.setting.is_in_file || connection.fault.is_none() || !has_variable && working.is_empty());
-        let writers =
-            found.iter().filter_map(|(_, connection)| Some((&connection.redis, connection.dial.as_ref().filter(|dial| dial.writes)?)));
-        let writers: BTreeSet<_> = writers.map(|(redis, dial)| (redis.clone(), dial.hosts.clone())).collect();
-        let mut connections = Vec::from_iter(off.iter().find_map(|one| Connection::switched_off(network, client, one)));
+        found.retain(|(one, connection)| {
+            !one.setting.is_in_file
+                || connection.fault.is_none()
+                || !has_variable && working.is_empty()
+        });
+        let writers = found.iter().filter_map(|(_, connection)| {
+            Some((&connection.redis, connection.dial.as_ref().filter(|dial| dial.writes)?))
+        });
+        let writers: BTreeSet<_> =
+            writers.map(|(redis, dial)| (redis.clone(), dial.hosts.clone())).collect();
+        let mut connections = Vec::from_iter(
+            off.iter().find_map(|one| Connection::switched_off(network, client, one)),
+        );
         for (one, mut connection) in found {
-            let beside = [one.password, one.sentinel_password].into_iter().flatten().filter_map(|setting| setting.value.as_ref());
-            self.passwords.extend(beside.chain(&one.address.password).filter(|password| !password.starts_with('$')).cloned());
-            if workload.object.lacks_part_of(&one.setting.name) && connection.fault.take().is_some() {
-                (connection.dial, connection.unknown) = (None, Some("a variable in its value is not set".into()));
+            let beside = [one.password, one.sentinel_password]
+                .into_iter()
+                .flatten()
+                .filter_map(|setting| setting.value.as_ref());
+            self.passwords.extend(
+                beside
+                    .chain(&one.address.password)
+                    .filter(|password| !password.starts_with('$'))
+                    .cloned(),
+            );
+            if workload.object.lacks_part_of(&one.setting.name) && connection.fault.take().is_some()
+            {
+                (connection.dial, connection.unknown) =
+                    (None, Some("a variable in its value is not set".into()));
             }
             // With two addresses of one Redis, either may be for reading.
-            if writers.iter().filter(|(redis, _)| redis.iter().any(|key| connection.redis.contains(key))).count() > 1 {
+            if writers
+                .iter()
+                .filter(|(redis, _)| redis.iter().any(|key| connection.redis.contains(key)))
+                .count()
+                > 1
+            {
                 connection.dial.iter_mut().for_each(|dial| dial.writes = false);
                 connection.fault.take_if(|fault| fault.kind == FaultKind::Replica);
             }
-            if connection.fault.is_some() && (working.contains(&one.stem) || one.setting.is_in_file && client.has_hidden_settings) {
+            if connection.fault.is_some()
+                && (working.contains(&one.stem)
+                    || one.setting.is_in_file && client.has_hidden_settings)
+            {
                 connection.sources.host = Source::inferred("no other setting overrides this one");
             }
             if !container.image().is_official() {
                 let hints = client.uses(network, one, &configured);
                 if !hints.is_empty() || !one.only_mentions_a_cache() {
-                    connection.redis.iter().for_each(|redis| self.hints.entry(redis.clone()).or_default().push(hints.clone()));
+                    connection.redis.iter().for_each(|redis| {
+                        self.hints.entry(redis.clone()).or_default().push(hints.clone())
+                    });
                 }
             }
             connections.push(connection);
         }
-        for setting in settings.iter().filter(|setting| setting.value.is_none() && configured::names_a_redis(setting)) {
-            connections
-                .push(Connection { unknown: Some("no file holds its value".into()), ..Connection::new(workload, setting, String::new()) });
+        for setting in settings
+            .iter()
+            .filter(|setting| setting.value.is_none() && configured::names_a_redis(setting))
+        {
+            connections.push(Connection {
+                unknown: Some("no file holds its value".into()),
+                ..Connection::new(workload, setting, String::new())
+            });
         }
         if connections.iter().all(|connection| connection.address.is_empty())
             && let Some((redis, purpose)) = client.implied_queue(network)
@@ -262,14 +332,26 @@ impl Applications {
         }
         for redis in redis {
             self.by_redis.entry(redis.clone()).or_default().push(index);
-            let (Some(dial), known) = (dial, self.surroundings.entry(redis.clone()).or_default()) else { continue };
+            let (Some(dial), known) = (dial, self.surroundings.entry(redis.clone()).or_default())
+            else {
+                continue;
+            };
             let namespace = dial.pod.as_ref().map(|(namespace, _)| namespace.as_str());
-            let policies = namespace.into_iter().flat_map(|namespace| set.of_kind("NetworkPolicy", namespace)).copied();
-            for object in policies.chain(set.get(&dial.service)).chain(namespace.and_then(|name| set.named("Namespace", "", name))) {
+            let policies = namespace
+                .into_iter()
+                .flat_map(|namespace| set.of_kind("NetworkPolicy", namespace))
+                .copied();
+            for object in policies
+                .chain(set.get(&dial.service))
+                .chain(namespace.and_then(|name| set.named("Namespace", "", name)))
+            {
                 known.entry(object.key()).or_insert_with(|| object.clone());
             }
             if let Some(name) = namespace.filter(|name| *name != dial.server.namespace) {
-                let made = Object::made(json!({ "apiVersion": "v1", "kind": "Namespace", "metadata": { "name": name } }), Place::default());
+                let made = Object::made(
+                    json!({ "apiVersion": "v1", "kind": "Namespace", "metadata": { "name": name } }),
+                    Place::default(),
+                );
                 known.entry(made.key()).or_insert(made);
             }
         }
@@ -282,7 +364,9 @@ impl Applications {
         let hints = self.hints.get(key).map_or(&[][..], Vec::as_slice);
         let purpose = match (stated, self.evident_cache(redis)) {
             // `gate` states this use too, so the config file may not be the evidence.
-            (Some(Use::Cache), Some(evident)) => Some(Purpose { origin: Origin::Stated, ..evident.clone() }),
+            (Some(Use::Cache), Some(evident)) => {
+                Some(Purpose { origin: Origin::Stated, ..evident.clone() })
+            }
             _ => stated.map(Purpose::stated).or_else(|| uses::infer(hints, redis)),
         };
         let is_written = purpose.as_ref().is_some_and(Purpose::is_written);
@@ -292,7 +376,13 @@ impl Applications {
                 .get(key)
                 .copied()
                 .filter(|kind| hides_findings && kind.outweighs(stated.is_some(), is_written)),
-            connections: self.by_redis.get(key).into_iter().flatten().map(|index| self.connections[*index].clone()).collect(),
+            connections: self
+                .by_redis
+                .get(key)
+                .into_iter()
+                .flatten()
+                .map(|index| self.connections[*index].clone())
+                .collect(),
             purpose,
             cache: hints.iter().flatten().find(|purpose| purpose.kind == Use::Cache).cloned(),
             restore: self.restores.get(key).cloned(),
@@ -319,17 +409,29 @@ impl Applications {
     pub(crate) fn unrelated(&self, set: &ManifestSet, roles: &Roles) -> Option<String> {
         roles.servers().next()?;
         let index = Index::of(set);
-        let related: HashSet<ObjectKey> = index.relevant_with(roles, self.clients.iter()).map(Object::key).collect();
-        left_alone(set.objects.iter().filter(|object| !related.contains(&object.key())).map(Object::kind))
+        let related: HashSet<ObjectKey> =
+            index.relevant_with(roles, self.clients.iter()).map(Object::key).collect();
+        left_alone(
+            set.objects.iter().filter(|object| !related.contains(&object.key())).map(Object::kind),
+        )
     }
 
     /// One workload for each connection to this Redis, with the objects that decide whether it works.
     pub(crate) fn clients_of<'a>(&'a self, set: &'a Index<'a>, redis: &Redis) -> Vec<&'a Object> {
         let key = &redis.server.id.workload;
-        let clients = self.by_redis.get(key).into_iter().flatten().filter_map(|index| set.get(&self.connections[*index].workload));
+        let clients = self
+            .by_redis
+            .get(key)
+            .into_iter()
+            .flatten()
+            .filter_map(|index| set.get(&self.connections[*index].workload));
         // The Service of a Compose service has its networks.
-        let with_services = clients.filter_map(Workload::of).flat_map(|client| set.selectors("Service", &client).chain([client.object]));
-        with_services.chain(self.surroundings.get(key).into_iter().flat_map(BTreeMap::values)).collect()
+        let with_services = clients
+            .filter_map(Workload::of)
+            .flat_map(|client| set.selectors("Service", &client).chain([client.object]));
+        with_services
+            .chain(self.surroundings.get(key).into_iter().flat_map(BTreeMap::values))
+            .collect()
     }
 
     /// Takes out the workloads that only use Redis.
@@ -341,8 +443,10 @@ impl Applications {
     pub(crate) fn add_surroundings(&self, redis: &Redis, objects: &mut Vec<Object>) {
         let present: HashSet<ObjectKey> = objects.iter().map(Object::key).collect();
         let all = self.surroundings.get(&redis.server.id.workload).into_iter().flatten();
-        let missing = all.filter(|(key, _)| !present.contains(key)).map(|(_, object)| object.clone());
-        let (namespaces, others): (Vec<_>, Vec<_>) = missing.partition(|object| object.kind() == "Namespace");
+        let missing =
+            all.filter(|(key, _)| !present.contains(key)).map(|(_, object)| object.clone());
+        let (namespaces, others): (Vec<_>, Vec<_>) =
+            missing.partition(|object| object.kind() == "Namespace");
         objects.splice(..0, namespaces);
         objects.extend(others);
     }
@@ -356,17 +460,38 @@ impl Applications {
         let connections: Vec<_> = self
             .connections
             .iter()
-            .map(|one| (&one.address, &one.dial, one.fault.as_ref().map(|fault| fault.kind), one.plugin_policy.is_some()))
+            .map(|one| {
+                (
+                    &one.address,
+                    &one.dial,
+                    one.fault.as_ref().map(|fault| fault.kind),
+                    one.plugin_policy.is_some(),
+                )
+            })
             .collect();
-        let uses: BTreeSet<_> =
-            self.hints.iter().flat_map(|(redis, hints)| hints.iter().flatten().map(move |hint| (redis, hint.kind.to_string()))).collect();
-        let restores: BTreeSet<_> = self.restores.iter().map(|(redis, restore)| (redis, &restore.file, restore.converts)).collect();
-        let hash = BuildHasherDefault::<DefaultHasher>::default().hash_one((connections, uses, restores));
+        let uses: BTreeSet<_> = self
+            .hints
+            .iter()
+            .flat_map(|(redis, hints)| {
+                hints.iter().flatten().map(move |hint| (redis, hint.kind.to_string()))
+            })
+            .collect();
+        let restores: BTreeSet<_> = self
+            .restores
+            .iter()
+            .map(|(redis, restore)| (redis, &restore.file, restore.converts))
+            .collect();
+        let hash =
+            BuildHasherDefault::<DefaultHasher>::default().hash_one((connections, uses, restores));
         format!(
             "{:x}",
             Sha256::digest(format!(
                 "{hash}{:?}",
-                self.surroundings.values().flat_map(BTreeMap::values).map(Object::hash).collect::<Vec<_>>()
+                self.surroundings
+                    .values()
+                    .flat_map(BTreeMap::values)
+                    .map(Object::hash)
+                    .collect::<Vec<_>>()
             ))
         )
     }
@@ -374,8 +499,16 @@ impl Applications {
 
 /// Whether a container has the tools to configure Redis or to label its pods, or may be a server itself.
 fn may_set_redis_up(set: &Index<'_>, container: &Container<'_>) -> bool {
-    let mut text = format!("{}{}{}", container.json["image"], container.json["command"], container.json["args"]);
-    text.extend(set.mounted_files(container).into_iter().map(|file| file.content).filter(|content| content.starts_with("#!")));
+    let mut text = format!(
+        "{}{}{}",
+        container.json["image"], container.json["command"], container.json["args"]
+    );
+    text.extend(
+        set.mounted_files(container)
+            .into_iter()
+            .map(|file| file.content)
+            .filter(|content| content.starts_with("#!")),
+    );
     container.image().family().is_some()
         || products::mentions_redis_with(&text, "-cli")
         || ["kubectl", "operator"].iter().any(|word| text.contains(word))
@@ -413,7 +546,9 @@ fn compare_bundles(all: &mut [Connection]) {
         bundles.map(|bundle| (bundle.clone(), one.setting.clone())).collect::<Vec<_>>()
     };
     let mut sharers = HashMap::<_, Sharers>::new();
-    for (one, Bundled { program, evidence, .. }) in all.iter().filter_map(|one| Some((one, one.bundled.as_ref()?))) {
+    for (one, Bundled { program, evidence, .. }) in
+        all.iter().filter_map(|one| Some((one, one.bundled.as_ref()?)))
+    {
         for key in keys(one) {
             let Sharers { all, working, evident } = sharers.entry(key).or_default();
             all.insert(program.clone());
@@ -423,13 +558,21 @@ fn compare_bundles(all: &mut [Connection]) {
     }
     for one in all {
         let groups: Vec<&Sharers> = keys(one).iter().filter_map(|key| sharers.get(key)).collect();
-        let Some(Bundled { program, .. }) = one.bundled.as_ref().filter(|bundled| bundled.evidence < Evidence::Written) else { continue };
-        let is_doubtful = groups.iter().any(|group| group.all.len() > 1) && groups.iter().all(|group| !group.evident.contains(program));
+        let Some(Bundled { program, .. }) =
+            one.bundled.as_ref().filter(|bundled| bundled.evidence < Evidence::Written)
+        else {
+            continue;
+        };
+        let is_doubtful = groups.iter().any(|group| group.all.len() > 1)
+            && groups.iter().all(|group| !group.evident.contains(program));
         let mut meant = groups.iter().flat_map(|group| [&group.working, &group.evident]);
-        let is_for_another = meant.clone().any(|programs| !programs.is_empty()) && meant.all(|programs| !programs.contains(program));
+        let is_for_another = meant.clone().any(|programs| !programs.is_empty())
+            && meant.all(|programs| !programs.contains(program));
         one.is_assumed = one.fault.is_some() && is_for_another;
         one.doubtful.extend(one.clients.iter().filter(|_| is_doubtful).cloned());
-        if one.is_assumed || one.fault.is_some() && groups.iter().any(|group| !group.working.is_empty()) {
+        if one.is_assumed
+            || one.fault.is_some() && groups.iter().any(|group| !group.working.is_empty())
+        {
             one.sources.host = Source::inferred(USES_SHARED_SETTING);
         }
     }
@@ -437,10 +580,15 @@ fn compare_bundles(all: &mut [Connection]) {
 
 /// Weighs the facts of each connection by what the other clients do.
 fn compare_clients(network: &Network<'_>, all: &mut Vec<Connection>) {
-    let reached: HashSet<ObjectKey> = all.iter().filter(|one| one.dial.is_some()).flat_map(|one| one.redis.clone()).collect();
-    all.retain(|one| !one.has_fault(FaultKind::SwitchedOff) || one.redis.iter().all(|redis| !reached.contains(redis)));
+    let reached: HashSet<ObjectKey> =
+        all.iter().filter(|one| one.dial.is_some()).flat_map(|one| one.redis.clone()).collect();
+    all.retain(|one| {
+        !one.has_fault(FaultKind::SwitchedOff)
+            || one.redis.iter().all(|redis| !reached.contains(redis))
+    });
     let shared = |one: &Connection| (one.setting.clone(), one.place.clone());
-    let working: HashSet<_> = all.iter().filter(|one| one.dial.is_some() && one.fault.is_none()).map(shared).collect();
+    let working: HashSet<_> =
+        all.iter().filter(|one| one.dial.is_some() && one.fault.is_none()).map(shared).collect();
     for connection in all.iter_mut() {
         if connection.fault.is_some() && working.contains(&shared(connection)) {
             connection.sources.host = Source::inferred(USES_SHARED_SETTING);
@@ -460,15 +608,22 @@ fn compare_clients(network: &Network<'_>, all: &mut Vec<Connection>) {
                         )
                         .is_some()
             };
-            let meant =
-                unused.find(|redis| is_named(redis) && (!redis.replicates || redis.server.replicas > Some(1) && reached.is_empty()));
-            if let Some(fault) =
-                connection.fault.as_mut().filter(|fault| meant.is_some() && fault.source == Source::inferred(NOT_ELSEWHERE))
+            let meant = unused.find(|redis| {
+                is_named(redis)
+                    && (!redis.replicates || redis.server.replicas > Some(1) && reached.is_empty())
+            });
+            if let Some(fault) = connection
+                .fault
+                .as_mut()
+                .filter(|fault| meant.is_some() && fault.source == Source::inferred(NOT_ELSEWHERE))
             {
                 fault.source = Source::Written;
             }
-            connection.redis =
-                meant.map(|redis| redis.server.id.workload.clone()).or(connection.redis.first().cloned()).into_iter().collect();
+            connection.redis = meant
+                .map(|redis| redis.server.id.workload.clone())
+                .or(connection.redis.first().cloned())
+                .into_iter()
+                .collect();
         }
     }
 }

@@ -21,13 +21,18 @@ fn workload(name: &str, namespace: &str, container: &str) -> String {
 /// `variables` are pairs such as `A=b`, separated by spaces. The value `?` comes from a Secret that is in no file.
 fn application(name: &str, namespace: &str, variables: &str) -> String {
     let variable = |pair: &str| match pair.split_once('=').expect("a pair") {
-        (name, "?") => format!("{{name: {name}, valueFrom: {{secretKeyRef: {{name: absent, key: key}}}}}}"),
+        (name, "?") => {
+            format!("{{name: {name}, valueFrom: {{secretKeyRef: {{name: absent, key: key}}}}}}")
+        }
         (name, value) => format!("{{name: '{name}', value: '{value}'}}"),
     };
     workload(
         name,
         namespace,
-        &format!("image: example.org/web, env: [{}]", variables.split(' ').map(variable).collect::<Vec<_>>().join(", ")),
+        &format!(
+            "image: example.org/web, env: [{}]",
+            variables.split(' ').map(variable).collect::<Vec<_>>().join(", ")
+        ),
     )
 }
 
@@ -38,10 +43,16 @@ fn usage(yaml: &str) -> Usage {
 
 fn summary(connection: &Connection) -> String {
     match connection {
-        Connection { fault: Some(fault), sources, .. } => format!("{:?}{}", fault.kind, if sources.prove(fault) { "" } else { "?" }),
+        Connection { fault: Some(fault), sources, .. } => {
+            format!("{:?}{}", fault.kind, if sources.prove(fault) { "" } else { "?" })
+        }
         Connection { is_external: true, dial: None, .. } => "external".into(),
-        Connection { unknown: Some(_), dial, .. } => if dial.is_some() { "partly unknown" } else { "unknown" }.into(),
-        Connection { dial, .. } => format!("database {}", dial.as_ref().expect("it can be tried").database),
+        Connection { unknown: Some(_), dial, .. } => {
+            if dial.is_some() { "partly unknown" } else { "unknown" }.into()
+        }
+        Connection { dial, .. } => {
+            format!("database {}", dial.as_ref().expect("it can be tried").database)
+        }
     }
 }
 
@@ -51,7 +62,10 @@ fn summaries(yaml: &str) -> String {
 
 #[rstest]
 #[case::url("REDIS_URL=redis://:pw@redis/2", "database 2")]
-#[case::pair("REDIS_HOST=redis.shop.svc.cluster.local REDIS_PORT=6379 REDIS_PASSWORD=pw REDIS_DB=3", "database 3")]
+#[case::pair(
+    "REDIS_HOST=redis.shop.svc.cluster.local REDIS_PORT=6379 REDIS_PASSWORD=pw REDIS_DB=3",
+    "database 3"
+)]
 #[case::dotnet("ConnectionStrings__Redis=redis:6379,password=pw,defaultDatabase=4", "database 4")]
 #[case::spring("SPRING_DATA_REDIS_HOST=redis SPRING_DATA_REDIS_PASSWORD=pw", "database 0")]
 #[case::composed("PW=pw REDIS_URL=redis://:$(PW)@redis", "database 0")]
@@ -83,10 +97,16 @@ fn summaries(yaml: &str) -> String {
 #[case::switched_off("REDIS_ENABLED=false REDIS_HOST=redis", "SwitchedOff")]
 #[case::disabled("APP_REDIS_DISABLED=true APP_REDIS_HOST=redis", "SwitchedOff")]
 #[case::not_disabled("REDIS_DISABLED=false REDIS_URL=redis://:pw@redis", "database 0")]
-#[case::one_of_two_switched_off("CACHE_ENABLED=false CACHE_URL=redis://redis/1 QUEUE_URL=redis://:pw@redis", "database 0")]
+#[case::one_of_two_switched_off(
+    "CACHE_ENABLED=false CACHE_URL=redis://redis/1 QUEUE_URL=redis://:pw@redis",
+    "database 0"
+)]
 #[case::another_server("DATABASE_HOST=db DATABASE_URL=postgres://db", "")]
 fn a_connection_is_read(#[case] variables: &str, #[case] expected: &str) {
-    assert_eq!(summaries(&(redis("--requirepass, pw") + &application("web", "shop", variables))), expected);
+    assert_eq!(
+        summaries(&(redis("--requirepass, pw") + &application("web", "shop", variables))),
+        expected
+    );
 }
 
 #[rstest]
@@ -101,8 +121,17 @@ fn a_connection_is_read(#[case] variables: &str, #[case] expected: &str) {
 #[case::unknown_users("--aclfile, /data/users.acl", "ann:pw@redis", "database 0")]
 #[case::needless_password("", ":pw@redis", "Login?")]
 #[case::any_password_of_default("", "default:pw@redis", "database 0")]
-fn the_settings_of_redis_decide(#[case] arguments: &str, #[case] url: &str, #[case] expected: &str) {
-    assert_eq!(summaries(&(redis(arguments) + &application("web", "shop", &format!("REDIS_URL=redis://{url}")))), expected);
+fn the_settings_of_redis_decide(
+    #[case] arguments: &str,
+    #[case] url: &str,
+    #[case] expected: &str,
+) {
+    assert_eq!(
+        summaries(
+            &(redis(arguments) + &application("web", "shop", &format!("REDIS_URL=redis://{url}")))
+        ),
+        expected
+    );
 }
 
 #[rstest]
@@ -110,15 +139,22 @@ fn the_settings_of_redis_decide(#[case] arguments: &str, #[case] url: &str, #[ca
 #[case("hostAliases: [{ip: 192.0.2.7, hostnames: [other]}]", "Host")]
 #[case("dnsConfig: {searches: [example.org]}", "unknown")]
 fn a_pod_may_have_names_of_its_own(#[case] field: &str, #[case] expected: &str) {
-    let web = application("web", "shop", "REDIS_HOST=legacy").replace("{containers", &format!("{{{field}, containers"));
+    let web = application("web", "shop", "REDIS_HOST=legacy")
+        .replace("{containers", &format!("{{{field}, containers"));
     assert_eq!(summaries(&(redis("") + &web)), expected);
 }
 
 #[rstest]
 #[case("redis", "Host")]
 #[case("redis.shop", "database 0")]
-fn a_short_name_is_looked_up_in_the_namespace_of_the_client(#[case] host: &str, #[case] expected: &str) {
-    assert_eq!(summaries(&(redis("") + &application("web", "front", &format!("REDIS_HOST={host}")))), expected);
+fn a_short_name_is_looked_up_in_the_namespace_of_the_client(
+    #[case] host: &str,
+    #[case] expected: &str,
+) {
+    assert_eq!(
+        summaries(&(redis("") + &application("web", "front", &format!("REDIS_HOST={host}")))),
+        expected
+    );
 }
 
 #[rstest]
@@ -131,13 +167,19 @@ fn a_policy_decides_by_the_labels_of_the_client(#[case] ingress: &str, #[case] e
     let policy = format!(
         "apiVersion: networking.k8s.io/v1\nkind: NetworkPolicy\nmetadata: {{name: p, namespace: shop}}\nspec: {{podSelector: {{}}, ingress: {ingress}}}"
     );
-    assert_eq!(summaries(&(redis("") + &application("web", "shop", "REDIS_HOST=redis") + &policy)), expected);
+    assert_eq!(
+        summaries(&(redis("") + &application("web", "shop", "REDIS_HOST=redis") + &policy)),
+        expected
+    );
 }
 
 #[test]
 fn five_thousand_equal_connections_are_one() {
-    let clients: String = (0..5000).map(|number| application(&format!("web-{number}"), "shop", "REDIS_HOST=redis")).collect();
-    let clients: Vec<String> = usage(&(redis("") + &clients)).connections.iter().map(Connection::client).collect();
+    let clients: String = (0..5000)
+        .map(|number| application(&format!("web-{number}"), "shop", "REDIS_HOST=redis"))
+        .collect();
+    let clients: Vec<String> =
+        usage(&(redis("") + &clients)).connections.iter().map(Connection::client).collect();
     assert_eq!(clients, ["Deployment shop/web-0 and 4999 more"]);
 }
 
@@ -150,10 +192,21 @@ fn five_thousand_equal_connections_are_one() {
 #[case::cache_and_more("", "CACHE_URL=redis://redis/1 REDIS_URL=redis://redis", None)]
 #[case::other_broker("", "REDIS_URL=redis://redis CELERY_BROKER_URL=amqp://rabbit", None)]
 #[case::evicts("--maxmemory-policy, allkeys-lru", "REDIS_HOST=redis", Some(Use::Cache))]
-#[case::client_outweighs_settings("--maxmemory-policy, allkeys-lru", "QUEUE_URL=redis://redis", Some(Use::Queue))]
+#[case::client_outweighs_settings(
+    "--maxmemory-policy, allkeys-lru",
+    "QUEUE_URL=redis://redis",
+    Some(Use::Queue)
+)]
 #[case::nothing("", "REDIS_HOST=redis", None)]
-fn the_use_is_inferred(#[case] arguments: &str, #[case] variables: &str, #[case] expected: Option<Use>) {
-    assert_eq!(usage(&(redis(arguments) + &application("web", "shop", variables))).kind(), expected);
+fn the_use_is_inferred(
+    #[case] arguments: &str,
+    #[case] variables: &str,
+    #[case] expected: Option<Use>,
+) {
+    assert_eq!(
+        usage(&(redis(arguments) + &application("web", "shop", variables))).kind(),
+        expected
+    );
 }
 
 #[rstest]
@@ -164,7 +217,11 @@ fn the_use_is_inferred(#[case] arguments: &str, #[case] variables: &str, #[case]
 #[case("sqs-queue-worker", "", Use::Cache)]
 #[case("worker", "", Use::Cache)]
 #[case("jobs-portal", "", Use::Cache)]
-fn the_name_of_a_worker_outweighs_an_eviction_policy(#[case] name: &str, #[case] variables: &str, #[case] expected: Use) {
+fn the_name_of_a_worker_outweighs_an_eviction_policy(
+    #[case] name: &str,
+    #[case] variables: &str,
+    #[case] expected: Use,
+) {
     let worker = application(name, "shop", &format!("REDIS_HOST=redis{variables}"));
     assert_eq!(usage(&(redis("--maxmemory-policy, allkeys-lru") + &worker)).kind(), Some(expected));
 }
@@ -172,7 +229,10 @@ fn the_name_of_a_worker_outweighs_an_eviction_policy(#[case] name: &str, #[case]
 #[rstest]
 #[case("sidekiq", Some(Use::Queue))]
 #[case("queue-worker", None)]
-fn without_an_address_only_the_name_of_a_job_library_shows_a_queue(#[case] name: &str, #[case] expected: Option<Use>) {
+fn without_an_address_only_the_name_of_a_job_library_shows_a_queue(
+    #[case] name: &str,
+    #[case] expected: Option<Use>,
+) {
     assert_eq!(usage(&(redis("") + &application(name, "shop", "A=b"))).kind(), expected);
 }
 
@@ -181,16 +241,28 @@ fn without_an_address_only_the_name_of_a_job_library_shows_a_queue(#[case] name:
 #[case::the_same_program("tool", "example.org/web:2", Some(false))]
 #[case::a_worker("worker", "example.org/tool", Some(false))]
 #[case::a_database("db", "postgres:16", None)]
-fn a_shared_config_map_alone_makes_no_client(#[case] name: &str, #[case] image: &str, #[case] is_assumed: Option<bool>) {
-    let sharing =
-        |name: &str, image: &str| workload(name, "shop", &format!("image: '{image}', envFrom: [{{configMapRef: {{name: all}}}}]"));
+fn a_shared_config_map_alone_makes_no_client(
+    #[case] name: &str,
+    #[case] image: &str,
+    #[case] is_assumed: Option<bool>,
+) {
+    let sharing = |name: &str, image: &str| {
+        workload(
+            name,
+            "shop",
+            &format!("image: '{image}', envFrom: [{{configMapRef: {{name: all}}}}]"),
+        )
+    };
     let rest = "{apiVersion: v1, kind: ConfigMap, metadata: {name: all, namespace: shop}, data: {REDIS_HOST: redis}}\n---\n\
         {apiVersion: networking.k8s.io/v1, kind: NetworkPolicy, metadata: {name: p, namespace: shop}, \
         spec: {podSelector: {}, ingress: [{from: [{podSelector: {matchLabels: {app: web}}}]}]}}";
-    let connections = usage(&(redis("") + &sharing(name, image) + &sharing("web", "example.org/web:1") + rest)).connections;
+    let connections =
+        usage(&(redis("") + &sharing(name, image) + &sharing("web", "example.org/web:1") + rest))
+            .connections;
     let blocked = connections.iter().find(|connection| connection.fault.is_some());
     assert_eq!(blocked.map(|connection| connection.is_assumed), is_assumed);
-    let is_web_doubtful = connections.iter().any(|connection| connection.doubtful.contains("Deployment shop/web"));
+    let is_web_doubtful =
+        connections.iter().any(|connection| connection.doubtful.contains("Deployment shop/web"));
     assert_eq!(is_web_doubtful, image == "example.org/tool");
 }
 
@@ -199,21 +271,51 @@ fn a_client_and_its_config_file_have_to_do_with_redis() {
     let web = workload("web", "shop", "image: web, volumeMounts: [{name: c, mountPath: /c}]")
         .replace("{containers", "{volumes: [{name: c, configMap: {name: web}}], containers");
     let file = r#"{apiVersion: v1, kind: ConfigMap, metadata: {name: web, namespace: shop}, data: {a.yaml: "redis:\n  host: redis"}}"#;
-    let set = ManifestSet::parse(&(redis("") + &web + &application("blog", "shop", "A=b") + file), "all.yaml").expect("manifests");
+    let set = ManifestSet::parse(
+        &(redis("") + &web + &application("blog", "shop", "A=b") + file),
+        "all.yaml",
+    )
+    .expect("manifests");
     let sentence = Applications::of_set(&set).unrelated(&set, &Roles::of(&set));
-    assert_eq!(sentence.as_deref(), Some("1 object has nothing to do with Redis and was left alone: 1 Deployment"));
+    assert_eq!(
+        sentence.as_deref(),
+        Some("1 object has nothing to do with Redis and was left alone: 1 Deployment")
+    );
 }
 
 #[rstest]
 #[case::all_agree("--maxmemory-policy, allkeys-lru", "CACHE_URL=redis://redis", true)]
 #[case::only_the_client("", "CACHE_URL=redis://redis", false)]
 #[case::no_client("--maxmemory-policy, allkeys-lru", "A=b", false)]
-#[case::an_unknown_use("--maxmemory-policy, allkeys-lru", "CACHE_URL=redis://redis/1 REDIS_URL=redis://redis", false)]
-#[case::a_queue("--maxmemory-policy, allkeys-lru", "CACHE_URL=redis://redis/1 QUEUE_URL=redis://redis", false)]
-#[case::appends("--maxmemory-policy, allkeys-lru, --appendonly, 'yes'", "CACHE_URL=redis://redis", false)]
-fn a_cache_is_evident_if_redis_and_all_clients_agree(#[case] arguments: &str, #[case] variables: &str, #[case] expected: bool) {
-    let set = ManifestSet::parse(&(redis(arguments) + &application("web", "shop", variables)), "all.yaml").expect("manifests");
-    assert_eq!(Applications::of_set(&set).evident_cache(&Roles::of(&set).redis[0]).is_some(), expected);
+#[case::an_unknown_use(
+    "--maxmemory-policy, allkeys-lru",
+    "CACHE_URL=redis://redis/1 REDIS_URL=redis://redis",
+    false
+)]
+#[case::a_queue(
+    "--maxmemory-policy, allkeys-lru",
+    "CACHE_URL=redis://redis/1 QUEUE_URL=redis://redis",
+    false
+)]
+#[case::appends(
+    "--maxmemory-policy, allkeys-lru, --appendonly, 'yes'",
+    "CACHE_URL=redis://redis",
+    false
+)]
+fn a_cache_is_evident_if_redis_and_all_clients_agree(
+    #[case] arguments: &str,
+    #[case] variables: &str,
+    #[case] expected: bool,
+) {
+    let set = ManifestSet::parse(
+        &(redis(arguments) + &application("web", "shop", variables)),
+        "all.yaml",
+    )
+    .expect("manifests");
+    assert_eq!(
+        Applications::of_set(&set).evident_cache(&Roles::of(&set).redis[0]).is_some(),
+        expected
+    );
 }
 
 #[rstest]
@@ -221,26 +323,58 @@ fn a_cache_is_evident_if_redis_and_all_clients_agree(#[case] arguments: &str, #[
 #[case("CACHE_URL=redis://page-cache", "sidekiq", false)]
 #[case("CACHE_URL=redis://page-cache", "web, --redis", false)]
 #[case("A=b", "wait-for-it", false)]
-fn a_bare_address_in_a_command_says_nothing_of_a_cache(#[case] variables: &str, #[case] command: &str, #[case] expected: bool) {
-    let other = workload("other", "shop", &format!("image: example.org/web, command: [{command}, 'page-cache:6379']"));
-    let yaml = redis("").replace("name: redis", "name: page-cache") + &application("web", "shop", variables) + &other;
+fn a_bare_address_in_a_command_says_nothing_of_a_cache(
+    #[case] variables: &str,
+    #[case] command: &str,
+    #[case] expected: bool,
+) {
+    let other = workload(
+        "other",
+        "shop",
+        &format!("image: example.org/web, command: [{command}, 'page-cache:6379']"),
+    );
+    let yaml = redis("").replace("name: redis", "name: page-cache")
+        + &application("web", "shop", variables)
+        + &other;
     let set = ManifestSet::parse(&yaml, "all.yaml").expect("manifests");
-    assert_eq!(Applications::of_set(&set).evident_cache(&Roles::of(&set).redis[0]).is_some(), expected);
+    assert_eq!(
+        Applications::of_set(&set).evident_cache(&Roles::of(&set).redis[0]).is_some(),
+        expected
+    );
 }
 
 #[test]
 fn debug_output_has_no_password() {
-    let usage = usage(&(redis("") + &application("web", "shop", "REDIS_URL=redis://:hunter2@redis CACHE_URL=redis://:hunter2/@redis")));
+    let usage = usage(
+        &(redis("")
+            + &application(
+                "web",
+                "shop",
+                "REDIS_URL=redis://:hunter2@redis CACHE_URL=redis://:hunter2/@redis",
+            )),
+    );
     assert!(usage.connections.len() == 2 && !format!("{usage:?}").contains("hunter2"), "{usage:?}");
 }
 
 #[rstest]
 #[case::forms("redis-cli -h redis ping; redis-cli --cluster create redis:6379 --cluster-yes", true)]
-#[case::also_writes("redis-cli --cluster create redis:6379 --cluster-yes; redis-cli -c -h redis SET a 1", false)]
+#[case::also_writes(
+    "redis-cli --cluster create redis:6379 --cluster-yes; redis-cli -c -h redis SET a 1",
+    false
+)]
 #[case::only_asks("redis-cli -h redis ping", false)]
-fn a_container_that_only_forms_the_cluster_is_no_application(#[case] script: &str, #[case] is_of_setup: bool) {
-    let container = format!("image: 'redis:7', env: [{{name: REDIS_HOST, value: redis}}], command: [sh, -c, '{script}']");
+fn a_container_that_only_forms_the_cluster_is_no_application(
+    #[case] script: &str,
+    #[case] is_of_setup: bool,
+) {
+    let container = format!(
+        "image: 'redis:7', env: [{{name: REDIS_HOST, value: redis}}], command: [sh, -c, '{script}']"
+    );
     let yaml = [redis("--cluster-enabled, 'yes'"), workload("join", "shop", &container)].concat();
     let connections = usage(&yaml).connections;
-    assert!(!connections.is_empty() && connections.iter().all(|connection| connection.is_of_setup == is_of_setup), "{connections:?}");
+    assert!(
+        !connections.is_empty()
+            && connections.iter().all(|connection| connection.is_of_setup == is_of_setup),
+        "{connections:?}"
+    );
 }

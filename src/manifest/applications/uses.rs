@@ -23,17 +23,34 @@ use std::fmt;
 
 /// The words that show each use in the name of a setting or of a Redis.
 const WORDS: [(Use, &[&str]); 3] = [
-    (Use::Cache, &["cache", "caching", "caches", "ratelimit", "ratelimiter", "limiter", "rate", "throttle"]),
+    (
+        Use::Cache,
+        &["cache", "caching", "caches", "ratelimit", "ratelimiter", "limiter", "rate", "throttle"],
+    ),
     (Use::Queue, &["queue", "queues", "broker", "jobs", "tasks"]),
     (Use::Store, &["session", "sessions"]),
 ];
 /// Words in the name of a Redis that say nothing of its use.
-const NEUTRAL: [&str; 12] =
-    ["master", "primary", "replica", "replicas", "slave", "node", "server", "service", "store", "db", "ha", "deployment"];
+const NEUTRAL: [&str; 12] = [
+    "master",
+    "primary",
+    "replica",
+    "replicas",
+    "slave",
+    "node",
+    "server",
+    "service",
+    "store",
+    "db",
+    "ha",
+    "deployment",
+];
 /// Words in the name of a worker that takes its jobs from elsewhere.
-const OTHER_BROKERS: [&str; 8] = ["amqp", "kafka", "nats", "pubsub", "rabbit", "rabbitmq", "servicebus", "sqs"];
+const OTHER_BROKERS: [&str; 8] =
+    ["amqp", "kafka", "nats", "pubsub", "rabbit", "rabbitmq", "servicebus", "sqs"];
 /// Words in the names of settings that choose a backend.
-const CHOICES: [&str; 8] = ["driver", "store", "type", "backend", "connection", "adapter", "handler", "engine"];
+const CHOICES: [&str; 8] =
+    ["driver", "store", "type", "backend", "connection", "adapter", "handler", "engine"];
 
 /// What a Redis is used for. It decides which findings matter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, schemars::JsonSchema)]
@@ -93,7 +110,11 @@ impl Purpose {
     }
 
     fn inferred(kind: Use, origin: Origin, what: &str, place: &Place) -> Self {
-        Self { kind, origin, evidence: format!("{what} ({})", Place { column: 0, ..place.clone() }) }
+        Self {
+            kind,
+            origin,
+            evidence: format!("{what} ({})", Place { column: 0, ..place.clone() }),
+        }
     }
 }
 
@@ -105,7 +126,10 @@ impl fmt::Display for Purpose {
 }
 
 fn named(words: &[String]) -> Option<Use> {
-    let by_word = WORDS.iter().find(|(_, known)| words.iter().any(|word| known.contains(&word.as_str()))).map(|(kind, _)| *kind);
+    let by_word = WORDS
+        .iter()
+        .find(|(_, known)| words.iter().any(|word| known.contains(&word.as_str())))
+        .map(|(kind, _)| *kind);
     by_word.or_else(|| job_libraries::named_by(words).map(|_| Use::Queue))
 }
 
@@ -116,7 +140,11 @@ fn has_worker(words: &[String]) -> bool {
 /// The last telling word decides: `page-cache` is a cache, and `jobs-portal-redis` is the Redis of a portal.
 fn called(name: &str) -> Option<Use> {
     let mut words = words(name);
-    words.retain(|word| !products::is_any_server(word) && !NEUTRAL.contains(&word.as_str()) && word.parse::<u32>().is_err());
+    words.retain(|word| {
+        !products::is_any_server(word)
+            && !NEUTRAL.contains(&word.as_str())
+            && word.parse::<u32>().is_err()
+    });
     let kinds: Vec<Use> = words.rchunks(1).map_while(named).collect();
     kinds.first().copied().filter(|first| kinds.iter().all(|kind| kind == first))
 }
@@ -124,12 +152,14 @@ fn called(name: &str) -> Option<Use> {
 /// Whether a value is `redis`, its address, or a library that needs it.
 fn chooses_redis(setting: &Setting) -> bool {
     let words = words(setting.known().unwrap_or_default());
-    words.iter().any(|word| word == "sentinel" || products::starts_with_any_server(word)) || job_libraries::named_by(&words).is_some()
+    words.iter().any(|word| word == "sentinel" || products::starts_with_any_server(word))
+        || job_libraries::named_by(&words).is_some()
 }
 
 /// The use for which a setting such as `QUEUE_DRIVER` chooses a backend.
 fn choice(setting: &Setting) -> Option<Use> {
-    let is_choice = setting.has_word(&CHOICES) && setting.known().is_some_and(|value| !value.contains(':'));
+    let is_choice =
+        setting.has_word(&CHOICES) && setting.known().is_some_and(|value| !value.contains(':'));
     is_choice.then(|| named(&setting.words))?
 }
 
@@ -146,13 +176,19 @@ impl Configured<'_> {
 
 impl Client<'_> {
     fn purpose(&self, kind: Use, origin: Origin, what: &str, place: &Place) -> Purpose {
-        Purpose::inferred(kind, origin, &format!("{} {what}", self.container.workload.object.subject()), place)
+        Purpose::inferred(
+            kind,
+            origin,
+            &format!("{} {what}", self.container.workload.object.subject()),
+            place,
+        )
     }
 
     fn has_other_broker(&self) -> bool {
         self.settings.iter().any(|setting| {
             let is_broker = setting.has_word(&["amqp", "rabbitmq", "sqs"])
-                || setting.has_word(&["broker"]) && setting.known().is_none_or(|value| value.contains("://"))
+                || setting.has_word(&["broker"])
+                    && setting.known().is_none_or(|value| value.contains("://"))
                 || setting.value.as_ref().is_some_and(|value| value.starts_with("amqp"));
             is_broker && !chooses_redis(setting)
         })
@@ -162,17 +198,26 @@ impl Client<'_> {
     fn may_queue_in_redis(&self, network: &Network<'_>, needs_redis: bool) -> bool {
         let chooses_another = |setting: &Setting| {
             let is_last = setting.words.last().is_some_and(|last| CHOICES.contains(&last.as_str()));
-            is_last && setting.has_word(&["queue"]) && choice(setting).is_some() && !chooses_redis(setting)
+            is_last
+                && setting.has_word(&["queue"])
+                && choice(setting).is_some()
+                && !chooses_redis(setting)
         };
-        let has_other = || self.has_other_broker() || network.with_other_broker.contains(self.container.workload.object.namespace());
+        let has_other = || {
+            self.has_other_broker()
+                || network.with_other_broker.contains(self.container.workload.object.namespace())
+        };
         !self.settings.iter().any(chooses_another) && (needs_redis || !has_other())
     }
 
     /// The queue of the worker that its command starts.
     fn of_command(&self, network: &Network<'_>, origin: Origin) -> Option<Purpose> {
-        let items: Vec<_> = ["command", "args"].into_iter().flat_map(|field| self.container.items(field)).collect();
-        let arguments = items.iter().filter_map(|(_, text)| text.as_str()).flat_map(str::split_whitespace);
-        let programs = arguments.filter(|word| !word.starts_with('-') && !word.contains('=') && !word.contains("://"));
+        let items: Vec<_> =
+            ["command", "args"].into_iter().flat_map(|field| self.container.items(field)).collect();
+        let arguments =
+            items.iter().filter_map(|(_, text)| text.as_str()).flat_map(str::split_whitespace);
+        let programs = arguments
+            .filter(|word| !word.starts_with('-') && !word.contains('=') && !word.contains("://"));
         let library = job_libraries::named_by(&programs.flat_map(words).collect::<Vec<_>>())?;
         let place = self.container.workload.object.place_of(&items.first()?.0);
         self.may_queue_in_redis(network, library.needs_redis)
@@ -181,7 +226,11 @@ impl Client<'_> {
 
     /// The words in the names of its workload and its container.
     fn name(&self) -> Vec<String> {
-        words(&format!("{} {}", self.container.workload.object.written_name(), self.container.name()))
+        words(&format!(
+            "{} {}",
+            self.container.workload.object.written_name(),
+            self.container.name()
+        ))
     }
 
     /// The queue of a worker such as `celery_worker` or `queue-worker`. A plain `worker` may take its work from anywhere.
@@ -190,14 +239,22 @@ impl Client<'_> {
         let is_worker = match job_libraries::named_by(&name) {
             _ if name.iter().any(|word| OTHER_BROKERS.contains(&word.as_str())) => false,
             Some(library) => self.may_queue_in_redis(network, library.needs_redis),
-            None => has_worker(&name) && named(&name) == Some(Use::Queue) && self.may_queue_in_redis(network, false),
+            None => {
+                has_worker(&name)
+                    && named(&name) == Some(Use::Queue)
+                    && self.may_queue_in_redis(network, false)
+            }
         };
-        is_worker.then(|| self.purpose(Use::Queue, Origin::Dependency, "has the name of a worker", &object.place))
+        is_worker.then(|| {
+            self.purpose(Use::Queue, Origin::Dependency, "has the name of a worker", &object.place)
+        })
     }
 
     pub(super) fn evidence(&self, network: &Network<'_>) -> Evidence {
         let object = self.container.workload.object;
-        let is_own = |setting: &Setting| !setting.is_bundled() && (setting.has_product_name() || chooses_redis(setting));
+        let is_own = |setting: &Setting| {
+            !setting.is_bundled() && (setting.has_product_name() || chooses_redis(setting))
+        };
         if !network.dependencies(object).is_empty() {
             Evidence::Written
         } else if self.settings.iter().any(is_own)
@@ -215,7 +272,12 @@ impl Client<'_> {
     pub(super) fn bundled(&self, network: &Network<'_>, setting: &Setting) -> Option<Bundled> {
         setting.is_bundled().then(|| Bundled {
             bundles: setting.bundles.clone(),
-            program: self.container.workload.object.dockerfile().map_or_else(|| self.container.image().repository, ToString::to_string),
+            program: self
+                .container
+                .workload
+                .object
+                .dockerfile()
+                .map_or_else(|| self.container.image().repository, ToString::to_string),
             evidence: self.evidence(network),
         })
     }
@@ -223,28 +285,46 @@ impl Client<'_> {
     fn of_dependency_file(&self, network: &Network<'_>) -> Option<Purpose> {
         let (library, place) = self.container.workload.object.job_library()?;
         let what = format!("is built with {}", library.name);
-        self.may_queue_in_redis(network, library.needs_redis).then(|| self.purpose(Use::Queue, Origin::Dependency, &what, place))
+        self.may_queue_in_redis(network, library.needs_redis)
+            .then(|| self.purpose(Use::Queue, Origin::Dependency, &what, place))
     }
 
     /// What it uses one address for; empty if nothing shows it. `all` are all its addresses.
-    pub(super) fn uses(&self, network: &Network<'_>, configured: &Configured<'_>, all: &[Configured<'_>]) -> Vec<Purpose> {
-        let has = |kind, setting: &Setting| self.purpose(kind, Origin::Client, &format!("has {}", setting.name), &setting.place);
+    pub(super) fn uses(
+        &self,
+        network: &Network<'_>,
+        configured: &Configured<'_>,
+        all: &[Configured<'_>],
+    ) -> Vec<Purpose> {
+        let has = |kind, setting: &Setting| {
+            self.purpose(kind, Origin::Client, &format!("has {}", setting.name), &setting.place)
+        };
         if let Some(kind) = named(&configured.setting.words) {
-            let has_only_results = kind == Use::Queue && configured.setting.has_word(&["result", "results"]) && self.has_other_broker();
+            let has_only_results = kind == Use::Queue
+                && configured.setting.has_word(&["result", "results"])
+                && self.has_other_broker();
             return Vec::from_iter((!has_only_results).then(|| has(kind, configured.setting)));
         }
         let of_setting = |setting: &Setting| {
-            let library = job_libraries::named_by(&setting.words).filter(|library| self.may_queue_in_redis(network, library.needs_redis));
-            Some(has(choice(setting).filter(|_| chooses_redis(setting)).or(library.map(|_| Use::Queue))?, setting))
+            let library = job_libraries::named_by(&setting.words)
+                .filter(|library| self.may_queue_in_redis(network, library.needs_redis));
+            Some(has(
+                choice(setting)
+                    .filter(|_| chooses_redis(setting))
+                    .or(library.map(|_| Use::Queue))?,
+                setting,
+            ))
         };
         let of_worker = self.of_command(network, Origin::Client).or_else(|| self.of_name(network));
-        let mut uses: Vec<Purpose> = self.settings.iter().filter_map(of_setting).chain(of_worker).collect();
+        let mut uses: Vec<Purpose> =
+            self.settings.iter().filter_map(of_setting).chain(of_worker).collect();
         if uses.is_empty() {
             uses.extend(self.of_dependency_file(network));
         }
         // An address of its own says where that use is.
         let elsewhere = |other: &Configured<'_>| {
-            named(&other.setting.words).or(other.use_of_host().filter(|kind| configured.use_of_host() != Some(*kind)))
+            named(&other.setting.words)
+                .or(other.use_of_host().filter(|kind| configured.use_of_host() != Some(*kind)))
         };
         uses.retain(|purpose| all.iter().all(|other| elsewhere(other) != Some(purpose.kind)));
         uses
@@ -252,11 +332,15 @@ impl Client<'_> {
 
     /// The queue of a worker whose address is in its code: the one Redis that it depends on, or else the only one.
     pub(super) fn implied_queue(&self, network: &Network<'_>) -> Option<(ObjectKey, Purpose)> {
-        let (object, of_command) = (self.container.workload.object, self.of_command(network, Origin::Dependency));
+        let (object, of_command) =
+            (self.container.workload.object, self.of_command(network, Origin::Dependency));
         match (&network.dependencies(object)[..], network.redis_in(object.namespace())) {
-            ([redis], _) => {
-                Some((redis.clone(), of_command.or_else(|| self.of_name(network)).or_else(|| self.of_dependency_file(network))?))
-            }
+            ([redis], _) => Some((
+                redis.clone(),
+                of_command
+                    .or_else(|| self.of_name(network))
+                    .or_else(|| self.of_dependency_file(network))?,
+            )),
             // Only a job library points to Redis.
             ([], [only]) => {
                 let has_library = |_: &Purpose| job_libraries::named_by(&self.name()).is_some();
@@ -271,11 +355,13 @@ impl Client<'_> {
 /// `hints` has the result of [`Client::uses`] for each address that leads to the Redis.
 pub(super) fn infer(hints: &[Vec<Purpose>], redis: &Redis) -> Option<Purpose> {
     let all = || hints.iter().flatten();
-    let needed =
-        all().filter(|purpose| purpose.kind != Use::Cache).min_by_key(|purpose| (!purpose.is_written(), purpose.kind != Use::Queue));
+    let needed = all()
+        .filter(|purpose| purpose.kind != Use::Cache)
+        .min_by_key(|purpose| (!purpose.is_written(), purpose.kind != Use::Queue));
     let own = of_redis(redis);
     // One client that may need its data outweighs those that do not, unless the Redis itself looks like a cache.
-    let is_only_cache = hints.iter().all(|hints| !hints.is_empty()) || own.as_ref().is_some_and(|own| own.kind == Use::Cache);
+    let is_only_cache = hints.iter().all(|hints| !hints.is_empty())
+        || own.as_ref().is_some_and(|own| own.kind == Use::Cache);
     needed.or(all().next().filter(|_| is_only_cache)).cloned().or(own)
 }
 
@@ -283,7 +369,8 @@ pub(super) fn infer(hints: &[Vec<Purpose>], redis: &Redis) -> Option<Purpose> {
 pub(super) fn evident_cache<'h>(hints: &'h [Vec<Purpose>], redis: &Redis) -> Option<&'h Purpose> {
     let is_cache = |purpose: &Purpose| purpose.kind == Use::Cache;
     let clients_agree = hints.iter().all(|hints| !hints.is_empty() && hints.iter().all(is_cache));
-    let redis_agrees = of_redis(redis).as_ref().is_some_and(is_cache) && !redis.server.config.is_on("appendonly", false);
+    let redis_agrees = of_redis(redis).as_ref().is_some_and(is_cache)
+        && !redis.server.config.is_on("appendonly", false);
     hints.iter().flatten().next().filter(|_| clients_agree && redis_agrees)
 }
 
@@ -300,15 +387,25 @@ fn of_redis(redis: &Redis) -> Option<Purpose> {
 
 fn of_settings(redis: &Redis) -> Option<Purpose> {
     let (config, is_lasting) = (&redis.server.config, redis.data.volume.outlives_the_pod());
-    let purpose = |kind, what: &str, name| Some(Purpose::inferred(kind, Origin::Settings, what, &config.setting(name)?.place));
+    let purpose = |kind, what: &str, name| {
+        Some(Purpose::inferred(kind, Origin::Settings, what, &config.setting(name)?.place))
+    };
     let appends = config.is_on("appendonly", false);
     match config.value("maxmemory-policy") {
         _ if appends && !is_lasting => None,
         Some(policy) if policy.starts_with("allkeys") => {
             purpose(Use::Cache, &format!("its maxmemory-policy is {policy}"), "maxmemory-policy")
         }
-        _ if appends => purpose(Use::Store, "it has an append-only file on a lasting volume", "appendonly"),
-        _ => purpose(Use::Cache, "it saves nothing and has no lasting volume", "save")
-            .filter(|_| config.saves().is_empty() && !is_lasting && !redis.replicates && redis.unknown_settings().is_empty()),
+        _ if appends => {
+            purpose(Use::Store, "it has an append-only file on a lasting volume", "appendonly")
+        }
+        _ => {
+            purpose(Use::Cache, "it saves nothing and has no lasting volume", "save").filter(|_| {
+                config.saves().is_empty()
+                    && !is_lasting
+                    && !redis.replicates
+                    && redis.unknown_settings().is_empty()
+            })
+        }
     }
 }

@@ -74,9 +74,14 @@ impl Candidate {
         let root = options.root();
         let kind = if compose::is_compose_file(path, root) {
             Kind::Compose
-        } else if files::is_kustomization_file(path) || files::kustomization_in(path, root).is_some() {
+        } else if files::is_kustomization_file(path)
+            || files::kustomization_in(path, root).is_some()
+        {
             Kind::Kustomization
-        } else if is_chart(path, root) || path.ends_with("Chart.yaml") || Release::named(path, &options.charts, root).is_some() {
+        } else if is_chart(path, root)
+            || path.ends_with("Chart.yaml")
+            || Release::named(path, &options.charts, root).is_some()
+        {
             Kind::Chart
         } else {
             Kind::Manifests
@@ -97,17 +102,32 @@ impl Candidate {
 
     fn of_plain(paths: &[PathBuf], root: &Root) -> Self {
         // Loading reports a path that cannot be read.
-        let files = paths.iter().flat_map(|path| plain_files(path, root).unwrap_or_else(|| vec![path.clone()])).collect();
-        Self { paths: paths.to_vec(), plan: Some(Plan { files, ..Plan::default() }), ..Self::of(Kind::Manifests, Path::new("")) }
+        let files = paths
+            .iter()
+            .flat_map(|path| plain_files(path, root).unwrap_or_else(|| vec![path.clone()]))
+            .collect();
+        Self {
+            paths: paths.to_vec(),
+            plan: Some(Plan { files, ..Plan::default() }),
+            ..Self::of(Kind::Manifests, Path::new(""))
+        }
     }
 
     pub(super) fn of(kind: Kind, path: &Path) -> Self {
-        Self { kind, paths: vec![path.to_owned()], with: Vec::new(), role: Role::Own, plan: None, has_default_override: false }
+        Self {
+            kind,
+            paths: vec![path.to_owned()],
+            with: Vec::new(),
+            role: Role::Own,
+            plan: None,
+            has_default_override: false,
+        }
     }
 
     pub(super) fn of_compose(paths: Vec<PathBuf>, root: &Root) -> Self {
         let has_default_override = match paths.as_slice() {
-            [first, last] => compose::override_of(first, root).is_some_and(|file| files::normal(&file) == files::normal(last)),
+            [first, last] => compose::override_of(first, root)
+                .is_some_and(|file| files::normal(&file) == files::normal(last)),
             _ => false,
         };
         Self { paths, has_default_override, ..Self::of(Kind::Compose, Path::new("")) }
@@ -156,14 +176,25 @@ impl Candidate {
 
     /// The folders that a kustomization builds on.
     pub(super) fn parts(&self, root: &Root) -> Vec<PathBuf> {
-        let kustomization = Kustomization::read(&self.folder(), root).ok().flatten().filter(|_| self.kind == Kind::Kustomization);
+        let kustomization = Kustomization::read(&self.folder(), root)
+            .ok()
+            .flatten()
+            .filter(|_| self.kind == Kind::Kustomization);
         kustomization.map(|kustomization| kustomization.bases()).unwrap_or_default()
     }
 
     /// Whether all that it would read is among these normal paths.
     pub(super) fn is_among(&self, paths: &BTreeSet<PathBuf>) -> bool {
-        match self.plan.as_ref().filter(|plan| self.kind == Kind::Manifests && !plan.files.is_empty()) {
-            Some(plan) => plan.files.iter().filter(|file| !self.with.contains(file)).all(|file| paths.contains(&files::normal(file))),
+        match self
+            .plan
+            .as_ref()
+            .filter(|plan| self.kind == Kind::Manifests && !plan.files.is_empty())
+        {
+            Some(plan) => plan
+                .files
+                .iter()
+                .filter(|file| !self.with.contains(file))
+                .all(|file| paths.contains(&files::normal(file))),
             None => paths.contains(&self.folder()),
         }
     }
@@ -172,7 +203,10 @@ impl Candidate {
     pub(crate) fn sources(&self, options: &LoadOptions) -> BTreeSet<PathBuf> {
         match &self.plan {
             Some(plan) => sources_of_plan(self.path(), plan.clone(), options),
-            None if self.paths.len() > 1 => compose::sources(&self.paths, &options.trust).iter().map(|path| files::normal(path)).collect(),
+            None if self.paths.len() > 1 => compose::sources(&self.paths, &options.trust)
+                .iter()
+                .map(|path| files::normal(path))
+                .collect(),
             None => sources(self.path(), options),
         }
     }
@@ -181,16 +215,28 @@ impl Candidate {
     pub(crate) fn may_have_redis(&self, options: &LoadOptions) -> bool {
         let root = options.root();
         let bases = Kustomization::read_all(&self.folder(), root).unwrap_or_default();
-        let is_remote_redis =
-            |one: &Kustomization| one.remote_base().is_some() && mentions_redis(&one.object.json["resources"].to_string());
+        let is_remote_redis = |one: &Kustomization| {
+            one.remote_base().is_some() && mentions_redis(&one.object.json["resources"].to_string())
+        };
         matches!(self.kind, Kind::Manifests | Kind::Compose)
             || bases.iter().any(is_remote_redis)
-            || self.kind == Kind::Chart && has_redis_below(&self.chart_of_values(root).unwrap_or_else(|| self.folder()), root)
+            || self.kind == Kind::Chart
+                && has_redis_below(
+                    &self.chart_of_values(root).unwrap_or_else(|| self.folder()),
+                    root,
+                )
             || self.sources(options).iter().any(|source| has_redis_below(source, root))
     }
 
-    pub(super) fn take_parsed(&self, parsed: &mut BTreeMap<PathBuf, ManifestSet>) -> BTreeMap<PathBuf, ManifestSet> {
-        self.plan.iter().flat_map(|plan| &plan.files).filter_map(|file| parsed.remove_entry(file)).collect()
+    pub(super) fn take_parsed(
+        &self,
+        parsed: &mut BTreeMap<PathBuf, ManifestSet>,
+    ) -> BTreeMap<PathBuf, ManifestSet> {
+        self.plan
+            .iter()
+            .flat_map(|plan| &plan.files)
+            .filter_map(|file| parsed.remove_entry(file))
+            .collect()
     }
 
     /// Reads its files as they are now.
@@ -199,28 +245,59 @@ impl Candidate {
     }
 
     /// A deployment that `is_alone` is compared with no other, and needs no fingerprint.
-    pub(super) async fn load_parsed(self, parsed: BTreeMap<PathBuf, ManifestSet>, is_alone: bool, options: &LoadOptions) -> Deployment {
-        let (mut loaded, mut redis, mut fingerprint) = (Box::pin(self.read(parsed, options)).await, Vec::new(), None);
+    pub(super) async fn load_parsed(
+        self,
+        parsed: BTreeMap<PathBuf, ManifestSet>,
+        is_alone: bool,
+        options: &LoadOptions,
+    ) -> Deployment {
+        let (mut loaded, mut redis, mut fingerprint) =
+            (Box::pin(self.read(parsed, options)).await, Vec::new(), None);
         let mut roles = Roles::default();
         if let Ok((set, releases)) = &mut loaded {
             let index = Index::of(set);
             roles = Roles::of_index(&index);
             releases.untested.extend(unknown_servers(&index, &roles));
-            redis = roles.redis.iter().filter_map(|redis| index.get(&redis.server.id.workload)).map(Object::subject).collect();
-            fingerprint = roles
-                .servers()
-                .next()
-                .map(|_| if is_alone { String::new() } else { fingerprint::fingerprint(&index, &roles, &releases.untested) });
+            redis = roles
+                .redis
+                .iter()
+                .filter_map(|redis| index.get(&redis.server.id.workload))
+                .map(Object::subject)
+                .collect();
+            fingerprint = roles.servers().next().map(|_| {
+                if is_alone {
+                    String::new()
+                } else {
+                    fingerprint::fingerprint(&index, &roles, &releases.untested)
+                }
+            });
         }
-        Deployment { name: self.name(), candidate: self, loaded, roles, redis, same: Vec::new(), fingerprint }
+        Deployment {
+            name: self.name(),
+            candidate: self,
+            loaded,
+            roles,
+            redis,
+            same: Vec::new(),
+            fingerprint,
+        }
     }
 
-    async fn read(&self, parsed: BTreeMap<PathBuf, ManifestSet>, options: &LoadOptions) -> Result<(ManifestSet, Releases), ManifestError> {
+    async fn read(
+        &self,
+        parsed: BTreeMap<PathBuf, ManifestSet>,
+        options: &LoadOptions,
+    ) -> Result<(ManifestSet, Releases), ManifestError> {
         match (&self.plan, self.paths.clone()) {
-            (Some(plan), _) => ManifestSet::load_plan(self.path(), Plan { parsed, ..plan.clone() }, options).await,
+            (Some(plan), _) => {
+                ManifestSet::load_plan(self.path(), Plan { parsed, ..plan.clone() }, options).await
+            }
             (None, paths) if paths.len() > 1 => {
                 let trust = options.trust.clone();
-                blocking(self.path(), move || ManifestSet::of_compose(&paths, String::new(), &trust)).await
+                blocking(self.path(), move || {
+                    ManifestSet::of_compose(&paths, String::new(), &trust)
+                })
+                .await
             }
             (None, _) => ManifestSet::load_without_roles(self.path(), options).await,
         }
@@ -230,6 +307,7 @@ impl Candidate {
 /// A path as one would type it. One that looks like the name of a system or a flag keeps its `./`.
 fn argument(path: &Path) -> String {
     let text = path.display().to_string();
-    let is_plain = |rest: &&str| !rest.is_empty() && !rest.starts_with('-') && (rest.contains(['/', '.']));
+    let is_plain =
+        |rest: &&str| !rest.is_empty() && !rest.starts_with('-') && (rest.contains(['/', '.']));
     text.strip_prefix("./").filter(is_plain).unwrap_or(&text).to_owned()
 }

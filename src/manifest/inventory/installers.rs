@@ -55,8 +55,13 @@ pub(crate) fn below(paths: &[PathBuf]) -> Vec<Installer> {
         for entry in folder.read_dir().into_iter().flatten().flatten() {
             let Ok(metadata) = entry.metadata() else { continue };
             let path = entry.path();
-            let has_commands = EXTENSIONS.iter().any(|known| path.extension().unwrap_or_default() == *known) && metadata.len() <= MAX_BYTES;
-            if metadata.is_dir() && entry.file_name() != ".git" && !is_foreign(Path::new(&entry.file_name())) {
+            let has_commands =
+                EXTENSIONS.iter().any(|known| path.extension().unwrap_or_default() == *known)
+                    && metadata.len() <= MAX_BYTES;
+            if metadata.is_dir()
+                && entry.file_name() != ".git"
+                && !is_foreign(Path::new(&entry.file_name()))
+            {
                 folders.push(path);
             } else if metadata.is_file()
                 && has_commands
@@ -79,7 +84,10 @@ fn in_text(text: &str, file: &Path) -> Vec<Installer> {
             command.pop();
             command.extend(lines.next().map(|(next, _)| next));
         }
-        found.extend(installed_by_line(&command).map(|name| Installer { place: Place { line, ..Place::of_file(file) }, name }));
+        found.extend(
+            installed_by_line(&command)
+                .map(|name| Installer { place: Place { line, ..Place::of_file(file) }, name }),
+        );
     }
     found
 }
@@ -105,7 +113,9 @@ fn installed_by(command: &Command) -> Option<String> {
         }
     }
     match operands[..] {
-        ["helm", "install" | "upgrade", release, chart, ..] if mentions_redis(chart) && !chart.contains("exporter") => {
+        ["helm", "install" | "upgrade", release, chart, ..]
+            if mentions_redis(chart) && !chart.contains("exporter") =>
+        {
             Some(release.to_owned())
         }
         ["kubectl", "expose", _, name, ..] if mentions_redis(name) => Some(name.to_owned()),
@@ -128,7 +138,12 @@ mod tests {
     #[case("# helm install shop bitnami/redis", false)]
     #[case("helm uninstall shop-redis", false)]
     fn a_command_serves_the_hosts_of_its_release(#[case] text: &str, #[case] expected: bool) {
-        assert_eq!(in_text(text, Path::new("a")).iter().any(|installer| installer.may_serve("shop-redis-master")), expected);
+        assert_eq!(
+            in_text(text, Path::new("a"))
+                .iter()
+                .any(|installer| installer.may_serve("shop-redis-master")),
+            expected
+        );
     }
 
     proptest::proptest! {

@@ -16,7 +16,10 @@ mod unused_values;
 mod walk;
 
 use self::{candidate::Role, scan::Scan};
-use super::{LoadOptions, ManifestError, ManifestSet, Releases, Roles, Untested, object::files, render::release::Folder};
+use super::{
+    LoadOptions, ManifestError, ManifestSet, Releases, Roles, Untested, object::files,
+    render::release::Folder,
+};
 use crate::base::root::{Root, Under as _};
 pub(crate) use candidate::{Candidate, Kind};
 use futures::{FutureExt as _, StreamExt as _, stream};
@@ -67,59 +70,116 @@ pub(crate) struct Inventory {
 impl Inventory {
     /// # Errors
     /// A path does not exist, or one of its folders cannot be read.
-    pub(crate) async fn of(paths: &[PathBuf], options: &LoadOptions) -> Result<Self, ManifestError> {
+    pub(crate) async fn of(
+        paths: &[PathBuf],
+        options: &LoadOptions,
+    ) -> Result<Self, ManifestError> {
         Self::load(paths, OnBuildError::Stop, options).await
     }
 
-    pub(crate) async fn load(paths: &[PathBuf], on_error: OnBuildError, options: &LoadOptions) -> Result<Self, ManifestError> {
+    pub(crate) async fn load(
+        paths: &[PathBuf],
+        on_error: OnBuildError,
+        options: &LoadOptions,
+    ) -> Result<Self, ManifestError> {
         Self::of_groups(&named::groups(paths, options), on_error, options).await
     }
 
     /// The paths of each group are applied together.
-    pub(crate) async fn of_groups(groups: &[Vec<PathBuf>], on_error: OnBuildError, options: &LoadOptions) -> Result<Self, ManifestError> {
-        let mut inventory = Self { paths: groups.iter().flatten().map(|path| path.under(options.root())).collect(), ..Self::default() };
+    pub(crate) async fn of_groups(
+        groups: &[Vec<PathBuf>],
+        on_error: OnBuildError,
+        options: &LoadOptions,
+    ) -> Result<Self, ManifestError> {
+        let mut inventory = Self {
+            paths: groups.iter().flatten().map(|path| path.under(options.root())).collect(),
+            ..Self::default()
+        };
         for group in groups.iter().filter(|group| !group.is_empty()) {
             inventory.add(group, Scan::of_given(group, options)?, on_error, options).await?;
         }
         Ok(inventory)
     }
 
-    async fn add(&mut self, given: &[PathBuf], mut scan: Scan, on_error: OnBuildError, options: &LoadOptions) -> Result<(), ManifestError> {
+    async fn add(
+        &mut self,
+        given: &[PathBuf],
+        mut scan: Scan,
+        on_error: OnBuildError,
+        options: &LoadOptions,
+    ) -> Result<(), ManifestError> {
         let root = options.root();
         let name = given.last().map(|path| path.display().to_string()).unwrap_or_default();
-        let (mut found, is_named) =
-            (settled(load_all(&mut scan, on_error, !options.charts.selects_releases(), options).await, root), scan.is_named);
+        let (mut found, is_named) = (
+            settled(
+                load_all(&mut scan, on_error, !options.charts.selects_releases(), options).await,
+                root,
+            ),
+            scan.is_named,
+        );
         let is_unrelated = |deployment: &mut Deployment| match &deployment.loaded {
             // What was not followed may have a Redis.
             Err(ManifestError::Reference { .. }) => false,
-            Err(error) if !is_named => matches!(error, ManifestError::Empty { .. }) || !deployment.candidate.may_have_redis(options),
+            Err(error) if !is_named => {
+                matches!(error, ManifestError::Empty { .. })
+                    || !deployment.candidate.may_have_redis(options)
+            }
             _ => false,
         };
-        let unrelated = found.extract_if(.., is_unrelated).filter_map(|deployment| deployment.loaded.err());
-        scan.skipped.extend(unrelated.filter(|error| !matches!(error, ManifestError::Empty { .. })).map(|error| error.to_string()));
-        if let Some(missing) = found.extract_if(.., |one| matches!(one.loaded, Err(ManifestError::Missing { .. }))).next() {
+        let unrelated =
+            found.extract_if(.., is_unrelated).filter_map(|deployment| deployment.loaded.err());
+        scan.skipped.extend(
+            unrelated
+                .filter(|error| !matches!(error, ManifestError::Empty { .. }))
+                .map(|error| error.to_string()),
+        );
+        if let Some(missing) = found
+            .extract_if(.., |one| matches!(one.loaded, Err(ManifestError::Missing { .. })))
+            .next()
+        {
             return missing.loaded.map(drop);
         }
-        let left_out = found.iter().filter_map(|one| one.loaded.as_ref().ok()).flat_map(|(_, releases)| &releases.left_out);
-        let left_out: Vec<String> = left_out.map(|one| format!("{}: {}: {}", one.place, one.subject, one.reason)).collect();
+        let left_out = found
+            .iter()
+            .filter_map(|one| one.loaded.as_ref().ok())
+            .flat_map(|(_, releases)| &releases.left_out);
+        let left_out: Vec<String> =
+            left_out.map(|one| format!("{}: {}: {}", one.place, one.subject, one.reason)).collect();
         let with_redis = found.iter().filter(|one| one.concerns_redis());
-        let tested: BTreeSet<PathBuf> = with_redis.filter_map(|one| one.candidate.chart_of_values(root)).collect();
-        let charts = found.iter().filter(|one| !one.concerns_redis() && one.candidate.kind == Kind::Chart);
-        let turned_off = charts.filter(|one| !tested.contains(&one.candidate.folder()) && one.candidate.may_have_redis(options));
+        let tested: BTreeSet<PathBuf> =
+            with_redis.filter_map(|one| one.candidate.chart_of_values(root)).collect();
+        let charts =
+            found.iter().filter(|one| !one.concerns_redis() && one.candidate.kind == Kind::Chart);
+        let turned_off = charts.filter(|one| {
+            !tested.contains(&one.candidate.folder()) && one.candidate.may_have_redis(options)
+        });
         let turned_off: Vec<String> = turned_off
-            .map(|one| format!("{} mentions a Redis and renders none; if values turn it on, add --values FILE", one.name))
+            .map(|one| {
+                format!(
+                    "{} mentions a Redis and renders none; if values turn it on, add --values FILE",
+                    one.name
+                )
+            })
             .collect();
         // The files of `--with` may have the Redis.
-        let others = found.extract_if(.., |one| !one.concerns_redis() && (!is_named || options.charts.with.is_empty()));
+        let others = found.extract_if(.., |one| {
+            !one.concerns_redis() && (!is_named || options.charts.with.is_empty())
+        });
         self.others.extend(others.filter_map(|one| Some(one.loaded.ok()?.0)));
         if found.iter().all(|one| one.candidate.kind == Kind::Compose) {
-            let objects = std::mem::take(&mut scan.parsed).into_values().flat_map(|set| set.objects).collect();
+            let objects = std::mem::take(&mut scan.parsed)
+                .into_values()
+                .flat_map(|set| set.objects)
+                .collect();
             let mut set = ManifestSet { objects, remarks: Vec::new() };
             set.settle();
             self.others.push(set);
         }
-        let charts = found.iter().filter(|one| one.candidate.kind == Kind::Chart && options.charts.values.is_empty());
-        let charts: Vec<PathBuf> = charts.filter_map(|one| one.candidate.bare_chart(options)).collect();
+        let charts = found
+            .iter()
+            .filter(|one| one.candidate.kind == Kind::Chart && options.charts.values.is_empty());
+        let charts: Vec<PathBuf> =
+            charts.filter_map(|one| one.candidate.bare_chart(options)).collect();
         scan.remarks.extend(unused_values::remark(&charts, &scan.values, root));
         let is_sole = found.len() == 1;
         for deployment in found.iter_mut().filter(|_| !is_named) {
@@ -129,8 +189,14 @@ impl Inventory {
         match found.as_mut_slice() {
             [] => {
                 scan.skipped.extend(left_out);
-                self.without_redis
-                    .push([scan.without_redis(&name)].iter().chain(turned_off.first()).cloned().collect::<Vec<_>>().join("; "));
+                self.without_redis.push(
+                    [scan.without_redis(&name)]
+                        .iter()
+                        .chain(turned_off.first())
+                        .cloned()
+                        .collect::<Vec<_>>()
+                        .join("; "),
+                );
             }
             [sole] if sole.same.is_empty() => sole.name = name,
             _ => {}
@@ -138,7 +204,10 @@ impl Inventory {
         self.deployments.append(&mut found);
         self.remarks.append(&mut scan.remarks);
         self.remarks.extend(
-            scan.skipped.iter().map(|reason| format!("skipped, because it has nothing to do with Redis: {reason}")).chain(turned_off),
+            scan.skipped
+                .iter()
+                .map(|reason| format!("skipped, because it has nothing to do with Redis: {reason}"))
+                .chain(turned_off),
         );
         Ok(())
     }
@@ -146,31 +215,63 @@ impl Inventory {
 
 /// Whether the manifests may be right, and only cannot be rendered here.
 fn is_of_this_machine(error: &ManifestError) -> bool {
-    error.is_template() || matches!(error, ManifestError::Release { .. } | ManifestError::Chart { .. } | ManifestError::NoKustomize { .. })
+    error.is_template()
+        || matches!(
+            error,
+            ManifestError::Release { .. }
+                | ManifestError::Chart { .. }
+                | ManifestError::NoKustomize { .. }
+        )
 }
 
 /// Loads the candidates, and of those that another one applies only what that one could not read.
-async fn load_all(scan: &mut Scan, on_error: OnBuildError, takes_declared: bool, options: &LoadOptions) -> Vec<Deployment> {
+async fn load_all(
+    scan: &mut Scan,
+    on_error: OnBuildError,
+    takes_declared: bool,
+    options: &LoadOptions,
+) -> Vec<Deployment> {
     let (mut open, mut found) = (std::mem::take(&mut scan.candidates), Vec::<Deployment>::new());
     let is_alone = open.len() == 1;
-    let mut wave: Vec<Candidate> = open.extract_if(.., |candidate| candidate.role == Role::Own).collect();
+    let mut wave: Vec<Candidate> =
+        open.extract_if(.., |candidate| candidate.role == Role::Own).collect();
     loop {
-        let loading: Vec<_> = wave.into_iter().map(|candidate| (candidate.take_parsed(&mut scan.parsed), candidate)).collect();
-        let loading = stream::iter(loading)
-            .map(|(parsed, candidate)| candidate.load_parsed(parsed, is_alone, options).then(move |one| one.repaired(on_error, options)));
+        let loading: Vec<_> = wave
+            .into_iter()
+            .map(|candidate| (candidate.take_parsed(&mut scan.parsed), candidate))
+            .collect();
+        let loading = stream::iter(loading).map(|(parsed, candidate)| {
+            candidate
+                .load_parsed(parsed, is_alone, options)
+                .then(move |one| one.repaired(on_error, options))
+        });
         let loaded: Vec<Deployment> = loading.buffered(AT_ONCE).collect().await;
         // One broken part must not hide the others.
-        let parts: BTreeSet<PathBuf> =
-            loaded.iter().filter(|one| one.loaded.is_err()).flat_map(|one| one.candidate.parts(options.root())).collect();
+        let parts: BTreeSet<PathBuf> = loaded
+            .iter()
+            .filter(|one| one.loaded.is_err())
+            .flat_map(|one| one.candidate.parts(options.root()))
+            .collect();
         found.extend(loaded);
         let applied = applied(&found);
         open.retain(|candidate| !candidate.is_among(&applied));
         // A folder comes before those that it may lead to.
-        wave = open.extract_if(.., |candidate| candidate.role != Role::Declared && parts.contains(&candidate.folder())).collect();
+        wave = open
+            .extract_if(.., |candidate| {
+                candidate.role != Role::Declared && parts.contains(&candidate.folder())
+            })
+            .collect();
         if wave.is_empty() && takes_declared {
-            let rank = |candidate: &Candidate| (!scan.declaring.contains(&candidate.folder()), candidate.depth());
-            let first = open.iter().filter(|candidate| candidate.role == Role::Declared).map(rank).min();
-            wave = open.extract_if(.., |candidate| candidate.role == Role::Declared && Some(rank(candidate)) == first).collect();
+            let rank = |candidate: &Candidate| {
+                (!scan.declaring.contains(&candidate.folder()), candidate.depth())
+            };
+            let first =
+                open.iter().filter(|candidate| candidate.role == Role::Declared).map(rank).min();
+            wave = open
+                .extract_if(.., |candidate| {
+                    candidate.role == Role::Declared && Some(rank(candidate)) == first
+                })
+                .collect();
         }
         if wave.is_empty() {
             return without_applied(found);
@@ -180,7 +281,10 @@ async fn load_all(scan: &mut Scan, on_error: OnBuildError, takes_declared: bool,
 
 /// The kustomizations, charts and files that were read for a declared release.
 fn applied(found: &[Deployment]) -> BTreeSet<PathBuf> {
-    let releases = found.iter().filter_map(|deployment| deployment.loaded.as_ref().ok()).map(|(_, releases)| releases);
+    let releases = found
+        .iter()
+        .filter_map(|deployment| deployment.loaded.as_ref().ok())
+        .map(|(_, releases)| releases);
     releases.flat_map(|releases| releases.followed.iter().chain(&releases.used)).cloned().collect()
 }
 
@@ -202,20 +306,31 @@ fn without_bare_charts(mut found: Vec<Deployment>, root: &Root) -> Vec<Deploymen
     let with_values = found.iter().filter_map(|one| one.candidate.chart_of_values(root));
     let with_values: BTreeSet<PathBuf> = with_values.collect();
     // A chart may need the values of its environments.
-    let is_whole = |one: &Deployment| one.loaded.as_ref().is_ok_and(|(_, releases)| releases.stand_ins.is_empty());
+    let is_whole = |one: &Deployment| {
+        one.loaded.as_ref().is_ok_and(|(_, releases)| releases.stand_ins.is_empty())
+    };
     found.retain(|one| is_whole(one) || !with_values.contains(&one.candidate.folder()));
     found
 }
 
 /// Drops a failure that another deployment answers or reports.
 fn settled(found: Vec<Deployment>, root: &Root) -> Vec<Deployment> {
-    let fails: BTreeMap<PathBuf, bool> = found.iter().map(|one| (one.candidate.folder(), one.loaded.is_err())).collect();
+    let fails: BTreeMap<PathBuf, bool> =
+        found.iter().map(|one| (one.candidate.folder(), one.loaded.is_err())).collect();
     // The folder alone says nothing about the patches and variables of its declaration.
-    let is_answered = |folder: &Folder| fails.get(&folder.path).is_some_and(|fails| *fails || !folder.changes_objects());
+    let is_answered = |folder: &Folder| {
+        fails.get(&folder.path).is_some_and(|fails| *fails || !folder.changes_objects())
+    };
     let mut found = without_bare_charts(found, root);
     for (_, releases) in found.iter_mut().filter_map(|one| one.loaded.as_mut().ok()) {
-        let is_read_alone = |untested: &Untested| releases.unread.iter().any(|(folder, of)| *of == untested.subject && is_answered(folder));
-        releases.untested = releases.untested.iter().filter(|untested| !is_read_alone(untested)).cloned().collect();
+        let is_read_alone = |untested: &Untested| {
+            releases
+                .unread
+                .iter()
+                .any(|(folder, of)| *of == untested.subject && is_answered(folder))
+        };
+        releases.untested =
+            releases.untested.iter().filter(|untested| !is_read_alone(untested)).cloned().collect();
     }
     found.sort_by(|one, other| one.candidate.paths.cmp(&other.candidate.paths));
     found
@@ -230,7 +345,9 @@ impl Deployment {
     }
 
     fn call_untested_if(&mut self, is_untested: impl Fn(&ManifestError) -> bool) {
-        let Some(error) = self.loaded.as_ref().err().filter(|error| is_untested(error)) else { return };
+        let Some(error) = self.loaded.as_ref().err().filter(|error| is_untested(error)) else {
+            return;
+        };
         let (place, reason) = (error.place(), error.to_string());
         let reason = reason.strip_prefix(&format!("{place}: ")).unwrap_or(&reason).to_owned();
         let mut releases = Releases::default();
@@ -250,15 +367,32 @@ impl Deployment {
 
     /// The files and folders that it is made from.
     pub(crate) fn sources(&self, options: &LoadOptions) -> BTreeSet<PathBuf> {
-        let followed = self.loaded.iter().flat_map(|(_, releases)| &releases.followed).flat_map(|path| super::sources(path, options));
+        let followed = self
+            .loaded
+            .iter()
+            .flat_map(|(_, releases)| &releases.followed)
+            .flat_map(|path| super::sources(path, options));
         let referred = self.loaded.iter().flat_map(|(_, releases)| &releases.referred).cloned();
-        self.same.iter().chain([&self.candidate]).flat_map(|one| one.sources(options)).chain(followed).chain(referred).collect()
+        self.same
+            .iter()
+            .chain([&self.candidate])
+            .flat_map(|one| one.sources(options))
+            .chain(followed)
+            .chain(referred)
+            .collect()
     }
 }
 
 /// What may be a deployment in a repository, before anything is rendered, with every kustomization but bases.
-pub(crate) fn in_repository(top: &Path, options: &LoadOptions) -> Result<Vec<Candidate>, ManifestError> {
-    Ok(Scan::of(top, false, options)?.candidates.into_iter().filter(|candidate| candidate.role != Role::Base).collect())
+pub(crate) fn in_repository(
+    top: &Path,
+    options: &LoadOptions,
+) -> Result<Vec<Candidate>, ManifestError> {
+    Ok(Scan::of(top, false, options)?
+        .candidates
+        .into_iter()
+        .filter(|candidate| candidate.role != Role::Base)
+        .collect())
 }
 
 /// A set that `ManifestSet::load` can read.
@@ -278,18 +412,27 @@ pub struct Found {
 pub fn find(top: &Path) -> Result<Vec<Found>, ManifestError> {
     let found = |candidate: Candidate| {
         let path = PathBuf::from(candidate.name());
-        let home = if candidate.kind == Kind::Manifests { top.to_owned() } else { super::home(&path) };
-        Found { path: if files::is_kustomization_file(&path) { top.to_owned() } else { path }, home }
+        let home =
+            if candidate.kind == Kind::Manifests { top.to_owned() } else { super::home(&path) };
+        Found {
+            path: if files::is_kustomization_file(&path) { top.to_owned() } else { path },
+            home,
+        }
     };
-    let mut all: Vec<Found> = in_repository(top, &LoadOptions::of_library())?.into_iter().map(found).collect();
+    let mut all: Vec<Found> =
+        in_repository(top, &LoadOptions::of_library())?.into_iter().map(found).collect();
     all.sort();
     Ok(all)
 }
 
 /// Whether a path is one deployment as it stands, so that nothing below it is searched.
 fn is_one_deployment(path: &Path, root: &Root) -> bool {
-    let is_top = path.join(".git").under(root).exists() || path.under(root).canonicalize().ok() == root.folder().ok();
-    !path.under(root).is_dir() || !is_top && (files::kustomization_in(path, root).is_some() || super::render::plan::is_chart(path, root))
+    let is_top = path.join(".git").under(root).exists()
+        || path.under(root).canonicalize().ok() == root.folder().ok();
+    !path.under(root).is_dir()
+        || !is_top
+            && (files::kustomization_in(path, root).is_some()
+                || super::render::plan::is_chart(path, root))
 }
 
 #[cfg(test)]
@@ -298,7 +441,16 @@ mod tests {
     use proptest::{collection::btree_map, prelude::*, sample::select};
     use std::fs;
 
-    const PATHS: [&str; 8] = ["a.yaml", "b.yaml", "k/a.yaml", "k/b.yaml", "k/x/a.yaml", "k/examples/a.yaml", "l/y/a.yaml", "l/z/a.yaml"];
+    const PATHS: [&str; 8] = [
+        "a.yaml",
+        "b.yaml",
+        "k/a.yaml",
+        "k/b.yaml",
+        "k/x/a.yaml",
+        "k/examples/a.yaml",
+        "l/y/a.yaml",
+        "l/z/a.yaml",
+    ];
     /// A name and what follows the name of the container.
     const PODS: [(&str, &str); 5] = [
         ("one", "image: 'redis:7'"),

@@ -46,7 +46,12 @@ impl NamedPath {
         if written == 0 || has_alternatives || !untested::of_operators(&set).is_empty() {
             return None;
         }
-        let keys = set.objects.iter().filter(|object| object.kind() != "Namespace").map(Object::key).collect();
+        let keys = set
+            .objects
+            .iter()
+            .filter(|object| object.kind() != "Namespace")
+            .map(Object::key)
+            .collect();
         Some(Self { path: path.to_owned(), is_folder, roles: Roles::of(&set), set, keys })
     }
 
@@ -64,14 +69,20 @@ impl NamedPath {
             return false;
         }
         let has_server = self.roles.servers().chain(other.roles.servers()).next().is_some();
-        self.keys.intersection(&other.keys).any(|key| has_server || ["ConfigMap", "Secret"].contains(&key.kind.as_str()))
+        self.keys
+            .intersection(&other.keys)
+            .any(|key| has_server || ["ConfigMap", "Secret"].contains(&key.kind.as_str()))
     }
 
     /// Whether a script of its replicas may look for a Redis of the other path.
     fn may_follow(&self, other: &Self) -> bool {
         let mut texts = Vec::new();
         for redis in self.roles.redis.iter().filter(|redis| redis.replicates) {
-            let Some(container) = self.set.get(&redis.server.id.workload).and_then(|object| object.at(&redis.server.id.pointer)) else {
+            let Some(container) = self
+                .set
+                .get(&redis.server.id.workload)
+                .and_then(|object| object.at(&redis.server.id.pointer))
+            else {
                 continue;
             };
             for field in ["command", "args", "env"] {
@@ -90,8 +101,10 @@ pub(super) fn groups(paths: &[PathBuf], options: &LoadOptions) -> Vec<Vec<PathBu
         return groups;
     }
 
-    let named: Vec<NamedPath> = paths.iter().filter_map(|path| NamedPath::read(path, options)).collect();
-    let joined: Vec<Vec<PathBuf>> = alternatives(&named).into_iter().map(joined).filter(|group| group.len() > 1).collect();
+    let named: Vec<NamedPath> =
+        paths.iter().filter_map(|path| NamedPath::read(path, options)).collect();
+    let joined: Vec<Vec<PathBuf>> =
+        alternatives(&named).into_iter().map(joined).filter(|group| group.len() > 1).collect();
     groups.retain(|group| !joined.iter().flatten().any(|path| group.contains(path)));
     groups.extend(joined);
     groups
@@ -118,18 +131,26 @@ fn alternatives(named: &[NamedPath]) -> Vec<Vec<&NamedPath>> {
     // The order matters only for an object that is defined twice.
     let mut all = Vec::from_iter(named);
     if !any_overlap(&all) {
-        all.sort_by_key(|one| (one.has_redis(), one.roles.redis.iter().any(|redis| !redis.replicates)));
+        all.sort_by_key(|one| {
+            (one.has_redis(), one.roles.redis.iter().any(|redis| !redis.replicates))
+        });
     }
     vec![all]
 }
 
 fn any_overlap(paths: &[&NamedPath]) -> bool {
-    paths.iter().enumerate().any(|(index, one)| paths[..index].iter().any(|other| one.overlaps(other)))
+    paths
+        .iter()
+        .enumerate()
+        .any(|(index, one)| paths[..index].iter().any(|other| one.overlaps(other)))
 }
 
 /// Those of the paths that are one deployment; none if each is complete by itself.
 fn joined(mut paths: Vec<&NamedPath>) -> Vec<PathBuf> {
-    let mut set = ManifestSet { objects: paths.iter().flat_map(|one| one.set.objects.clone()).collect(), remarks: Vec::new() };
+    let mut set = ManifestSet {
+        objects: paths.iter().flat_map(|one| one.set.objects.clone()).collect(),
+        remarks: Vec::new(),
+    };
     set.settle();
     let index = Index::of(&set);
     let roles = Roles::of_index(&index);
@@ -141,7 +162,8 @@ fn joined(mut paths: Vec<&NamedPath>) -> Vec<PathBuf> {
     let needed: BTreeSet<ObjectKey> = index.relevant(&roles).map(Object::key).collect();
     paths.retain(|one| !one.is_folder || !one.keys.is_disjoint(&needed));
     let workload = |redis: usize| roles.redis[redis].server.id.workload.clone();
-    let sets: Vec<BTreeSet<ObjectKey>> = roles.sets(&index).into_iter().map(|set| set.into_iter().map(workload).collect()).collect();
+    let sets: Vec<BTreeSet<ObjectKey>> =
+        roles.sets(&index).into_iter().map(|set| set.into_iter().map(workload).collect()).collect();
     if paths.iter().all(|one| is_complete(one, &paths, &sets)) {
         return Vec::new();
     }
@@ -150,11 +172,14 @@ fn joined(mut paths: Vec<&NamedPath>) -> Vec<PathBuf> {
 }
 
 fn is_complete(own: &NamedPath, all: &[&NamedPath], sets: &[BTreeSet<ObjectKey>]) -> bool {
-    let splits_a_set = sets.iter().any(|set| !set.is_disjoint(&own.keys) && !set.is_subset(&own.keys));
+    let splits_a_set =
+        sets.iter().any(|set| !set.is_disjoint(&own.keys) && !set.is_subset(&own.keys));
     if !own.has_redis() || splits_a_set {
         return false;
     }
 
     let missing = Index::of(&own.set).missing(&own.roles);
-    all.iter().filter(|other| other.path != own.path).all(|other| missing.is_disjoint(&other.keys) && !own.may_follow(other))
+    all.iter()
+        .filter(|other| other.path != own.path)
+        .all(|other| missing.is_disjoint(&other.keys) && !own.may_follow(other))
 }

@@ -1,7 +1,9 @@
 //! Decides whether two overlays give the same Redis, so that it runs once.
 
 use super::{Deployment, Kind};
-use crate::manifest::{Index, Roles, applications::Applications, redis::roles::Redis, render::compose::Development};
+use crate::manifest::{
+    Index, Roles, applications::Applications, redis::roles::Redis, render::compose::Development,
+};
 use std::{collections::BTreeMap, path::PathBuf, sync::Arc};
 
 /// Keeps the first of the deployments that give the same Redis, and names the others in it. Copies that share no file with it stay: each has
@@ -11,7 +13,8 @@ pub(super) fn without_copies(found: Vec<Deployment>) -> Vec<Deployment> {
     for deployment in found {
         if let Some(fingerprint) = deployment.fingerprint.clone() {
             let alike = known.entry((fingerprint, origin(&deployment))).or_default();
-            if let Some(&first) = alike.iter().find(|&&index| stands_for(&kept[index], &deployment)) {
+            if let Some(&first) = alike.iter().find(|&&index| stands_for(&kept[index], &deployment))
+            {
                 kept[first].same.push(deployment.candidate);
                 continue;
             }
@@ -35,10 +38,12 @@ fn circumstances(deployment: &Deployment) -> Vec<impl PartialEq + use<>> {
     let roles = Roles::of_index(&index);
     let applications = Applications::of(&index, &roles);
     let of_redis = |redis: &Redis| {
-        let (object, usage) = (index.get(&redis.server.id.workload)?, applications.usage(redis, None, true));
+        let (object, usage) =
+            (index.get(&redis.server.id.workload)?, applications.usage(redis, None, true));
         let stays_down = object.runs_unattended() && object.missing_restart_policy().is_some();
         let needs = (usage.development, usage.kind(), usage.needs_data(), usage.is_written_cache());
-        (usage.development != Some(Development::Named)).then(|| (needs, stays_down, object.open_port().is_some()))
+        (usage.development != Some(Development::Named))
+            .then(|| (needs, stays_down, object.open_port().is_some()))
     };
     roles.redis.iter().filter_map(of_redis).collect()
 }

@@ -60,8 +60,17 @@ pub(super) fn walk(top: &Path, is_root: bool, root: &Root) -> Result<Walk, Manif
             // A link to a Redis that is not there is an error.
             return !is_of_tools(&name) && (mentions_redis(&name) || path.under(root).exists());
         }
-        let is_closed = || path.under(root).read_dir().inspect_err(|_| closed.borrow_mut().push(path.to_owned())).is_err();
-        !(is_of_tools(&name) || FOREIGN.contains(&&*name) || name.starts_with('.') && !is_root || ignored.contains(path) || is_closed())
+        let is_closed = || {
+            path.under(root)
+                .read_dir()
+                .inspect_err(|_| closed.borrow_mut().push(path.to_owned()))
+                .is_err()
+        };
+        !(is_of_tools(&name)
+            || FOREIGN.contains(&&*name)
+            || name.starts_with('.') && !is_root
+            || ignored.contains(path)
+            || is_closed())
     })?;
     Ok(Walk { tree, ignored, closed: closed.into_inner() })
 }

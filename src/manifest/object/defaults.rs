@@ -14,7 +14,9 @@ pub(crate) fn fill(object: &mut Value) {
             pod(object, "/spec");
             default(object, "/spec/enableServiceLinks", json!(true));
             request_the_limits(object);
-            if number(object, "/spec/terminationGracePeriodSeconds").is_some_and(|seconds| seconds < 0) {
+            if number(object, "/spec/terminationGracePeriodSeconds")
+                .is_some_and(|seconds| seconds < 0)
+            {
                 set(object, "/spec/terminationGracePeriodSeconds", json!(1));
             }
         }
@@ -33,7 +35,9 @@ pub(crate) fn fill(object: &mut Value) {
             default(object, "/spec/persistentVolumeReclaimPolicy", json!("Retain"));
             claim(object);
         }
-        "StorageClass" => complete(object, json!({ "reclaimPolicy": "Delete", "volumeBindingMode": "Immediate" })),
+        "StorageClass" => {
+            complete(object, json!({ "reclaimPolicy": "Delete", "volumeBindingMode": "Immediate" }))
+        }
         "Secret" => secret(object),
         "NetworkPolicy" => network_policy(object),
         "Namespace" => {
@@ -46,10 +50,15 @@ pub(crate) fn fill(object: &mut Value) {
 }
 
 fn network_policy(object: &mut Value) {
-    let types = if list(object, "/spec/egress").is_empty() { json!(["Ingress"]) } else { json!(["Ingress", "Egress"]) };
+    let types = if list(object, "/spec/egress").is_empty() {
+        json!(["Ingress"])
+    } else {
+        json!(["Ingress", "Egress"])
+    };
     default(object, "/spec/policyTypes", types);
     for direction in ["/spec/ingress", "/spec/egress"] {
-        let rules = object.pointer_mut(direction).and_then(Value::as_array_mut).into_iter().flatten();
+        let rules =
+            object.pointer_mut(direction).and_then(Value::as_array_mut).into_iter().flatten();
         let ports = rules.filter_map(|rule| rule.get_mut("ports")?.as_array_mut()).flatten();
         ports.for_each(|port| default(port, "/protocol", json!("TCP")));
     }
@@ -71,9 +80,15 @@ fn deployment(object: &mut Value) {
 }
 
 fn daemon_set(object: &mut Value) {
-    workload(object, json!({ "revisionHistoryLimit": 10, "updateStrategy": { "type": "RollingUpdate" } }));
+    workload(
+        object,
+        json!({ "revisionHistoryLimit": 10, "updateStrategy": { "type": "RollingUpdate" } }),
+    );
     if object["spec"]["updateStrategy"]["type"] == "RollingUpdate" {
-        complete(&mut object["spec"]["updateStrategy"], json!({ "rollingUpdate": { "maxUnavailable": 1, "maxSurge": 0 } }));
+        complete(
+            &mut object["spec"]["updateStrategy"],
+            json!({ "rollingUpdate": { "maxUnavailable": 1, "maxSurge": 0 } }),
+        );
     }
 }
 
@@ -90,9 +105,14 @@ fn job(object: &mut Value) {
 fn stateful_set(object: &mut Value) {
     // A type that is written gets no `rollingUpdate`, so it can later become `OnDelete`.
     if text(object, "/spec/updateStrategy/type").is_empty() {
-        complete(object, json!({ "spec": { "updateStrategy": { "type": "RollingUpdate", "rollingUpdate": {} } } }));
+        complete(
+            object,
+            json!({ "spec": { "updateStrategy": { "type": "RollingUpdate", "rollingUpdate": {} } } }),
+        );
     }
-    if object["spec"]["updateStrategy"]["type"] == "RollingUpdate" && has(object, "/spec/updateStrategy/rollingUpdate") {
+    if object["spec"]["updateStrategy"]["type"] == "RollingUpdate"
+        && has(object, "/spec/updateStrategy/rollingUpdate")
+    {
         default(object, "/spec/updateStrategy/rollingUpdate/partition", json!(0));
     }
     let spec = json!({ "replicas": 1, "podManagementPolicy": "OrderedReady", "revisionHistoryLimit": 10,
@@ -106,7 +126,10 @@ fn stateful_set(object: &mut Value) {
 
 /// What claims, their templates and volumes share.
 fn claim(object: &mut Value) {
-    complete(object, json!({ "spec": { "volumeMode": "Filesystem" }, "status": { "phase": "Pending" } }));
+    complete(
+        object,
+        json!({ "spec": { "volumeMode": "Filesystem" }, "status": { "phase": "Pending" } }),
+    );
 }
 
 fn secret(object: &mut Value) {
@@ -169,7 +192,11 @@ fn request_the_limits(pod: &mut Value) {
     for name in ["/spec/containers", "/spec/initContainers"] {
         for container in pod.pointer_mut(name).and_then(Value::as_array_mut).into_iter().flatten() {
             for (name, value) in map(container, "/resources/limits").clone() {
-                default(container, &format!("/resources/requests/{}", name.replace('/', "~1")), value);
+                default(
+                    container,
+                    &format!("/resources/requests/{}", name.replace('/', "~1")),
+                    value,
+                );
             }
         }
     }
@@ -177,7 +204,8 @@ fn request_the_limits(pod: &mut Value) {
 
 fn container(object: &mut Value) {
     let image = text(object, "/image");
-    let latest = image.ends_with(":latest") || !image.rsplit('/').next().unwrap_or_default().contains([':', '@']);
+    let latest = image.ends_with(":latest")
+        || !image.rsplit('/').next().unwrap_or_default().contains([':', '@']);
     default(object, "/imagePullPolicy", json!(if latest { "Always" } else { "IfNotPresent" }));
     let messages = json!({ "terminationMessagePath": "/dev/termination-log", "terminationMessagePolicy": "File", "resources": {} });
     complete(object, messages);
@@ -187,7 +215,10 @@ fn container(object: &mut Value) {
     for name in ["livenessProbe", "readinessProbe", "startupProbe"] {
         let Some(probe) = object.get_mut(name).filter(|probe| probe.is_object()) else { continue };
         map_mut(probe).retain(|_, value| *value != 0);
-        complete(probe, json!({ "timeoutSeconds": 1, "periodSeconds": 10, "successThreshold": 1, "failureThreshold": 3 }));
+        complete(
+            probe,
+            json!({ "timeoutSeconds": 1, "periodSeconds": 10, "successThreshold": 1, "failureThreshold": 3 }),
+        );
         if has(probe, "/httpGet") {
             complete(probe, json!({ "httpGet": { "scheme": "HTTP", "path": "/" } }));
         }
@@ -230,7 +261,10 @@ mod tests {
         assert_eq!(spec["containers"][0]["livenessProbe"]["failureThreshold"], 3);
         assert_eq!(spec["containers"][0]["imagePullPolicy"], "IfNotPresent");
         assert_eq!(spec["containers"][0]["resources"], json!({ "limits": { "memory": "1Gi" } }));
-        assert_eq!((&spec["volumes"][0]["emptyDir"], &spec["volumes"][1]["emptyDir"]), (&json!({}), &json!({})));
+        assert_eq!(
+            (&spec["volumes"][0]["emptyDir"], &spec["volumes"][1]["emptyDir"]),
+            (&json!({}), &json!({}))
+        );
     }
 
     #[test]
@@ -239,14 +273,20 @@ mod tests {
             "terminationGracePeriodSeconds": -1, "containers": [{ "image": "redis:7", "imagePullPolicy": "" }] } });
         fill(&mut pod);
         let spec = &pod["spec"];
-        assert_eq!((&spec["restartPolicy"], &spec["schedulerName"]), (&json!("Always"), &json!("default-scheduler")));
+        assert_eq!(
+            (&spec["restartPolicy"], &spec["schedulerName"]),
+            (&json!("Always"), &json!("default-scheduler"))
+        );
         assert_eq!(
             (&spec["terminationGracePeriodSeconds"], &spec["containers"][0]["imagePullPolicy"]),
             (&json!(1), &json!("IfNotPresent"))
         );
         let mut service = json!({ "kind": "Service", "spec": { "type": "", "ports": [{ "port": 6379, "targetPort": 0 }] } });
         fill(&mut service);
-        assert_eq!((&service["spec"]["type"], &service["spec"]["ports"][0]["targetPort"]), (&json!("ClusterIP"), &json!(6379)));
+        assert_eq!(
+            (&service["spec"]["type"], &service["spec"]["ports"][0]["targetPort"]),
+            (&json!("ClusterIP"), &json!(6379))
+        );
     }
 
     #[test]

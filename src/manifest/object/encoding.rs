@@ -8,7 +8,10 @@ pub(crate) fn decode(bytes: Vec<u8>) -> Result<String, u64> {
         // Without a mark: manifests begin with an ASCII character, which is half of zeros in UTF-16.
         [1..=0x7f, 0, ..] => (u16::from_le_bytes, 0),
         [0, 1..=0x7f, ..] => (u16::from_be_bytes, 0),
-        _ => return String::from_utf8(bytes).map_err(|error| last_line(&error.as_bytes()[..error.utf8_error().valid_up_to()])),
+        _ => {
+            return String::from_utf8(bytes)
+                .map_err(|error| last_line(&error.as_bytes()[..error.utf8_error().valid_up_to()]));
+        }
     };
     // A last byte without its partner is as wrong as half of a pair of surrogates.
     let units = bytes[mark..].chunks(2).map(|pair| pair.try_into().map_or(0xd800, unit));

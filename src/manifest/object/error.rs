@@ -4,7 +4,8 @@ use crate::manifest::Place;
 use std::{io::ErrorKind, path::PathBuf};
 
 /// Ends the error for a text that another program must fill in.
-pub(in crate::manifest) const TEMPLATE: &str = "; this is a template: render it first (`helm template … > rendered.yaml`)";
+pub(in crate::manifest) const TEMPLATE: &str =
+    "; this is a template: render it first (`helm template … > rendered.yaml`)";
 
 /// ELOOP of Linux, which has no stable name in the standard library.
 const LOOP: i32 = 40;
@@ -43,7 +44,9 @@ pub enum ManifestError {
         limit_mib: u64,
     },
     /// Bytes that are no text.
-    #[error("{place}: not UTF-8 text: save the file as UTF-8, or name the manifests' folder itself")]
+    #[error(
+        "{place}: not UTF-8 text: save the file as UTF-8, or name the manifests' folder itself"
+    )]
     NotText {
         /// The first wrong byte's line.
         place: Place,
@@ -178,7 +181,9 @@ fn remedy(cause: &std::io::Error) -> &'static str {
     match cause.kind() {
         ErrorKind::PermissionDenied => "; allow your user to read it, such as with `chmod -R u+rX`",
         ErrorKind::NotFound => ", a link that leads nowhere; remove or fix the link",
-        _ if cause.raw_os_error() == Some(LOOP) => ", a link that leads back to itself; remove or fix the link",
+        _ if cause.raw_os_error() == Some(LOOP) => {
+            ", a link that leads back to itself; remove or fix the link"
+        }
         _ => "",
     }
 }

@@ -3,8 +3,18 @@
 use super::guard::{Cost, Guard, Refused};
 
 /// [`expand`] within a budget.
-pub(crate) fn expand_within(guard: &Guard, text: &str, value: &dyn Fn(&str) -> Option<String>) -> Result<String, Refused> {
-    let within = |name: &str| guard.check().ok().and_then(|()| value(name)).filter(|value| guard.spend(Cost::Text, value.len()).is_ok());
+pub(crate) fn expand_within(
+    guard: &Guard,
+    text: &str,
+    value: &dyn Fn(&str) -> Option<String>,
+) -> Result<String, Refused> {
+    let within = |name: &str| {
+        guard
+            .check()
+            .ok()
+            .and_then(|()| value(name))
+            .filter(|value| guard.spend(Cost::Text, value.len()).is_ok())
+    };
     let expanded = expand(text, &within);
     guard.check().map(|()| expanded)
 }
@@ -16,7 +26,8 @@ pub fn expand(text: &str, value: &dyn Fn(&str) -> Option<String>) -> String {
     let mut rest = text;
     while let Some((before, after)) = rest.split_once('$') {
         out.push_str(before);
-        if let Some((name, after)) = after.strip_prefix('(').and_then(|after| after.split_once(')')) {
+        if let Some((name, after)) = after.strip_prefix('(').and_then(|after| after.split_once(')'))
+        {
             out.push_str(&value(name).unwrap_or_else(|| format!("$({name})")));
             rest = after;
         } else {

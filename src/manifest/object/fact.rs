@@ -23,7 +23,14 @@ impl Source {
 
     /// No run enforces this policy of a network plugin.
     pub(crate) fn left_to_plugin(policy: &str, remedy: &str) -> Self {
-        Self::assumed(Assumption::hindering(Kind::Ignored, policy, "only its network plugin enforces that policy"), remedy)
+        Self::assumed(
+            Assumption::hindering(
+                Kind::Ignored,
+                policy,
+                "only its network plugin enforces that policy",
+            ),
+            remedy,
+        )
     }
 
     pub(crate) fn inferred(assumption: impl Into<String>) -> Self {

@@ -17,7 +17,11 @@ impl Object {
     /// What names it in a cluster.
     #[must_use]
     pub fn key(&self) -> ObjectKey {
-        ObjectKey { kind: self.kind().to_owned(), namespace: self.namespace().to_owned(), name: self.name().to_owned() }
+        ObjectKey {
+            kind: self.kind().to_owned(),
+            namespace: self.namespace().to_owned(),
+            name: self.name().to_owned(),
+        }
     }
 
     /// The same without copies: kind, namespace and name.
@@ -57,12 +61,16 @@ impl Object {
 
     /// Whether it is a network policy that Kubernetes does not define, such as one of Cilium or Calico.
     pub(crate) fn is_plugin_policy(&self) -> bool {
-        self.kind().ends_with("NetworkPolicy") && self.group().contains('.') && self.group() != "networking.k8s.io"
+        self.kind().ends_with("NetworkPolicy")
+            && self.group().contains('.')
+            && self.group() != "networking.k8s.io"
     }
 
     #[inline]
     fn metadata(&self, key: &str) -> &str {
-        field(&self.json, "metadata").and_then(|metadata| field(metadata, key)?.as_str()).unwrap_or_default()
+        field(&self.json, "metadata")
+            .and_then(|metadata| field(metadata, key)?.as_str())
+            .unwrap_or_default()
     }
 
     /// The value at a JSON pointer.
@@ -78,8 +86,12 @@ impl Object {
     }
 
     /// The items of the list at a JSON pointer, each with its own pointer; none where there is no list.
-    pub fn items_at<'o>(&'o self, pointer: &str) -> impl Iterator<Item = (String, &'o Value)> + use<'o> {
-        let items = self.at(pointer).and_then(Value::as_array).map(Vec::as_slice).unwrap_or_default();
+    pub fn items_at<'o>(
+        &'o self,
+        pointer: &str,
+    ) -> impl Iterator<Item = (String, &'o Value)> + use<'o> {
+        let items =
+            self.at(pointer).and_then(Value::as_array).map(Vec::as_slice).unwrap_or_default();
         let above = if items.is_empty() { String::new() } else { pointer.to_owned() };
         items.iter().enumerate().map(move |(index, item)| (pointer::item(&above, index), item))
     }
@@ -124,7 +136,13 @@ mod tests {
     #[test]
     fn equal_objects_have_equal_hashes_however_they_are_written() {
         let hash = |text: &str| ManifestSet::parse(text, "a.yaml").unwrap().objects[0].hash();
-        assert_eq!(hash("{kind: A, apiVersion: b/v1, metadata: {name: x}}"), hash("apiVersion: b/v1\nmetadata: {name: x}\nkind: A\n"));
-        assert_ne!(hash("{kind: A, apiVersion: b/v1, metadata: {name: x}}"), hash("{kind: A, apiVersion: b/v1, metadata: {name: y}}"));
+        assert_eq!(
+            hash("{kind: A, apiVersion: b/v1, metadata: {name: x}}"),
+            hash("apiVersion: b/v1\nmetadata: {name: x}\nkind: A\n")
+        );
+        assert_ne!(
+            hash("{kind: A, apiVersion: b/v1, metadata: {name: x}}"),
+            hash("{kind: A, apiVersion: b/v1, metadata: {name: y}}")
+        );
     }
 }

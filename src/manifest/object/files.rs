@@ -28,7 +28,10 @@ static PIPED: OnceLock<Result<Vec<u8>, io::ErrorKind>> = OnceLock::new();
 /// # Errors
 /// When it cannot be read.
 pub fn standard_input() -> io::Result<Vec<u8>> {
-    PIPED.get_or_init(|| limited(io::stdin().lock()).map_err(|error| error.kind())).clone().map_err(io::Error::from)
+    PIPED
+        .get_or_init(|| limited(io::stdin().lock()).map_err(|error| error.kind()))
+        .clone()
+        .map_err(io::Error::from)
 }
 
 /// The whole text of a file, or of standard input, read no further than the limit.
@@ -50,7 +53,8 @@ pub(in crate::manifest) fn read_text(path: &Path, root: &Root) -> Result<String,
     if bytes.len() as u64 > MAX_MIB << 20 {
         return Err(too_large());
     }
-    encoding::decode(bytes).map_err(|line| ManifestError::NotText { place: Place { line, ..Place::of_file(path) } })
+    encoding::decode(bytes)
+        .map_err(|line| ManifestError::NotText { place: Place { line, ..Place::of_file(path) } })
 }
 
 /// All that is there, but never more than a byte beyond the limit.
@@ -76,11 +80,17 @@ pub(in crate::manifest) struct Tree {
 
 /// Walks a folder.
 pub(in crate::manifest) fn walk(top: &Path, root: &Root) -> Result<Tree, ManifestError> {
-    walk_into(top, root, |path, is_folder| !is_folder || !path.file_name().is_some_and(|name| name.to_string_lossy().starts_with('.')))
+    walk_into(top, root, |path, is_folder| {
+        !is_folder || !path.file_name().is_some_and(|name| name.to_string_lossy().starts_with('.'))
+    })
 }
 
 /// Walks what `takes` takes of a folder. It gets each path, and whether that is a folder.
-pub(in crate::manifest) fn walk_into(top: &Path, root: &Root, takes: impl Fn(&Path, bool) -> bool) -> Result<Tree, ManifestError> {
+pub(in crate::manifest) fn walk_into(
+    top: &Path,
+    root: &Root,
+    takes: impl Fn(&Path, bool) -> bool,
+) -> Result<Tree, ManifestError> {
     let mut tree = Tree::default();
     let mut folders = vec![top.to_owned()];
     while let Some(folder) = folders.pop() {
@@ -126,7 +136,9 @@ pub(crate) fn is_manifest_name(path: &Path) -> bool {
 }
 
 fn has_extension(path: &Path, extensions: &[&str]) -> bool {
-    path.extension().is_some_and(|extension| extensions.iter().any(|known| extension.eq_ignore_ascii_case(known)))
+    path.extension().is_some_and(|extension| {
+        extensions.iter().any(|known| extension.eq_ignore_ascii_case(known))
+    })
 }
 
 /// The kustomization file of a folder.
@@ -139,7 +151,11 @@ pub(crate) fn kustomization_in(folder: &Path, root: &Root) -> Option<PathBuf> {
 
 /// Whether the path is a kustomization file by its name.
 pub(crate) fn is_kustomization_file(path: &Path) -> bool {
-    path.file_name().is_some_and(|name| ["kustomization.yaml", "kustomization.yml", "Kustomization"].iter().any(|known| name == *known))
+    path.file_name().is_some_and(|name| {
+        ["kustomization.yaml", "kustomization.yml", "Kustomization"]
+            .iter()
+            .any(|known| name == *known)
+    })
 }
 
 /// The path without `.` and `..`, by its words alone.
@@ -148,7 +164,12 @@ pub(crate) fn normal(path: &Path) -> PathBuf {
     for part in path.components() {
         match part {
             std::path::Component::CurDir => {}
-            std::path::Component::ParentDir if matches!(clean.components().next_back(), Some(std::path::Component::Normal(_))) => {
+            std::path::Component::ParentDir
+                if matches!(
+                    clean.components().next_back(),
+                    Some(std::path::Component::Normal(_))
+                ) =>
+            {
                 clean.pop();
             }
             part => clean.push(part),
@@ -166,10 +187,14 @@ pub(crate) fn relative(from: &Path, to: &Path) -> PathBuf {
 }
 
 /// The result for each item, in their order.
-pub(crate) fn on_all_cores<'i, T: Sync, R: Send>(items: &'i [T], work: impl Fn(&'i T) -> R + Sync) -> Vec<R> {
+pub(crate) fn on_all_cores<'i, T: Sync, R: Send>(
+    items: &'i [T],
+    work: impl Fn(&'i T) -> R + Sync,
+) -> Vec<R> {
     /// Fewer items are not worth a thread.
     const LEAST: usize = 5;
-    static CORES: LazyLock<usize> = LazyLock::new(|| thread::available_parallelism().map_or(1, usize::from));
+    static CORES: LazyLock<usize> =
+        LazyLock::new(|| thread::available_parallelism().map_or(1, usize::from));
     // Each thread takes the next item, so none waits for one that started late or has large items.
     let next = AtomicUsize::new(0);
     let share = || {
@@ -178,8 +203,11 @@ pub(crate) fn on_all_cores<'i, T: Sync, R: Send>(items: &'i [T], work: impl Fn(&
     };
     let mut results: Vec<Option<R>> = items.iter().map(|_| None).collect();
     thread::scope(|scope| {
-        let others: Vec<_> = (1..items.len().div_ceil(LEAST).min(*CORES)).map(|_| scope.spawn(share)).collect();
-        let others = others.into_iter().flat_map(|part| part.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)));
+        let others: Vec<_> =
+            (1..items.len().div_ceil(LEAST).min(*CORES)).map(|_| scope.spawn(share)).collect();
+        let others = others
+            .into_iter()
+            .flat_map(|part| part.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)));
         share().into_iter().chain(others).for_each(|(index, result)| results[index] = Some(result));
     });
     results.into_iter().flatten().collect()

@@ -23,12 +23,22 @@ impl Revision {
     pub(crate) fn of(path: &Path, files: &BTreeSet<PathBuf>) -> Option<Self> {
         let path = real(path);
         let top = path.ancestors().find(|above| above.join(".git").exists())?;
-        let files: BTreeSet<PathBuf> = files.iter().map(|file| real(file)).filter(|file| file.starts_with(top) && file.is_file()).collect();
+        let files: BTreeSet<PathBuf> = files
+            .iter()
+            .map(|file| real(file))
+            .filter(|file| file.starts_with(top) && file.is_file())
+            .collect();
         let folders: BTreeSet<&Path> = files.iter().filter_map(|file| file.parent()).collect();
         // `git status` would run the filters that the repository's config names.
-        let filters = run(top, &["config", "-z", "--name-only", "--get-regexp", r"^filter\."].map(OsStr::new));
+        let filters = run(
+            top,
+            &["config", "-z", "--name-only", "--get-regexp", r"^filter\."].map(OsStr::new),
+        );
         let filters = String::from_utf8(filters).ok().filter(|keys| !keys.contains('='))?;
-        let cleared: Vec<String> = filters.split_terminator('\0').flat_map(|key| ["-c".to_owned(), format!("{key}=")]).collect();
+        let cleared: Vec<String> = filters
+            .split_terminator('\0')
+            .flat_map(|key| ["-c".to_owned(), format!("{key}=")])
+            .collect();
         let list = |command: &str| -> Vec<Vec<u8>> {
             let options = cleared
                 .iter()
@@ -36,30 +46,55 @@ impl Revision {
                 .chain(["--literal-pathspecs", "--no-optional-locks"])
                 .chain(command.split(' '))
                 .chain(["-z", "--"]);
-            let arguments: Vec<&OsStr> = options.map(OsStr::new).chain(folders.iter().map(|folder| folder.as_os_str())).collect();
-            run(top, &arguments).split(|byte| *byte == 0).filter(|entry| !entry.is_empty()).map(<[u8]>::to_vec).collect()
+            let arguments: Vec<&OsStr> = options
+                .map(OsStr::new)
+                .chain(folders.iter().map(|folder| folder.as_os_str()))
+                .collect();
+            run(top, &arguments)
+                .split(|byte| *byte == 0)
+                .filter(|entry| !entry.is_empty())
+                .map(<[u8]>::to_vec)
+                .collect()
         };
-        let tracked: BTreeSet<PathBuf> =
-            list("ls-files --recurse-submodules").iter().map(|name| top.join(OsStr::from_bytes(name))).collect();
+        let tracked: BTreeSet<PathBuf> = list("ls-files --recurse-submodules")
+            .iter()
+            .map(|name| top.join(OsStr::from_bytes(name)))
+            .collect();
         if files.is_disjoint(&tracked) {
             return None;
         }
         // The first entry names the branch. Without it git has failed, which must not pass for "no changes".
-        let status = list("status --porcelain --branch --untracked-files=no --no-renames --ignore-submodules=dirty");
+        let status = list(
+            "status --porcelain --branch --untracked-files=no --no-renames --ignore-submodules=dirty",
+        );
         let (_branch, changes) = status.split_first()?;
         let concerns_files = |change: &Vec<u8>| {
             let Some((state, name)) = change.split_at_checked(3) else { return false };
             let changed = top.join(OsStr::from_bytes(name));
-            files.iter().any(|file| file.starts_with(&changed)) || state.contains(&b'D') && is_manifest_name(&changed)
+            files.iter().any(|file| file.starts_with(&changed))
+                || state.contains(&b'D') && is_manifest_name(&changed)
         };
-        let commit = String::from_utf8(run(top, &["rev-parse", "--verify", "--quiet", "HEAD"].map(OsStr::new))).ok()?.trim().to_owned();
-        (!commit.is_empty()).then(|| Self { commit, has_changes: !files.is_subset(&tracked) || changes.iter().any(concerns_files) })
+        let commit = String::from_utf8(run(
+            top,
+            &["rev-parse", "--verify", "--quiet", "HEAD"].map(OsStr::new),
+        ))
+        .ok()?
+        .trim()
+        .to_owned();
+        (!commit.is_empty()).then(|| Self {
+            commit,
+            has_changes: !files.is_subset(&tracked) || changes.iter().any(concerns_files),
+        })
     }
 }
 
 /// The ignored files and folders below `top`; none if `top` itself is ignored.
 pub(in crate::manifest) fn ignored_below(top: &Path, root: &Root) -> HashSet<PathBuf> {
-    let output = run(&top.under(root), &["ls-files", "--others", "--ignored", "--exclude-standard", "--directory", "-z"].map(OsStr::new));
+    let output = run(
+        &top.under(root),
+        &["ls-files", "--others", "--ignored", "--exclude-standard", "--directory", "-z"]
+            .map(OsStr::new),
+    );
     let paths = output.split(|byte| *byte == 0).filter(|path| !path.is_empty());
     let ignored: HashSet<PathBuf> = paths.map(|path| top.join(OsStr::from_bytes(path))).collect();
     if ignored.contains(top) { HashSet::new() } else { ignored }
@@ -67,7 +102,9 @@ pub(in crate::manifest) fn ignored_below(top: &Path, root: &Root) -> HashSet<Pat
 
 /// Whether git would ignore a file, which need not exist; never if `folder` itself is ignored.
 pub(in crate::manifest) fn ignores(folder: &Path, file: &Path) -> bool {
-    let is_ignored = |path: &Path| !run(folder, &["check-ignore".as_ref(), "--".as_ref(), path.as_os_str()]).is_empty();
+    let is_ignored = |path: &Path| {
+        !run(folder, &["check-ignore".as_ref(), "--".as_ref(), path.as_os_str()]).is_empty()
+    };
     is_ignored(file) && !is_ignored(&real(folder))
 }
 
@@ -82,5 +119,9 @@ fn run(folder: &Path, arguments: &[&OsStr]) -> Vec<u8> {
     }
     // The files may come from a stranger, with a config of git among them.
     git.args(["-c", "core.fsmonitor=false", "-c", "safe.bareRepository=explicit"]).args(arguments);
-    git.current_dir(folder).stdin(Stdio::null()).output().map(|output| output.stdout).unwrap_or_default()
+    git.current_dir(folder)
+        .stdin(Stdio::null())
+        .output()
+        .map(|output| output.stdout)
+        .unwrap_or_default()
 }

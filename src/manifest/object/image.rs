@@ -5,11 +5,14 @@ use std::fmt;
 
 /// `redis` or `valkey-primary-1`, but not `redis-backup`.
 pub(in crate::manifest) fn is_name_of_a_server(name: &str) -> bool {
-    const ROLES: [&str; 13] =
-        ["", "master", "primary", "replica", "slave", "sentinel", "server", "node", "cache", "db", "store", "queue", "cluster"];
+    const ROLES: [&str; 13] = [
+        "", "master", "primary", "replica", "slave", "sentinel", "server", "node", "cache", "db",
+        "store", "queue", "cluster",
+    ];
     let name = name.to_lowercase();
-    let (servers, others): (Vec<&str>, Vec<&str>) =
-        name.split(|letter: char| !letter.is_ascii_alphabetic()).partition(|word| products::is_redis(word));
+    let (servers, others): (Vec<&str>, Vec<&str>) = name
+        .split(|letter: char| !letter.is_ascii_alphabetic())
+        .partition(|word| products::is_redis(word));
     !servers.is_empty() && others.iter().all(|word| ROLES.contains(word))
 }
 
@@ -55,21 +58,30 @@ pub(crate) enum Family {
 }
 
 /// Docker publishes its official images under these names: for all architectures, and for each.
-const OFFICIAL_OWNERS: [&str; 10] = ["library", "amd64", "arm32v5", "arm32v6", "arm32v7", "arm64v8", "i386", "ppc64le", "riscv64", "s390x"];
+const OFFICIAL_OWNERS: [&str; 10] = [
+    "library", "amd64", "arm32v5", "arm32v6", "arm32v7", "arm64v8", "i386", "ppc64le", "riscv64",
+    "s390x",
+];
 /// Programs that listen on the port of Redis and hold no data.
-const RELAYS: [&str; 9] = ["proxy", "envoy", "nginx", "socat", "tunnel", "predixy", "nutcracker", "traefik", "exporter"];
+const RELAYS: [&str; 9] =
+    ["proxy", "envoy", "nginx", "socat", "tunnel", "predixy", "nutcracker", "traefik", "exporter"];
 
 impl ImageRef {
     /// Whose image it is, straight or from a mirror; `None` for any other vendor.
     pub(crate) fn family(&self) -> Option<Family> {
         let owner = self.repository.rsplit('/').nth(1);
-        let is_of = |owners: &[&str]| owner.map_or_else(|| self.has_official_tag(), |owner| owners.contains(&owner));
+        let is_of = |owners: &[&str]| {
+            owner.map_or_else(|| self.has_official_tag(), |owner| owners.contains(&owner))
+        };
         let is_of_bitnami = owner.is_some_and(|owner| owner.starts_with("bitnami"));
         match self.base() {
             "redis" if is_of(&OFFICIAL_OWNERS) => Some(Family::Redis),
             "valkey" if is_of(&["valkey", "valkey-io"]) => Some(Family::Valkey),
             "redis-stack" | "redis-stack-server" if owner == Some("redis") => Some(Family::Stack),
-            "redis" | "redis-cluster" | "redis-sentinel" | "valkey" | "valkey-cluster" | "valkey-sentinel" if is_of_bitnami => {
+            "redis" | "redis-cluster" | "redis-sentinel" | "valkey" | "valkey-cluster"
+            | "valkey-sentinel"
+                if is_of_bitnami =>
+            {
                 Some(Family::Bitnami)
             }
             _ => None,
@@ -88,7 +100,9 @@ impl ImageRef {
 
     /// A private registry may have a copy of the official image, or an image of its own with the same name.
     fn has_official_tag(&self) -> bool {
-        self.tag.as_deref().map_or(self.digest.is_some(), |tag| tag.starts_with("alpine") || matches!(self.major(), Some(3..=20)))
+        self.tag.as_deref().map_or(self.digest.is_some(), |tag| {
+            tag.starts_with("alpine") || matches!(self.major(), Some(3..=20))
+        })
     }
 
     pub(in crate::manifest) fn is_other_server(&self) -> bool {
@@ -103,7 +117,9 @@ impl ImageRef {
     #[must_use]
     pub fn parse(text: &str) -> Self {
         let text = text.trim();
-        let (rest, digest) = text.split_once('@').map_or((text, None), |(rest, digest)| (rest, Some(digest.to_owned())));
+        let (rest, digest) = text
+            .split_once('@')
+            .map_or((text, None), |(rest, digest)| (rest, Some(digest.to_owned())));
         let (name, tag) = match rest.rsplit_once(':') {
             Some((name, tag)) if !tag.contains('/') => (name, Some(tag.to_owned())),
             _ => (rest, None),
@@ -163,7 +179,13 @@ mod tests {
     #[case("redis", "docker.io", "library/redis", None, None)]
     #[case("redis:7-alpine", "docker.io", "library/redis", Some("7-alpine"), None)]
     #[case("docker.io/library/redis:7", "docker.io", "library/redis", Some("7"), None)]
-    #[case("bitnami/redis:7.2.4-debian-12-r0", "docker.io", "bitnami/redis", Some("7.2.4-debian-12-r0"), None)]
+    #[case(
+        "bitnami/redis:7.2.4-debian-12-r0",
+        "docker.io",
+        "bitnami/redis",
+        Some("7.2.4-debian-12-r0"),
+        None
+    )]
     #[case("localhost:5000/redis", "localhost:5000", "redis", None, None)]
     #[case("registry.k8s.io/redis:e2e", "registry.k8s.io", "redis", Some("e2e"), None)]
     #[case("ghcr.io/a/b/redis:1@sha256:ab", "ghcr.io", "a/b/redis", Some("1"), Some("sha256:ab"))]
@@ -199,6 +221,9 @@ mod tests {
     #[test]
     fn a_reference_is_shown_in_its_short_form() {
         assert_eq!(ImageRef::parse("docker.io/library/redis:7").to_string(), "redis:7");
-        assert_eq!(ImageRef::parse("ghcr.io/a/redis@sha256:1").to_string(), "ghcr.io/a/redis@sha256:1");
+        assert_eq!(
+            ImageRef::parse("ghcr.io/a/redis@sha256:1").to_string(),
+            "ghcr.io/a/redis@sha256:1"
+        );
     }
 }

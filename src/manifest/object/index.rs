@@ -43,28 +43,55 @@ impl<'s> Index<'s> {
     pub(crate) fn under(all: &'s ManifestSet, root: &'s Root) -> Self {
         let count = all.objects.len();
         let (positions, kinds) = (HashMap::with_capacity(count), HashMap::with_capacity(count));
-        let (workloads, selectors) = (HashMap::with_capacity(count / 2), HashMap::with_capacity(count / 2));
-        let plugin_policies = all.objects.iter().filter(|object| object.is_plugin_policy()).collect();
-        let mut index = Self { all, root, plugin_policies, service_variables: OnceLock::new(), positions, kinds, workloads, selectors };
+        let (workloads, selectors) =
+            (HashMap::with_capacity(count / 2), HashMap::with_capacity(count / 2));
+        let plugin_policies =
+            all.objects.iter().filter(|object| object.is_plugin_policy()).collect();
+        let mut index = Self {
+            all,
+            root,
+            plugin_policies,
+            service_variables: OnceLock::new(),
+            positions,
+            kinds,
+            workloads,
+            selectors,
+        };
         for (position, object) in all.objects.iter().enumerate() {
             let key @ (kind, namespace, _) = object.borrowed_key();
             index.positions.entry(key).or_insert(position);
             index.kinds.entry((kind, namespace)).or_default().push(object);
             let Some(workload) = Workload::of(object) else { continue };
-            let labels = workload.labels().iter().filter_map(|(name, value)| Some((name.as_str(), value.as_str()?)));
+            let labels = workload
+                .labels()
+                .iter()
+                .filter_map(|(name, value)| Some((name.as_str(), value.as_str()?)));
             for label in labels.map(Some).chain([None]) {
                 index.workloads.entry((namespace, label)).or_default().push(workload);
             }
         }
-        for object in all.objects.iter().filter(|object| matches!(object.kind(), "Service" | "PodDisruptionBudget" | "NetworkPolicy")) {
-            let mut selected: Vec<Key<'s>> = index.candidates(object).iter().map(|workload| workload.object.borrowed_key()).collect();
+        for object in all.objects.iter().filter(|object| {
+            matches!(object.kind(), "Service" | "PodDisruptionBudget" | "NetworkPolicy")
+        }) {
+            let mut selected: Vec<Key<'s>> = index
+                .candidates(object)
+                .iter()
+                .map(|workload| workload.object.borrowed_key())
+                .collect();
             selected.dedup();
-            selected.into_iter().for_each(|workload| index.selectors.entry(workload).or_default().push(object));
+            selected
+                .into_iter()
+                .for_each(|workload| index.selectors.entry(workload).or_default().push(object));
         }
         index
     }
 
-    pub(in crate::manifest) fn position(&self, kind: &str, namespace: &str, name: &str) -> Option<usize> {
+    pub(in crate::manifest) fn position(
+        &self,
+        kind: &str,
+        namespace: &str,
+        name: &str,
+    ) -> Option<usize> {
         self.positions.get(&(kind, namespace, name)).copied()
     }
 
@@ -77,7 +104,12 @@ impl<'s> Index<'s> {
     }
 
     /// The objects beside `of` that a value names, given their kinds and the pointers to their names.
-    pub(in crate::manifest) fn referred_to(&self, of: &Object, value: &Value, names: &[(&str, &str)]) -> impl Iterator<Item = &'s Object> {
+    pub(in crate::manifest) fn referred_to(
+        &self,
+        of: &Object,
+        value: &Value,
+        names: &[(&str, &str)],
+    ) -> impl Iterator<Item = &'s Object> {
         names
             .iter()
             .filter(|(_, name)| !text(value, name).is_empty())
@@ -96,26 +128,42 @@ impl<'s> Index<'s> {
             "NetworkPolicy" => "/spec/podSelector/matchLabels",
             _ => "/spec/selector/matchLabels",
         };
-        let wanted = map(&selector.json, pointer).iter().filter(|(name, _)| *name != POD_NAME && *name != POD_INDEX);
-        let labels = wanted.filter_map(|(name, value)| Some((name.as_str(), value.as_str()?))).map(Some).chain([None]);
-        let with = |label| self.workloads.get(&(selector.namespace(), label)).map_or(&[][..], Vec::as_slice);
+        let wanted = map(&selector.json, pointer)
+            .iter()
+            .filter(|(name, _)| *name != POD_NAME && *name != POD_INDEX);
+        let labels = wanted
+            .filter_map(|(name, value)| Some((name.as_str(), value.as_str()?)))
+            .map(Some)
+            .chain([None]);
+        let with = |label| {
+            self.workloads.get(&(selector.namespace(), label)).map_or(&[][..], Vec::as_slice)
+        };
         labels.map(with).min_by_key(|workloads| workloads.len()).unwrap_or_default()
     }
 
     /// The objects of a kind that have the workload among their [`Self::candidates`].
-    pub(crate) fn selectors<'i>(&'i self, kind: &'i str, workload: &Workload<'i>) -> impl Iterator<Item = &'i Object> + use<'i> {
-        let all: &[&Object] = self.selectors.get(&workload.object.borrowed_key()).map_or(&[], Vec::as_slice);
+    pub(crate) fn selectors<'i>(
+        &'i self,
+        kind: &'i str,
+        workload: &Workload<'i>,
+    ) -> impl Iterator<Item = &'i Object> + use<'i> {
+        let all: &[&Object] =
+            self.selectors.get(&workload.object.borrowed_key()).map_or(&[], Vec::as_slice);
         all.iter().copied().filter(move |object| object.kind() == kind)
     }
 }
 
 /// Whether a Service leads to pods of the workload, or to one of them by its name or index.
 pub(crate) fn leads_to(service: &Object, workload: &Workload<'_>) -> bool {
-    selector::selects(&service.json["spec"]["selector"], workload.labels()) || single_pod(service, workload).is_some()
+    selector::selects(&service.json["spec"]["selector"], workload.labels())
+        || single_pod(service, workload).is_some()
 }
 
 /// The labels of the pod of a StatefulSet that a Service selects by its name or index.
-pub(in crate::manifest) fn single_pod(service: &Object, workload: &Workload<'_>) -> Option<Map<String, Value>> {
+pub(in crate::manifest) fn single_pod(
+    service: &Object,
+    workload: &Workload<'_>,
+) -> Option<Map<String, Value>> {
     let wanted = map(&service.json, "/spec/selector");
     let selects_one = wanted.contains_key(POD_NAME) || wanted.contains_key(POD_INDEX);
     if !selects_one || workload.object.kind() != "StatefulSet" {
@@ -124,7 +172,9 @@ pub(in crate::manifest) fn single_pod(service: &Object, workload: &Workload<'_>)
 
     // A name shows which StatefulSet is meant, even if it does not have that pod yet.
     let pods = match wanted.get(POD_NAME) {
-        Some(name) => vec![workload.labels_of_pod(name.as_str()?.rsplit_once('-')?.1.parse().ok()?)],
+        Some(name) => {
+            vec![workload.labels_of_pod(name.as_str()?.rsplit_once('-')?.1.parse().ok()?)]
+        }
         None => workload.pod_labels(),
     };
     pods.into_iter().find(|labels| selector::holds(wanted, labels))

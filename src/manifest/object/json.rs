@@ -34,7 +34,10 @@ pub fn map<'a>(object: &'a Value, pointer: &str) -> &'a Map<String, Value> {
 /// The map of texts at a JSON pointer, sorted: labels, selectors.
 #[must_use]
 pub fn texts(object: &Value, pointer: &str) -> BTreeMap<String, String> {
-    map(object, pointer).iter().filter_map(|(key, value)| Some((key.clone(), value.as_str()?.to_owned()))).collect()
+    map(object, pointer)
+        .iter()
+        .filter_map(|(key, value)| Some((key.clone(), value.as_str()?.to_owned())))
+        .collect()
 }
 
 /// Adds every text that stands anywhere in a value.

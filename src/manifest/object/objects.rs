@@ -51,8 +51,13 @@ impl ManifestSet {
                     map.entry("kind").or_insert_with(|| json!(of));
                 }
                 let below = format!("{above}/");
-                let places = document.places.range(below.clone()..).take_while(|(pointer, _)| pointer.starts_with(&below));
-                let places = places.map(|(pointer, place)| (pointer[above.len()..].to_owned(), place.clone())).collect();
+                let places = document
+                    .places
+                    .range(below.clone()..)
+                    .take_while(|(pointer, _)| pointer.starts_with(&below));
+                let places = places
+                    .map(|(pointer, place)| (pointer[above.len()..].to_owned(), place.clone()))
+                    .collect();
                 self.take_in(Object { json, places, place: document.place_of(&above) })?;
             }
             return Ok(());
@@ -62,13 +67,19 @@ impl ManifestSet {
             return Err(ManifestError::NotAnObject { place: document.place_of("/kind"), words });
         }
         let is_chart = document.place.file.file_name().is_some_and(|name| name == "Chart.yaml");
-        let refused = |words: String| Err(ManifestError::NotAnObject { place: document.place.clone(), words });
+        let refused = |words: String| {
+            Err(ManifestError::NotAnObject { place: document.place.clone(), words })
+        };
         let words = match (document.json.is_object(), version.is_empty(), kind.is_empty()) {
-            (false, ..) | (_, true, true) => "no object of Kubernetes (it has neither apiVersion nor kind): left out",
+            (false, ..) | (_, true, true) => {
+                "no object of Kubernetes (it has neither apiVersion nor kind): left out"
+            }
             (_, false, true) if is_chart => "a Helm chart's description: left out",
             (_, true, false) => return refused(format!("{kind}: apiVersion not set")),
             (_, false, true) => return refused("kind not set".to_owned()),
-            _ if document.at("/metadata").is_none() && !is_built_in(version) => "a tool's configuration (it has no metadata): left out",
+            _ if document.at("/metadata").is_none() && !is_built_in(version) => {
+                "a tool's configuration (it has no metadata): left out"
+            }
             _ => {
                 self.objects.push(Object { json: as_sent(document.json), ..document });
                 return Ok(());
@@ -83,15 +94,23 @@ impl ManifestSet {
         let defined: BTreeSet<String> = self
             .objects
             .iter()
-            .filter(|object| object.kind() == "CustomResourceDefinition" && object.str_at("/spec/scope") == Some("Cluster"))
+            .filter(|object| {
+                object.kind() == "CustomResourceDefinition"
+                    && object.str_at("/spec/scope") == Some("Cluster")
+            })
             .filter_map(|object| object.str_at("/spec/names/kind").map(ToOwned::to_owned))
             .collect();
         for object in &mut self.objects {
-            let cluster_scoped = kinds::is_cluster_scoped(object.kind()) || defined.contains(object.kind());
-            let given = object.str_at("/metadata/namespace").is_some_and(|namespace| !namespace.is_empty());
+            let cluster_scoped =
+                kinds::is_cluster_scoped(object.kind()) || defined.contains(object.kind());
+            let given =
+                object.str_at("/metadata/namespace").is_some_and(|namespace| !namespace.is_empty());
             if cluster_scoped && object.at("/metadata/namespace").is_some() {
                 let place = object.place_of("/metadata/namespace");
-                self.remarks.push((place, format!("a {} has no namespace: the field is ignored", object.kind())));
+                self.remarks.push((
+                    place,
+                    format!("a {} has no namespace: the field is ignored", object.kind()),
+                ));
                 pointer::remove(&mut object.json, "/metadata/namespace");
             } else if !cluster_scoped && !given {
                 pointer::set(&mut object.json, "/metadata/namespace", json!("default"));
@@ -114,25 +133,41 @@ impl ManifestSet {
             if !is_built_in(text(owner, "/apiVersion")) {
                 return false;
             }
-            let key = |kind: &str, name: &str| ObjectKey { kind: kind.into(), namespace: object.namespace().into(), name: name.into() };
+            let key = |kind: &str, name: &str| ObjectKey {
+                kind: kind.into(),
+                namespace: object.namespace().into(),
+                name: name.into(),
+            };
             // The ReplicaSet between a pod and its Deployment may not be in the set; it has the Deployment's name and a hash.
-            let deployment = name.rsplit_once('-').filter(|_| kind == "ReplicaSet").map(|(name, _)| key("Deployment", name));
-            keys.contains(&key(kind, name)) || deployment.is_some_and(|deployment| keys.contains(&deployment))
+            let deployment = name
+                .rsplit_once('-')
+                .filter(|_| kind == "ReplicaSet")
+                .map(|(name, _)| key("Deployment", name));
+            keys.contains(&key(kind, name))
+                || deployment.is_some_and(|deployment| keys.contains(&deployment))
         };
-        let (created, kept): (Vec<_>, Vec<_>) = std::mem::take(&mut self.objects).into_iter().partition(is_created);
+        let (created, kept): (Vec<_>, Vec<_>) =
+            std::mem::take(&mut self.objects).into_iter().partition(is_created);
         self.objects = kept;
         // An owner has another identity in each cluster.
         for object in &mut self.objects {
             pointer::remove(&mut object.json, "/metadata/ownerReferences");
         }
         if let [first, more @ ..] = created.as_slice() {
-            let more = if more.is_empty() { String::new() } else { format!(" and {} more", more.len()) };
-            self.remark(first.place.clone(), format!("left out, since their owners create them: {}{more}", first.key()));
+            let more =
+                if more.is_empty() { String::new() } else { format!(" and {} more", more.len()) };
+            self.remark(
+                first.place.clone(),
+                format!("left out, since their owners create them: {}{more}", first.key()),
+            );
         }
     }
 
     /// The remarks on the definitions of an object that another one replaces. The released set has no other field for them.
-    pub(crate) fn replaced_definitions(&self, key: &ObjectKey) -> impl Iterator<Item = &(Place, String)> {
+    pub(crate) fn replaced_definitions(
+        &self,
+        key: &ObjectKey,
+    ) -> impl Iterator<Item = &(Place, String)> {
         let start = defined_again(key);
         self.remarks.iter().filter(move |(_, words)| words.starts_with(&start))
     }
@@ -140,7 +175,8 @@ impl ManifestSet {
     /// Keeps the last of objects with the same key, as a cluster does, and none of a sub-folder, which may be an old copy; said only where they
     /// differ.
     fn keep_the_last(&mut self) {
-        let keys: Vec<_> = self.objects.iter().map(|object| (object.group(), object.borrowed_key())).collect();
+        let keys: Vec<_> =
+            self.objects.iter().map(|object| (object.group(), object.borrowed_key())).collect();
         let depth = |index: usize| self.objects[index].place.file.components().count();
         let mut last: HashMap<_, usize> = HashMap::with_capacity(keys.len());
         for (index, key) in keys.iter().enumerate() {
@@ -152,9 +188,13 @@ impl ManifestSet {
         if last.len() == keys.len() {
             return;
         }
-        let is_kept: Vec<bool> =
-            keys.iter().enumerate().map(|(index, key @ (_, (.., name)))| name.is_empty() || last[key] == index).collect();
-        for (index, object) in self.objects.iter().enumerate().filter(|(index, _)| !is_kept[*index]) {
+        let is_kept: Vec<bool> = keys
+            .iter()
+            .enumerate()
+            .map(|(index, key @ (_, (.., name)))| name.is_empty() || last[key] == index)
+            .collect();
+        for (index, object) in self.objects.iter().enumerate().filter(|(index, _)| !is_kept[*index])
+        {
             let kept = &self.objects[last[&keys[index]]];
             if kept.json != object.json {
                 let is_above = depth(last[&keys[index]]) < depth(index);
@@ -181,6 +221,9 @@ fn defined_again(key: &ObjectKey) -> String {
 pub fn is_built_in(api_version: &str) -> bool {
     match api_version.split_once('/') {
         None => true,
-        Some((group, _)) => ["apps", "batch", "policy", "autoscaling"].contains(&group) || group.ends_with(".k8s.io"),
+        Some((group, _)) => {
+            ["apps", "batch", "policy", "autoscaling"].contains(&group)
+                || group.ends_with(".k8s.io")
+        }
     }
 }

@@ -27,7 +27,11 @@ pub fn join(pointer: &str, key: &str) -> String {
 
 pub(in crate::manifest) fn push(pointer: &mut String, key: &str) {
     pointer.push('/');
-    if plain_length(key) == key.len() { pointer.push_str(key) } else { pointer.push_str(&escape(key)) }
+    if plain_length(key) == key.len() {
+        pointer.push_str(key)
+    } else {
+        pointer.push_str(&escape(key))
+    }
 }
 
 /// The pointer to an item of a list.

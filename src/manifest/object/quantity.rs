@@ -11,7 +11,9 @@ pub struct Quantity {
 
 /// A text that is no amount.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("quantities must match the regular expression '^([+-]?[0-9.]+)([eEinumkKMGTP]*[-+]?[0-9]*)$'")]
+#[error(
+    "quantities must match the regular expression '^([+-]?[0-9.]+)([eEinumkKMGTP]*[-+]?[0-9]*)$'"
+)]
 pub struct NotAQuantity;
 
 const NANO: i128 = 1_000_000_000;
@@ -37,7 +39,10 @@ impl Quantity {
     /// In whole units (bytes for memory and storage), rounded up; 0 for negative amounts, `u64::MAX` beyond it.
     #[must_use]
     pub fn units(self) -> u64 {
-        u64::try_from(self.nanos.max(0).div_euclid(NANO) + i128::from(self.nanos.max(0).rem_euclid(NANO) > 0)).unwrap_or(u64::MAX)
+        u64::try_from(
+            self.nanos.max(0).div_euclid(NANO) + i128::from(self.nanos.max(0).rem_euclid(NANO) > 0),
+        )
+        .unwrap_or(u64::MAX)
     }
 
     /// In thousandths (millicores for CPU), rounded up; 0 for negative amounts, `u64::MAX` beyond it.
@@ -88,7 +93,8 @@ impl FromStr for Quantity {
             Some(b'+') => (false, &text[1..]),
             _ => (false, text),
         };
-        let end = unsigned.find(|c: char| !(c.is_ascii_digit() || c == '.')).unwrap_or(unsigned.len());
+        let end =
+            unsigned.find(|c: char| !(c.is_ascii_digit() || c == '.')).unwrap_or(unsigned.len());
         let (digits, suffix) = unsigned.split_at(end);
         let (whole, fraction) = digits.split_once('.').unwrap_or((digits, ""));
         if (whole.is_empty() && fraction.is_empty()) || fraction.contains('.') {

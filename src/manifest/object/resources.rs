@@ -16,7 +16,12 @@ pub(crate) struct Resource {
     short: &'static [&'static str],
 }
 
-const fn of(kind: &'static str, plural: &'static str, group: &'static str, short: &'static [&'static str]) -> Resource {
+const fn of(
+    kind: &'static str,
+    plural: &'static str,
+    group: &'static str,
+    short: &'static [&'static str],
+) -> Resource {
     Resource { kind, plural, group, short }
 }
 
@@ -80,7 +85,11 @@ impl Resource {
     /// What names an object of this kind.
     pub(crate) fn key(&self, namespace: &str, name: &str) -> ObjectKey {
         let namespace = if self.is_namespaced() { namespace } else { "" };
-        ObjectKey { kind: self.kind.to_owned(), namespace: namespace.to_owned(), name: name.to_owned() }
+        ObjectKey {
+            kind: self.kind.to_owned(),
+            namespace: namespace.to_owned(),
+            name: name.to_owned(),
+        }
     }
 }
 
@@ -92,10 +101,17 @@ pub(crate) fn of_kind(kind: &str) -> Option<&'static Resource> {
 /// The resource that a word such as `po` or `deployments.apps` means.
 pub(crate) fn of_word(word: &str) -> Option<&'static Resource> {
     let lower = word.to_lowercase();
-    let (name, group) = lower.split_once('.').map_or((lower.as_str(), None), |(name, group)| (name, Some(group)));
+    let (name, group) =
+        lower.split_once('.').map_or((lower.as_str(), None), |(name, group)| (name, Some(group)));
     let fits = |resource: &&Resource| {
-        let named = resource.plural == name || resource.short.contains(&name) || resource.kind.to_lowercase() == name;
-        named && group.is_none_or(|group| group == resource.group || group.strip_prefix("v1.").is_some_and(|group| group == resource.group))
+        let named = resource.plural == name
+            || resource.short.contains(&name)
+            || resource.kind.to_lowercase() == name;
+        named
+            && group.is_none_or(|group| {
+                group == resource.group
+                    || group.strip_prefix("v1.").is_some_and(|group| group == resource.group)
+            })
     };
     RESOURCES.iter().find(fits)
 }
@@ -108,7 +124,9 @@ const OTHER_KINDS: &str = "Application AuthorizationPolicy Certificate CiliumNet
 
 /// Whether the word names a kind that is known to exist.
 pub(crate) fn is_kind(word: &str) -> bool {
-    of_word(word).is_some() || is_cluster_scoped(word) || OTHER_KINDS.split(' ').any(|kind| kind.eq_ignore_ascii_case(word))
+    of_word(word).is_some()
+        || is_cluster_scoped(word)
+        || OTHER_KINDS.split(' ').any(|kind| kind.eq_ignore_ascii_case(word))
 }
 
 /// Whether the word names this kind, as `svc` names `Service`.

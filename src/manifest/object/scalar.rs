@@ -6,21 +6,27 @@ use serde_json::{Number, Value};
 pub(in crate::manifest) fn resolve(text: &str) -> Option<Value> {
     match text {
         _ if is_word(text) => Some(text.into()),
-        ".nan" | ".NaN" | ".NAN" | ".inf" | ".Inf" | ".INF" | "+.inf" | "+.Inf" | "+.INF" | "-.inf" | "-.Inf" | "-.INF" => None,
+        ".nan" | ".NaN" | ".NAN" | ".inf" | ".Inf" | ".INF" | "+.inf" | "+.Inf" | "+.INF"
+        | "-.inf" | "-.Inf" | "-.INF" => None,
         _ => keyword(text).or_else(|| number(text)),
     }
 }
 
 /// Whether a plain scalar is a string that does not begin like a number.
 pub(in crate::manifest) fn is_word(text: &str) -> bool {
-    !matches!(text.as_bytes(), [b'0'..=b'9' | b'+' | b'-' | b'.', ..]) && (text.len() > "false".len() || keyword(text).is_none())
+    !matches!(text.as_bytes(), [b'0'..=b'9' | b'+' | b'-' | b'.', ..])
+        && (text.len() > "false".len() || keyword(text).is_none())
 }
 
 fn keyword(text: &str) -> Option<Value> {
     match text {
         "" | "~" | "null" | "Null" | "NULL" => Some(Value::Null),
-        "true" | "True" | "TRUE" | "y" | "Y" | "yes" | "Yes" | "YES" | "on" | "On" | "ON" => Some(Value::Bool(true)),
-        "false" | "False" | "FALSE" | "n" | "N" | "no" | "No" | "NO" | "off" | "Off" | "OFF" => Some(Value::Bool(false)),
+        "true" | "True" | "TRUE" | "y" | "Y" | "yes" | "Yes" | "YES" | "on" | "On" | "ON" => {
+            Some(Value::Bool(true))
+        }
+        "false" | "False" | "FALSE" | "n" | "N" | "no" | "No" | "NO" | "off" | "Off" | "OFF" => {
+            Some(Value::Bool(false))
+        }
         _ => None,
     }
 }
@@ -38,8 +44,8 @@ fn number(text: &str) -> Option<Value> {
         return Some(whole);
     }
     // Rust reads `inf` and `nan` too. A number too large for a float stays a word.
-    let is_float =
-        plain.bytes().all(|byte| byte.is_ascii_digit() || b"+-.eE".contains(&byte)) && !(text.starts_with('.') && text.contains('_'));
+    let is_float = plain.bytes().all(|byte| byte.is_ascii_digit() || b"+-.eE".contains(&byte))
+        && !(text.starts_with('.') && text.contains('_'));
     let value = if is_float { plain.parse().ok().and_then(float) } else { None };
     Some(value.unwrap_or_else(|| Value::String(text.to_owned())))
 }
@@ -48,7 +54,10 @@ fn number(text: &str) -> Option<Value> {
 fn float(value: f64) -> Option<Value> {
     const EXACT: f64 = 9_007_199_254_740_992.0;
     if value.fract() == 0.0 && value.abs() <= EXACT {
-        #[expect(clippy::cast_possible_truncation, reason = "a whole number below 2^53 fits exactly")]
+        #[expect(
+            clippy::cast_possible_truncation,
+            reason = "a whole number below 2^53 fits exactly"
+        )]
         return Some(Value::from(value as i64));
     }
     Number::from_f64(value).map(Value::Number)

@@ -35,7 +35,11 @@ impl de::Error for Misfit {
             Some((first, offset)) if first.starts_with("Invalid ") => {
                 format!("illegal base64 data at input byte {}", offset.trim_end_matches('.'))
             }
-            _ if words.starts_with("Invalid padding") || words.starts_with("Invalid input length") => "illegal base64 data".to_owned(),
+            _ if words.starts_with("Invalid padding")
+                || words.starts_with("Invalid input length") =>
+            {
+                "illegal base64 data".to_owned()
+            }
             _ => words,
         };
         Self { at: String::new(), words, placed: false }
@@ -78,8 +82,13 @@ fn go_type(expected: &str) -> String {
 impl Misfit {
     fn placed(mut self, at: &str, owner: &str) -> Self {
         if !self.placed {
-            let bare: Vec<&str> = at.split('/').skip(1).filter(|token| token.parse::<usize>().is_err()).collect();
-            self.words = self.words.replacen("{}", &format!("{owner}.{}", pointer::unescape(&bare.join("."))), 1);
+            let bare: Vec<&str> =
+                at.split('/').skip(1).filter(|token| token.parse::<usize>().is_err()).collect();
+            self.words = self.words.replacen(
+                "{}",
+                &format!("{owner}.{}", pointer::unescape(&bare.join("."))),
+                1,
+            );
             at.clone_into(&mut self.at);
             self.placed = true;
         }
@@ -126,11 +135,21 @@ impl<'de> Decoder<'de, '_> {
     }
 
     fn items(&self, items: &'de [Value]) -> impl Iterator<Item = Self> {
-        items.iter().enumerate().map(move |(index, value)| Self { value, at: format!("{}/{index}", self.at), ..*self })
+        items.iter().enumerate().map(move |(index, value)| Self {
+            value,
+            at: format!("{}/{index}", self.at),
+            ..*self
+        })
     }
 
-    fn entries(&self, map: &'de Map<String, Value>, owner: &'static str) -> impl Iterator<Item = (&'de str, Self)> {
-        map.iter().map(move |(key, value)| (key.as_str(), Self { value, at: pointer::join(&self.at, key), owner, ..*self }))
+    fn entries(
+        &self,
+        map: &'de Map<String, Value>,
+        owner: &'static str,
+    ) -> impl Iterator<Item = (&'de str, Self)> {
+        map.iter().map(move |(key, value)| {
+            (key.as_str(), Self { value, at: pointer::join(&self.at, key), owner, ..*self })
+        })
     }
 }
 
@@ -159,18 +178,31 @@ impl<'de> de::Deserializer<'de> for Decoder<'de, '_> {
         if self.value.is_null() { visitor.visit_none() } else { visitor.visit_some(self) }
     }
 
-    fn deserialize_newtype_struct<V: Visitor<'de>>(self, name: &'static str, visitor: V) -> Result<V::Value, Misfit> {
+    fn deserialize_newtype_struct<V: Visitor<'de>>(
+        self,
+        name: &'static str,
+        visitor: V,
+    ) -> Result<V::Value, Misfit> {
         if name == "Quantity" && !self.value.is_null() {
             // The API server accepts bare numbers where amounts are meant.
-            Quantity::of(self.value).map_err(|error| <Misfit as de::Error>::custom(error).placed(&self.at, self.owner))?;
+            Quantity::of(self.value).map_err(|error| {
+                <Misfit as de::Error>::custom(error).placed(&self.at, self.owner)
+            })?;
             if let Value::Number(number) = self.value {
-                return visitor.visit_newtype_struct(IntoDeserializer::<Misfit>::into_deserializer(number.to_string()));
+                return visitor.visit_newtype_struct(
+                    IntoDeserializer::<Misfit>::into_deserializer(number.to_string()),
+                );
             }
         }
         visitor.visit_newtype_struct(self)
     }
 
-    fn deserialize_struct<V: Visitor<'de>>(self, name: &'static str, _: &'static [&'static str], visitor: V) -> Result<V::Value, Misfit> {
+    fn deserialize_struct<V: Visitor<'de>>(
+        self,
+        name: &'static str,
+        _: &'static [&'static str],
+        visitor: V,
+    ) -> Result<V::Value, Misfit> {
         match self.value {
             Value::Object(map) => visitor.visit_map(MapDeserializer::new(self.entries(map, name))),
             _ => Err(self.is_no(&visitor)),
@@ -208,7 +240,10 @@ type Decode = fn(&Value) -> Decoded;
 /// The kinds that an API server of 1.34 serves and that stand next to Redis in manifests.
 const KINDS: &[(&str, &str, Decode)] = {
     use k8s_openapi::{
-        api::{apps, autoscaling, batch, coordination, core, discovery, networking, policy, rbac, scheduling, storage},
+        api::{
+            apps, autoscaling, batch, coordination, core, discovery, networking, policy, rbac,
+            scheduling, storage,
+        },
         apiextensions_apiserver::pkg::apis::apiextensions,
     };
     &[
@@ -227,14 +262,26 @@ const KINDS: &[(&str, &str, Decode)] = {
         ("v1", "Secret", decoded::<core::v1::Secret>),
         ("v1", "Service", decoded::<core::v1::Service>),
         ("v1", "ServiceAccount", decoded::<core::v1::ServiceAccount>),
-        ("apiextensions.k8s.io/v1", "CustomResourceDefinition", decoded::<apiextensions::v1::CustomResourceDefinition>),
+        (
+            "apiextensions.k8s.io/v1",
+            "CustomResourceDefinition",
+            decoded::<apiextensions::v1::CustomResourceDefinition>,
+        ),
         ("apps/v1", "ControllerRevision", decoded::<apps::v1::ControllerRevision>),
         ("apps/v1", "DaemonSet", decoded::<apps::v1::DaemonSet>),
         ("apps/v1", "Deployment", decoded::<apps::v1::Deployment>),
         ("apps/v1", "ReplicaSet", decoded::<apps::v1::ReplicaSet>),
         ("apps/v1", "StatefulSet", decoded::<apps::v1::StatefulSet>),
-        ("autoscaling/v1", "HorizontalPodAutoscaler", decoded::<autoscaling::v1::HorizontalPodAutoscaler>),
-        ("autoscaling/v2", "HorizontalPodAutoscaler", decoded::<autoscaling::v2::HorizontalPodAutoscaler>),
+        (
+            "autoscaling/v1",
+            "HorizontalPodAutoscaler",
+            decoded::<autoscaling::v1::HorizontalPodAutoscaler>,
+        ),
+        (
+            "autoscaling/v2",
+            "HorizontalPodAutoscaler",
+            decoded::<autoscaling::v2::HorizontalPodAutoscaler>,
+        ),
         ("batch/v1", "CronJob", decoded::<batch::v1::CronJob>),
         ("batch/v1", "Job", decoded::<batch::v1::Job>),
         ("coordination.k8s.io/v1", "Lease", decoded::<coordination::v1::Lease>),
@@ -244,7 +291,11 @@ const KINDS: &[(&str, &str, Decode)] = {
         ("networking.k8s.io/v1", "NetworkPolicy", decoded::<networking::v1::NetworkPolicy>),
         ("policy/v1", "PodDisruptionBudget", decoded::<policy::v1::PodDisruptionBudget>),
         ("rbac.authorization.k8s.io/v1", "ClusterRole", decoded::<rbac::v1::ClusterRole>),
-        ("rbac.authorization.k8s.io/v1", "ClusterRoleBinding", decoded::<rbac::v1::ClusterRoleBinding>),
+        (
+            "rbac.authorization.k8s.io/v1",
+            "ClusterRoleBinding",
+            decoded::<rbac::v1::ClusterRoleBinding>,
+        ),
         ("rbac.authorization.k8s.io/v1", "Role", decoded::<rbac::v1::Role>),
         ("rbac.authorization.k8s.io/v1", "RoleBinding", decoded::<rbac::v1::RoleBinding>),
         ("scheduling.k8s.io/v1", "PriorityClass", decoded::<scheduling::v1::PriorityClass>),
@@ -261,8 +312,15 @@ pub(in crate::manifest) fn unhandled(api_version: &str, kind: &str, misfit: &Mis
 }
 
 /// Decodes by version and kind; `None` for a kind that is not among the API server's own.
-pub(in crate::manifest) fn decode_object(api_version: &str, kind: &str, value: &Value) -> Option<Decoded> {
-    KINDS.iter().find(|(version, name, _)| (*version, *name) == (api_version, kind)).map(|(_, _, decode)| decode(value))
+pub(in crate::manifest) fn decode_object(
+    api_version: &str,
+    kind: &str,
+    value: &Value,
+) -> Option<Decoded> {
+    KINDS
+        .iter()
+        .find(|(version, name, _)| (*version, *name) == (api_version, kind))
+        .map(|(_, _, decode)| decode(value))
 }
 
 /// Whether objects of this kind can have a field at the pointer; `None` for a kind that is not among the API server's own.
@@ -271,7 +329,11 @@ pub(crate) fn has_field(api_version: &str, kind: &str, at: &str) -> Option<bool>
     let mut leaf = String::new();
     for token in at.trim_start_matches('/').rsplit('/') {
         let is_index = token.parse::<usize>().is_ok();
-        object = if is_index { Value::Array(vec![object]) } else { Value::Object(Map::from_iter([(pointer::unescape(token), object)])) };
+        object = if is_index {
+            Value::Array(vec![object])
+        } else {
+            Value::Object(Map::from_iter([(pointer::unescape(token), object)]))
+        };
         leaf = format!("/{}{leaf}", if is_index { "0" } else { token });
     }
     let decoded = decode_object(api_version, kind, &object)?;
@@ -283,14 +345,24 @@ pub(crate) fn has_field(api_version: &str, kind: &str, at: &str) -> Option<bool>
 pub(in crate::manifest) fn meant_kind(api_version: &str, kind: &str) -> Option<&'static str> {
     KINDS
         .iter()
-        .find(|(version, name, _)| *version == api_version && *name != kind && name.eq_ignore_ascii_case(kind))
+        .find(|(version, name, _)| {
+            *version == api_version && *name != kind && name.eq_ignore_ascii_case(kind)
+        })
         .map(|(_, name, _)| *name)
 }
 
 /// Whether the API server has a kind that is not decoded, but in another version: `extensions/v1beta1`, or `v1` where `apps/v1` is meant.
 pub(in crate::manifest) fn is_served_elsewhere(api_version: &str, kind: &str) -> bool {
-    const RETIRED: &[&str] =
-        &["extensions", "apps", "batch", "policy", "autoscaling", "networking.k8s.io", "rbac.authorization.k8s.io", "storage.k8s.io"];
+    const RETIRED: &[&str] = &[
+        "extensions",
+        "apps",
+        "batch",
+        "policy",
+        "autoscaling",
+        "networking.k8s.io",
+        "rbac.authorization.k8s.io",
+        "storage.k8s.io",
+    ];
     let group = api_version.split_once('/').map_or("", |(group, _)| group);
     KINDS.iter().any(|(_, name, _)| *name == kind) && (group.is_empty() || RETIRED.contains(&group))
 }
@@ -303,7 +375,9 @@ pub fn check(api_version: &str, kind: &str, object: &Value) -> Result<(), String
     let Some(decoded) = decode_object(api_version, kind, object) else { return Ok(()) };
     match (decoded.misfit, decoded.unknown.first()) {
         (Some(misfit), _) => Err(unhandled(api_version, kind, &misfit)),
-        (None, Some(at)) => Err(format!(".{}: field not declared in schema", pointer::dotted(object, at))),
+        (None, Some(at)) => {
+            Err(format!(".{}: field not declared in schema", pointer::dotted(object, at)))
+        }
         (None, None) => Ok(()),
     }
 }

@@ -48,8 +48,11 @@ pub(crate) fn is_spread(pod: &Value) -> bool {
 
 /// The terms of its anti-affinity, required or preferred, and its spread constraints.
 pub(crate) fn spreading_terms(pod: &Value) -> impl Iterator<Item = &Value> {
-    let rules = map(pod, "/spec/affinity/podAntiAffinity").values().flat_map(|rules| list(rules, ""));
-    rules.map(|rule| rule.get("podAffinityTerm").unwrap_or(rule)).chain(list(pod, "/spec/topologySpreadConstraints"))
+    let rules =
+        map(pod, "/spec/affinity/podAntiAffinity").values().flat_map(|rules| list(rules, ""));
+    rules
+        .map(|rule| rule.get("podAffinityTerm").unwrap_or(rule))
+        .chain(list(pod, "/spec/topologySpreadConstraints"))
 }
 
 #[cfg(test)]
@@ -79,9 +82,19 @@ mod tests {
     #[case("Gt", "4", false)]
     #[case("Lt", "5", true)]
     #[case("Lt", "many", false)]
-    fn a_nodes_label_may_be_compared_as_a_number(#[case] operator: &str, #[case] bound: &str, #[case] met: bool) {
+    fn a_nodes_label_may_be_compared_as_a_number(
+        #[case] operator: &str,
+        #[case] bound: &str,
+        #[case] met: bool,
+    ) {
         let labels = json!({"cores": "4"});
-        assert_eq!(meets(&json!({"key": "cores", "operator": operator, "values": [bound]}), labels.as_object().unwrap()), met);
+        assert_eq!(
+            meets(
+                &json!({"key": "cores", "operator": operator, "values": [bound]}),
+                labels.as_object().unwrap()
+            ),
+            met
+        );
     }
 
     #[test]

@@ -85,7 +85,9 @@ impl Node<'_> {
     ) -> Result<Value, YamlError> {
         if let Err(refused) = guard.spend(Cost::Values, self.weight) {
             let mut heaviest = self;
-            while let Some(child) = heaviest.kind.children().find(|child| child.weight > Cost::Values.limit()) {
+            while let Some(child) =
+                heaviest.kind.children().find(|child| child.weight > Cost::Values.limit())
+            {
                 heaviest = child;
             }
             return Err(too_much(refused, heaviest.mark, file));
@@ -104,7 +106,9 @@ impl Node<'_> {
     ) -> Result<Value, YamlError> {
         let length = pointer.len();
         let text = if let Kind::Text(text) = &self.kind { text.len() } else { 0 };
-        guard.spend(Cost::Content, length + text).map_err(|refused| too_much(refused, self.mark, file))?;
+        guard
+            .spend(Cost::Content, length + text)
+            .map_err(|refused| too_much(refused, self.mark, file))?;
         Ok(match &self.kind {
             Kind::Text(text) => Value::from(&**text),
             Kind::Scalar(value) => value.clone(),
@@ -123,7 +127,10 @@ impl Node<'_> {
                 for (key, value) in entries {
                     pointer::push(pointer, &key.text);
                     places.push((pointer.clone(), key.mark.place(file)));
-                    map.insert(String::from(&*key.text), value.expand(guard, pointer, places, file)?);
+                    map.insert(
+                        String::from(&*key.text),
+                        value.expand(guard, pointer, places, file)?,
+                    );
                     pointer.truncate(length);
                 }
                 Value::Object(map)
@@ -132,7 +139,11 @@ impl Node<'_> {
     }
 }
 
-pub(in crate::manifest) fn too_much(refused: Refused, mark: Mark, file: &Arc<PathBuf>) -> YamlError {
+pub(in crate::manifest) fn too_much(
+    refused: Refused,
+    mark: Mark,
+    file: &Arc<PathBuf>,
+) -> YamlError {
     let words = format!("this {refused}, aliases followed: is it meant to be a manifest?");
     YamlError { place: mark.place(file), words }
 }

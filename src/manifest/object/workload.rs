@@ -35,7 +35,12 @@ impl<'s> Workload<'s> {
     #[must_use]
     pub fn of(object: &'s Object) -> Option<Self> {
         let template = match object.kind() {
-            "Deployment" | "StatefulSet" | "DaemonSet" | "ReplicaSet" | "ReplicationController" | "Job" => "/spec/template",
+            "Deployment"
+            | "StatefulSet"
+            | "DaemonSet"
+            | "ReplicaSet"
+            | "ReplicationController"
+            | "Job" => "/spec/template",
             "CronJob" => "/spec/jobTemplate/spec/template",
             "Pod" => "",
             _ => return None,
@@ -99,16 +104,26 @@ impl<'s> Workload<'s> {
 
     /// A Job of this name that runs its pods, as `kubectl create job --from` makes one of a CronJob. Its fields keep their places.
     pub(crate) fn as_job(&self, name: &str) -> Object {
-        let (object, root) = (self.object, self.template.strip_suffix("/spec/template").unwrap_or_default());
+        let (object, root) =
+            (self.object, self.template.strip_suffix("/spec/template").unwrap_or_default());
         let own = object.at(root).unwrap_or(&Value::Null);
-        let mut spec = if self.lasts() { json!({ "template": own["spec"]["template"] }) } else { own["spec"].clone() };
+        let mut spec = if self.lasts() {
+            json!({ "template": own["spec"]["template"] })
+        } else {
+            own["spec"].clone()
+        };
         // The selector of a Job must match no pod of another.
         for field in ["/selector", "/manualSelector"] {
             pointer::remove(&mut spec, field);
         }
-        let metadata = json!({ "name": name, "namespace": object.namespace(), "labels": json::labels(own) });
-        let places = object.places.iter().filter_map(|(at, place)| Some((at.strip_prefix(root)?.to_owned(), place.clone())));
-        let json = json!({ "apiVersion": "batch/v1", "kind": "Job", "metadata": metadata, "spec": spec });
+        let metadata =
+            json!({ "name": name, "namespace": object.namespace(), "labels": json::labels(own) });
+        let places = object
+            .places
+            .iter()
+            .filter_map(|(at, place)| Some((at.strip_prefix(root)?.to_owned(), place.clone())));
+        let json =
+            json!({ "apiVersion": "batch/v1", "kind": "Job", "metadata": metadata, "spec": spec });
         Object { json, places: places.collect(), place: object.place.clone() }
     }
 
@@ -131,14 +146,18 @@ impl<'s> Workload<'s> {
     #[must_use]
     pub fn volume(&self, name: &str) -> Option<(String, &'s Value)> {
         let volumes = self.object.items_at(&[self.template, "/spec/volumes"].concat());
-        volumes.into_iter().find(|(_, volume)| pointer::field(volume, "name").and_then(Value::as_str) == Some(name))
+        volumes.into_iter().find(|(_, volume)| {
+            pointer::field(volume, "name").and_then(Value::as_str) == Some(name)
+        })
     }
 
     /// The claim template of a name, with its pointer.
     #[must_use]
     pub fn claim_template(&self, name: &str) -> Option<(String, &'s Value)> {
         let templates = self.object.items_at("/spec/volumeClaimTemplates");
-        templates.into_iter().find(|(_, template)| template.pointer("/metadata/name").and_then(Value::as_str) == Some(name))
+        templates.into_iter().find(|(_, template)| {
+            template.pointer("/metadata/name").and_then(Value::as_str) == Some(name)
+        })
     }
 }
 
@@ -162,7 +181,9 @@ impl<'s> Container<'s> {
     /// Its image.
     #[must_use]
     pub fn image(&self) -> ImageRef {
-        ImageRef::parse(pointer::field(self.json, "image").and_then(Value::as_str).unwrap_or_default())
+        ImageRef::parse(
+            pointer::field(self.json, "image").and_then(Value::as_str).unwrap_or_default(),
+        )
     }
 
     /// The items of a list field (`env`, `ports`, `volumeMounts`), each with its pointer.
@@ -177,14 +198,19 @@ impl<'s> Container<'s> {
     /// The number of a container port by its name, in this container.
     #[must_use]
     pub fn port_named(&self, name: &str) -> Option<u16> {
-        let mut ports = self.items("ports").filter(|(_, port)| port.get("name").and_then(Value::as_str) == Some(name));
+        let mut ports = self
+            .items("ports")
+            .filter(|(_, port)| port.get("name").and_then(Value::as_str) == Some(name));
         ports.next().and_then(|(_, port)| number(port.get("containerPort")?))
     }
 
     /// The container ports that are written, in order.
     #[must_use]
     pub fn ports(&self) -> Vec<u16> {
-        json::list(self.json, "/ports").iter().filter_map(|port| number(pointer::field(port, "containerPort")?)).collect()
+        json::list(self.json, "/ports")
+            .iter()
+            .filter_map(|port| number(pointer::field(port, "containerPort")?))
+            .collect()
     }
 }
 

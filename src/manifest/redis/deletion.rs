@@ -8,30 +8,56 @@ const ANSWER: &str = "/metadata/annotations/redis-conformance.local~1claim-delet
 
 impl Redis {
     /// Says which object the change deletes with the data, and why. `set` has this Redis, and `removal` knows the tool.
-    pub(crate) fn claim_deletion(&self, set: &ManifestSet, removal: impl Fn(&ObjectKey) -> Option<Removal>) -> Option<String> {
-        let removals = self.data_holders(set).into_iter().filter_map(|key| Some((removal(&key)?, key)));
+    pub(crate) fn claim_deletion(
+        &self,
+        set: &ManifestSet,
+        removal: impl Fn(&ObjectKey) -> Option<Removal>,
+    ) -> Option<String> {
+        let removals =
+            self.data_holders(set).into_iter().filter_map(|key| Some((removal(&key)?, key)));
         let (removal, key) = removals.max_by_key(|(removal, _)| removal.is_certain)?;
         Some(removal.of(&key))
     }
 
     /// The same for an upgrade from `old` to `new`.
-    pub(crate) fn claim_deletion_between(&self, old: &ManifestSet, new: &ManifestSet) -> Option<String> {
+    pub(crate) fn claim_deletion_between(
+        &self,
+        old: &ManifestSet,
+        new: &ManifestSet,
+    ) -> Option<String> {
         match old.get(&self.server.id.workload)?.str_at(ANSWER) {
             Some("") => None,
             Some(answer) => Some(answer.to_owned()),
-            None => self.claim_deletion(old, |key| if new.get(key).is_some() { None } else { old.get(key)?.removal_without_owner() }),
+            None => self.claim_deletion(old, |key| {
+                if new.get(key).is_some() { None } else { old.get(key)?.removal_without_owner() }
+            }),
         }
     }
 
     /// The objects whose deletion deletes its claim.
     fn data_holders(&self, set: &ManifestSet) -> Vec<ObjectKey> {
         let key = &self.server.id.workload;
-        let Some(workload) = set.get(key).filter(|workload| !workload.is_of_compose()) else { return Vec::new() };
-        let namespace = ObjectKey { kind: "Namespace".into(), namespace: String::new(), name: key.namespace.clone() };
-        let deletes_claims = workload.str_at("/spec/persistentVolumeClaimRetentionPolicy/whenDeleted") == Some("Delete");
+        let Some(workload) = set.get(key).filter(|workload| !workload.is_of_compose()) else {
+            return Vec::new();
+        };
+        let namespace = ObjectKey {
+            kind: "Namespace".into(),
+            namespace: String::new(),
+            name: key.namespace.clone(),
+        };
+        let deletes_claims = workload
+            .str_at("/spec/persistentVolumeClaimRetentionPolicy/whenDeleted")
+            == Some("Delete");
         match &self.data.volume {
             Volume::Claim { name, .. } => {
-                vec![namespace, ObjectKey { kind: "PersistentVolumeClaim".into(), name: name.clone(), ..key.clone() }]
+                vec![
+                    namespace,
+                    ObjectKey {
+                        kind: "PersistentVolumeClaim".into(),
+                        name: name.clone(),
+                        ..key.clone()
+                    },
+                ]
             }
             Volume::Template { .. } if deletes_claims => vec![namespace, key.clone()],
             Volume::Template { .. } => vec![namespace],

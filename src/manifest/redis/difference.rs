@@ -20,11 +20,19 @@ pub struct Difference {
 
 impl fmt::Display for Difference {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let show = |value: &Option<Value>| value.as_ref().map_or_else(|| "nothing".to_owned(), Value::to_string);
+        let show = |value: &Option<Value>| {
+            value.as_ref().map_or_else(|| "nothing".to_owned(), Value::to_string)
+        };
         match self.pointer.as_str() {
             "" if self.before.is_none() => write!(f, "{} is added", self.key),
             "" => write!(f, "{} is left out", self.key),
-            field => write!(f, "{field} of {} from {} to {}", self.key, show(&self.before), show(&self.after)),
+            field => write!(
+                f,
+                "{field} of {} from {} to {}",
+                self.key,
+                show(&self.before),
+                show(&self.after)
+            ),
         }
     }
 }
@@ -34,10 +42,17 @@ impl ManifestSet {
     /// Every field in which `other` differs.
     #[must_use]
     pub fn differences(&self, other: &Self) -> Vec<Difference> {
-        let keys: BTreeSet<ObjectKey> = self.objects.iter().chain(&other.objects).map(crate::manifest::Object::key).collect();
+        let keys: BTreeSet<ObjectKey> =
+            self.objects.iter().chain(&other.objects).map(crate::manifest::Object::key).collect();
         let mut found = Vec::new();
         for key in keys {
-            compare(&key, "", self.get(&key).map(|object| &object.json), other.get(&key).map(|object| &object.json), &mut found);
+            compare(
+                &key,
+                "",
+                self.get(&key).map(|object| &object.json),
+                other.get(&key).map(|object| &object.json),
+                &mut found,
+            );
         }
         found
     }
@@ -55,25 +70,39 @@ impl Roles {
     pub(crate) fn counterparts(&self, new: &Self) -> Vec<Option<usize>> {
         let has_its_data = |old: &Redis, new: &Redis| match (&old.data.volume, &new.data.volume) {
             (Volume::Claim { name, .. }, Volume::Claim { name: other, .. }) => {
-                name == other && old.server.id.workload.namespace == new.server.id.workload.namespace
+                name == other
+                    && old.server.id.workload.namespace == new.server.id.workload.namespace
             }
             (one @ Volume::HostPath { .. }, other) => one == other,
             _ => false,
         };
         let alike: [Likeness<'_>; 7] = [
-            &|old, new| (&old.server.id.workload, &old.server.id.name) == (&new.server.id.workload, &new.server.id.name),
+            &|old, new| {
+                (&old.server.id.workload, &old.server.id.name)
+                    == (&new.server.id.workload, &new.server.id.name)
+            },
             &|old, new| old.server.id.workload == new.server.id.workload,
             &has_its_data,
             &|old, new| old.server.id.workload.name == new.server.id.workload.name,
-            &|old, new| old.server.services.iter().any(|one| new.server.services.iter().any(|other| other.key == one.key)),
+            &|old, new| {
+                old.server
+                    .services
+                    .iter()
+                    .any(|one| new.server.services.iter().any(|other| other.key == one.key))
+            },
             &|was, now| !self.settings_for(was).is_disjoint(&new.settings_for(now)),
             &|_, _| true,
         ];
         let mut matched: Vec<Option<usize>> = vec![None; new.redis.len()];
         let mut open: Vec<usize> = (0..self.redis.len()).collect();
         for is_alike in alike {
-            for (found, redis) in matched.iter_mut().zip(&new.redis).filter(|(found, _)| found.is_none()) {
-                *found = open.iter().position(|old| is_alike(&self.redis[*old], redis)).map(|position| open.remove(position));
+            for (found, redis) in
+                matched.iter_mut().zip(&new.redis).filter(|(found, _)| found.is_none())
+            {
+                *found = open
+                    .iter()
+                    .position(|old| is_alike(&self.redis[*old], redis))
+                    .map(|position| open.remove(position));
             }
         }
         matched
@@ -81,13 +110,23 @@ impl Roles {
 
     /// The clients that name a Service of this Redis, each with its variable.
     fn settings_for(&self, redis: &Redis) -> BTreeSet<(&ObjectKey, &str)> {
-        let all = self.clients.iter().flat_map(|client| client.addresses.iter().map(move |address| (&client.id.workload, address)));
-        let own = all.filter(|(_, address)| redis.server.services.iter().any(|service| service.key == address.service));
+        let all = self.clients.iter().flat_map(|client| {
+            client.addresses.iter().map(move |address| (&client.id.workload, address))
+        });
+        let own = all.filter(|(_, address)| {
+            redis.server.services.iter().any(|service| service.key == address.service)
+        });
         own.map(|(client, address)| (client, address.variable.as_str())).collect()
     }
 }
 
-fn compare(key: &ObjectKey, at: &str, before: Option<&Value>, after: Option<&Value>, found: &mut Vec<Difference>) {
+fn compare(
+    key: &ObjectKey,
+    at: &str,
+    before: Option<&Value>,
+    after: Option<&Value>,
+    found: &mut Vec<Difference>,
+) {
     match (before, after) {
         (Some(before), Some(after)) if before == after => {}
         (Some(Value::Object(before)), Some(Value::Object(after))) => {
@@ -102,7 +141,12 @@ fn compare(key: &ObjectKey, at: &str, before: Option<&Value>, after: Option<&Val
             }
         }
         (before, after) => {
-            found.push(Difference { key: key.clone(), pointer: at.to_owned(), before: before.cloned(), after: after.cloned() });
+            found.push(Difference {
+                key: key.clone(),
+                pointer: at.to_owned(),
+                before: before.cloned(),
+                after: after.cloned(),
+            });
         }
     }
 }
@@ -117,7 +161,8 @@ mod tests {
 
     /// A Redis, and what ties it to the `role` that it has in each version.
     fn redis(name: &str, role: &str, tie: &str) -> String {
-        let (claim, service) = (if tie == "data" { role } else { name }, if tie == "service" { role } else { name });
+        let (claim, service) =
+            (if tie == "data" { role } else { name }, if tie == "service" { role } else { name });
         let variable = if tie == "client" { role } else { name }.to_uppercase();
         format!(
             "---\n{{apiVersion: v1, kind: Pod, metadata: {{name: {name}, labels: {{app: {name}}}}}, spec: {{
@@ -148,8 +193,15 @@ mod tests {
         let after = set(
             "apiVersion: v1\nkind: PersistentVolumeClaim\nmetadata: {name: c, namespace: ns}\nspec: {accessModes: [ReadWriteOnce], storageClassName: fast}\n",
         );
-        let listed: Vec<String> = before.differences(&after).iter().map(ToString::to_string).collect();
-        assert_eq!(listed, ["ConfigMap ns/m is left out", "/spec/storageClassName of PersistentVolumeClaim ns/c from nothing to \"fast\""]);
+        let listed: Vec<String> =
+            before.differences(&after).iter().map(ToString::to_string).collect();
+        assert_eq!(
+            listed,
+            [
+                "ConfigMap ns/m is left out",
+                "/spec/storageClassName of PersistentVolumeClaim ns/c from nothing to \"fast\""
+            ]
+        );
         assert!(before.differences(&before).is_empty());
     }
 }

@@ -19,15 +19,50 @@ pub(in crate::manifest) struct JobLibrary {
 pub(in crate::manifest) const ALL: &[JobLibrary] = &[
     JobLibrary { name: "sidekiq", words: &["sidekiq"], packages: &["sidekiq"], needs_redis: true },
     JobLibrary { name: "resque", words: &["resque"], packages: &["resque"], needs_redis: true },
-    JobLibrary { name: "bullmq", words: &["bullmq"], packages: &["bullmq", "@nestjs/bullmq"], needs_redis: true },
-    JobLibrary { name: "bull", words: &["bull"], packages: &["bull", "@nestjs/bull"], needs_redis: true },
+    JobLibrary {
+        name: "bullmq",
+        words: &["bullmq"],
+        packages: &["bullmq", "@nestjs/bullmq"],
+        needs_redis: true,
+    },
+    JobLibrary {
+        name: "bull",
+        words: &["bull"],
+        packages: &["bull", "@nestjs/bull"],
+        needs_redis: true,
+    },
     JobLibrary { name: "bee-queue", words: &[], packages: &["bee-queue"], needs_redis: true },
-    JobLibrary { name: "rq", words: &["rq", "rqworker"], packages: &["rq", "django-rq", "flask-rq2"], needs_redis: true },
+    JobLibrary {
+        name: "rq",
+        words: &["rq", "rqworker"],
+        packages: &["rq", "django-rq", "flask-rq2"],
+        needs_redis: true,
+    },
     JobLibrary { name: "arq", words: &["arq"], packages: &["arq"], needs_redis: true },
-    JobLibrary { name: "asynq", words: &["asynq"], packages: &["github.com/hibiken/asynq"], needs_redis: true },
-    JobLibrary { name: "horizon", words: &["artisan horizon"], packages: &["laravel/horizon"], needs_redis: true },
-    JobLibrary { name: "celery", words: &["celery", "celeryworker"], packages: &["celery"], needs_redis: false },
-    JobLibrary { name: "dramatiq", words: &["dramatiq", "rundramatiq"], packages: &["dramatiq", "django-dramatiq"], needs_redis: false },
+    JobLibrary {
+        name: "asynq",
+        words: &["asynq"],
+        packages: &["github.com/hibiken/asynq"],
+        needs_redis: true,
+    },
+    JobLibrary {
+        name: "horizon",
+        words: &["artisan horizon"],
+        packages: &["laravel/horizon"],
+        needs_redis: true,
+    },
+    JobLibrary {
+        name: "celery",
+        words: &["celery", "celeryworker"],
+        packages: &["celery"],
+        needs_redis: false,
+    },
+    JobLibrary {
+        name: "dramatiq",
+        words: &["dramatiq", "rundramatiq"],
+        packages: &["dramatiq", "django-dramatiq"],
+        needs_redis: false,
+    },
     JobLibrary { name: "huey", words: &["huey"], packages: &["huey"], needs_redis: false },
     JobLibrary { name: "hangfire", words: &["hangfire"], packages: &[], needs_redis: false },
 ];
@@ -53,7 +88,10 @@ pub(in crate::manifest) fn named_by(words: &[String]) -> Option<&'static JobLibr
 }
 
 /// The first one that a dependency file in this folder names. A file that cannot be read shows nothing.
-pub(in crate::manifest) fn in_folder(folder: &Path, trust: &Trust) -> Option<(&'static JobLibrary, Place)> {
+pub(in crate::manifest) fn in_folder(
+    folder: &Path,
+    trust: &Trust,
+) -> Option<(&'static JobLibrary, Place)> {
     let paths = DEPENDENCY_FILES.iter().map(|name| files::normal(&folder.join(name)));
     paths.filter(|path| trust.is_inside(path)).find_map(|path| {
         let (library, line) = in_text(&files::read_text(&path, trust.root()).ok()?)?;
@@ -63,18 +101,31 @@ pub(in crate::manifest) fn in_folder(folder: &Path, trust: &Trust) -> Option<(&'
 
 fn in_text(text: &str) -> Option<(&'static JobLibrary, u64)> {
     let json = serde_json::from_str::<Value>(text).ok();
-    let is_needed =
-        |name: &String| json.as_ref().is_none_or(|json| ["dependencies", "require"].iter().any(|key| !json[key][name].is_null()));
-    text.lines().zip(1..).filter(|(line, _)| !line.ends_with("// indirect")).find_map(|(line, number)| {
-        let code = line.split('#').next().unwrap_or_default().trim().trim_start_matches("require ");
-        let mut names = code.split(['"', '\'']).filter_map(package).filter(is_needed);
-        names.find_map(|name| Some((ALL.iter().find(|library| library.packages.contains(&name.as_str()))?, number)))
-    })
+    let is_needed = |name: &String| {
+        json.as_ref().is_none_or(|json| {
+            ["dependencies", "require"].iter().any(|key| !json[key][name].is_null())
+        })
+    };
+    text.lines().zip(1..).filter(|(line, _)| !line.ends_with("// indirect")).find_map(
+        |(line, number)| {
+            let code =
+                line.split('#').next().unwrap_or_default().trim().trim_start_matches("require ");
+            let mut names = code.split(['"', '\'']).filter_map(package).filter(is_needed);
+            names.find_map(|name| {
+                Some((
+                    ALL.iter().find(|library| library.packages.contains(&name.as_str()))?,
+                    number,
+                ))
+            })
+        },
+    )
 }
 
 /// The name in `celery[redis]>=5` or `example.org/module v1.0`; `None` for prose.
 fn package(text: &str) -> Option<String> {
-    let rest = text.trim_start_matches(|letter: char| letter.is_ascii_alphanumeric() || "@/._-".contains(letter));
+    let rest = text.trim_start_matches(|letter: char| {
+        letter.is_ascii_alphanumeric() || "@/._-".contains(letter)
+    });
     let is_prose = rest.trim_start().trim_start_matches('v').starts_with(char::is_alphabetic);
     (!is_prose).then(|| text[..text.len() - rest.len()].to_lowercase().replace('_', "-"))
 }

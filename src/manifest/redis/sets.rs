@@ -11,11 +11,22 @@ use std::mem::discriminant;
 /// A Cluster needs three masters, so a smaller workload is one part of a Cluster of several workloads.
 const SMALLEST_CLUSTER: u64 = 3;
 /// Settings that give each server its own address and files.
-const OWN_SETTINGS: [&str; 8] = ["appendfilename", "cluster-port", "dbfilename", "dir", "logfile", "pidfile", "port", "tls-port"];
+const OWN_SETTINGS: [&str; 8] = [
+    "appendfilename",
+    "cluster-port",
+    "dbfilename",
+    "dir",
+    "logfile",
+    "pidfile",
+    "port",
+    "tls-port",
+];
 /// Settings that a replica has and its master may lack.
-const REPLICA_SETTINGS: [&str; 5] = ["masterauth", "masteruser", "replica-priority", "replica-read-only", "replicaof"];
+const REPLICA_SETTINGS: [&str; 5] =
+    ["masterauth", "masteruser", "replica-priority", "replica-read-only", "replicaof"];
 /// Parts of the variables by which an image gives a server its role.
-const ROLE_VARIABLES: [&str; 5] = ["_ANNOUNCE_", "_CLUSTER_CREATOR", "_CLUSTER_REPLICAS", "_MASTER_", "_REPLICATION_MODE"];
+const ROLE_VARIABLES: [&str; 5] =
+    ["_ANNOUNCE_", "_CLUSTER_CREATOR", "_CLUSTER_REPLICAS", "_MASTER_", "_REPLICATION_MODE"];
 
 impl Command {
     pub(crate) fn creates_cluster(&self) -> bool {
@@ -29,12 +40,19 @@ impl Command {
 
     pub(crate) fn adds_replicas(&self) -> bool {
         let at_creation = self.is_given("cluster-replicas") && !self.is_given("cluster-replicas 0");
-        at_creation || ["cluster-slave", "cluster-replica", "cluster replicate"].iter().any(|words| self.is_given(words))
+        at_creation
+            || ["cluster-slave", "cluster-replica", "cluster replicate"]
+                .iter()
+                .any(|words| self.is_given(words))
     }
 
     /// The hosts among its words that have the form `HOST:PORT`.
     pub(crate) fn node_hosts(&self) -> Vec<&str> {
-        let pairs = self.words.iter().flat_map(|word| word.split_whitespace()).filter_map(|word| word.rsplit_once(':'));
+        let pairs = self
+            .words
+            .iter()
+            .flat_map(|word| word.split_whitespace())
+            .filter_map(|word| word.rsplit_once(':'));
         pairs.filter(|(_, port)| port.parse::<u16>().is_ok()).map(|(host, _)| host).collect()
     }
 }
@@ -51,14 +69,26 @@ impl Roles {
     pub(crate) fn sets(&self, index: &Index<'_>) -> Vec<Vec<usize>> {
         let mut creations = Vec::new();
         if self.redis.iter().any(Redis::is_cluster) {
-            creations.extend(index.all.workloads().flat_map(|workload| index.commands(&workload)).filter(Command::creates_cluster));
+            creations.extend(
+                index
+                    .all
+                    .workloads()
+                    .flat_map(|workload| index.commands(&workload))
+                    .filter(Command::creates_cluster),
+            );
         }
 
         let mut sets = vec![Vec::new(); self.redis.len()];
         for (own, redis) in self.redis.iter().enumerate() {
-            let first = if redis.is_cluster() { self.first_node(redis, &creations) } else { self.top_master(own) };
+            let first = if redis.is_cluster() {
+                self.first_node(redis, &creations)
+            } else {
+                self.top_master(own)
+            };
             match first {
-                Some(first) if first != own && redis.server.replicas != Some(0) => sets[first].push(own),
+                Some(first) if first != own && redis.server.replicas != Some(0) => {
+                    sets[first].push(own)
+                }
                 _ => sets[own].insert(0, own),
             }
         }
@@ -68,8 +98,11 @@ impl Roles {
 
     /// The Redis that run in the namespace of this one, with their indices.
     fn neighbours<'r>(&'r self, redis: &'r Redis) -> impl Iterator<Item = (usize, &'r Redis)> {
-        let running = self.redis.iter().enumerate().filter(|(_, other)| other.server.replicas != Some(0));
-        running.filter(|(_, other)| other.server.id.workload.namespace == redis.server.id.workload.namespace)
+        let running =
+            self.redis.iter().enumerate().filter(|(_, other)| other.server.replicas != Some(0));
+        running.filter(|(_, other)| {
+            other.server.id.workload.namespace == redis.server.id.workload.namespace
+        })
     }
 
     /// The workloads whose fixed `replicaof` names a workload that has one too, each with that workload.
@@ -87,14 +120,17 @@ impl Roles {
         let host = redis.server.config.value("replicaof")?;
         let mut masters = self.neighbours(redis).filter(|(_, other)| other.server.is_behind(host));
         let (_, master) = masters.next()?;
-        (masters.next().is_none() && master.server.id.workload != redis.server.id.workload).then_some(master)
+        (masters.next().is_none() && master.server.id.workload != redis.server.id.workload)
+            .then_some(master)
     }
 
     /// The end of the chain of `replicaof`; `None` if a host leads to several Redis, or the chain is a circle.
     fn top_master(&self, mut own: usize) -> Option<usize> {
         for _ in 0..self.redis.len() {
             let redis = &self.redis[own];
-            let mut masters = self.neighbours(redis).filter(|(_, other)| redis.server.names_as_master(&other.server));
+            let mut masters = self
+                .neighbours(redis)
+                .filter(|(_, other)| redis.server.names_as_master(&other.server));
             match (masters.next(), masters.next()) {
                 (_, Some(_)) => return None,
                 (Some((master, _)), None) if master != own => own = master,
@@ -106,13 +142,20 @@ impl Roles {
 
     /// The first node of the same Cluster.
     fn first_node(&self, redis: &Redis, creations: &[Command]) -> Option<usize> {
-        let nodes: Vec<(usize, &Redis)> = self.neighbours(redis).filter(|(_, other)| other.is_cluster()).collect();
-        let first_in = |command: &Command| nodes.iter().find(|(_, node)| names_node(command, &node.server)).map(|(index, _)| *index);
+        let nodes: Vec<(usize, &Redis)> =
+            self.neighbours(redis).filter(|(_, other)| other.is_cluster()).collect();
+        let first_in = |command: &Command| {
+            nodes
+                .iter()
+                .find(|(_, node)| names_node(command, &node.server))
+                .map(|(index, _)| *index)
+        };
         if creations.len() > 1 || creations.iter().any(|command| first_in(command).is_some()) {
             return first_in(creations.iter().find(|command| names_node(command, &redis.server))?);
         }
 
-        let is_part = |node: &Redis| node.server.replicas.is_some_and(|pods| pods < SMALLEST_CLUSTER);
+        let is_part =
+            |node: &Redis| node.server.replicas.is_some_and(|pods| pods < SMALLEST_CLUSTER);
         if !is_part(redis) {
             return None;
         }
@@ -127,12 +170,21 @@ fn names_node(command: &Command, node: &Server) -> bool {
 impl Redis {
     /// Whether it differs from another Redis of its set only in its name, its address and its role.
     pub(crate) fn is_configured_like(&self, other: &Self, index: &Index<'_>) -> bool {
-        let (Some(own), Some(theirs)) = (self.configuration(index), other.configuration(index)) else { return false };
-        let names: Vec<String> =
-            [self, other].iter().flat_map(|redis| [redis.server.id.workload.name.clone(), redis.server.port.to_string()]).collect();
+        let (Some(own), Some(theirs)) = (self.configuration(index), other.configuration(index))
+        else {
+            return false;
+        };
+        let names: Vec<String> = [self, other]
+            .iter()
+            .flat_map(|redis| {
+                [redis.server.id.workload.name.clone(), redis.server.port.to_string()]
+            })
+            .collect();
 
         let has_like_volume = match &self.data.volume {
-            Volume::Claim { .. } | Volume::HostPath { .. } => discriminant(&self.data.volume) == discriminant(&other.data.volume),
+            Volume::Claim { .. } | Volume::HostPath { .. } => {
+                discriminant(&self.data.volume) == discriminant(&other.data.volume)
+            }
             volume => *volume == other.data.volume,
         };
         has_like_volume && words_without(&own, &names) == words_without(&theirs, &names)
@@ -142,27 +194,47 @@ impl Redis {
     fn configuration(&self, index: &Index<'_>) -> Option<String> {
         let id = &self.server.id;
         let object = index.get(&id.workload)?;
-        let container = Workload::of(object)?.containers().find(|container| container.pointer == id.pointer)?;
+        let container =
+            Workload::of(object)?.containers().find(|container| container.pointer == id.pointer)?;
 
         let scripts = Script::up_to(index, &container);
         let parent = scripts.last().and_then(Script::parent_of_redis);
         let commands = scripts.iter().flat_map(Script::at_start);
-        let commands = commands.filter(|command| !command.is_followed && !products::is_redis_with(command.program(), "-server"));
+        let commands = commands.filter(|command| {
+            !command.is_followed && !products::is_redis_with(command.program(), "-server")
+        });
         let commands: Vec<&[String]> = commands.map(|command| command.words.as_slice()).collect();
 
         // Otherwise the settings show all that the variables do.
-        let mut variables = if self.unknown_settings().is_empty() { Vec::new() } else { index.environment(&container) };
-        variables.retain(|variable| !ROLE_VARIABLES.iter().any(|part| variable.name.contains(part)));
-        let variables: Vec<_> = variables.iter().map(|variable| (&variable.name, &variable.value)).collect();
+        let mut variables = if self.unknown_settings().is_empty() {
+            Vec::new()
+        } else {
+            index.environment(&container)
+        };
+        variables
+            .retain(|variable| !ROLE_VARIABLES.iter().any(|part| variable.name.contains(part)));
+        let variables: Vec<_> =
+            variables.iter().map(|variable| (&variable.name, &variable.value)).collect();
 
         let claim = match &self.data.volume {
-            Volume::Claim { object: Some(key), .. } => index.get(key).and_then(|claim| claim.at("/spec")),
+            Volume::Claim { object: Some(key), .. } => {
+                index.get(key).and_then(|claim| claim.at("/spec"))
+            }
             _ => None,
         };
-        let is_read_only = object.at(&self.data.mount).is_some_and(|mount| mount["readOnly"] == true);
+        let is_read_only =
+            object.at(&self.data.mount).is_some_and(|mount| mount["readOnly"] == true);
         let restart = (object.restart(), object.has_data_in_container());
-        let mut all =
-            json!([object.kind(), self.common_spec(object), self.common_settings(), commands, variables, claim, is_read_only, restart]);
+        let mut all = json!([
+            object.kind(),
+            self.common_spec(object),
+            self.common_settings(),
+            commands,
+            variables,
+            claim,
+            is_read_only,
+            restart
+        ]);
         all.sort_all_objects();
         Some(format!("{all} {parent:?}"))
     }
@@ -174,9 +246,12 @@ impl Redis {
             let is_own = OWN_SETTINGS.contains(&name) || name.contains("-announce-");
             let is_of_role = REPLICA_SETTINGS.contains(&name) && !self.is_cluster();
             // A file without a folder is in the data directory.
-            let is_file_name = name == "cluster-config-file" && config.value(name).is_some_and(|file| !file.contains('/'));
+            let is_file_name = name == "cluster-config-file"
+                && config.value(name).is_some_and(|file| !file.contains('/'));
             if !is_own && !is_of_role && !is_file_name {
-                settings.extend(config.settings(name).iter().map(|setting| (name, setting.values.as_slice())));
+                settings.extend(
+                    config.settings(name).iter().map(|setting| (name, setting.values.as_slice())),
+                );
             }
         }
         settings
@@ -192,7 +267,14 @@ impl Redis {
         if object.is_of_compose() {
             pointer::remove(&mut json, &format!("{}/readinessProbe", self.server.id.pointer));
         }
-        for field in ["replicas", "selector", "serviceName", "template/metadata", "template/spec/hostname", "template/spec/volumes"] {
+        for field in [
+            "replicas",
+            "selector",
+            "serviceName",
+            "template/metadata",
+            "template/spec/hostname",
+            "template/spec/volumes",
+        ] {
             pointer::remove(&mut json, &format!("/spec/{field}"));
         }
         json["spec"].take()
@@ -216,9 +298,15 @@ mod tests {
     fn pods(scripts: &[impl AsRef<str>]) -> ManifestSet {
         let mut text = String::new();
         for (number, script) in scripts.iter().map(AsRef::as_ref).enumerate() {
-            let head = format!("---\napiVersion: v1\nmetadata: {{name: r{number}, labels: {{app: r{number}}}}}\n");
-            text += &format!("{head}kind: Pod\nspec: {{containers: [{{name: a, image: 'redis:7', command: [sh, -c, '{script}']}}]}}\n");
-            text += &format!("{head}kind: Service\nspec: {{selector: {{app: r{number}}}, ports: [{{port: 6379}}]}}\n");
+            let head = format!(
+                "---\napiVersion: v1\nmetadata: {{name: r{number}, labels: {{app: r{number}}}}}\n"
+            );
+            text += &format!(
+                "{head}kind: Pod\nspec: {{containers: [{{name: a, image: 'redis:7', command: [sh, -c, '{script}']}}]}}\n"
+            );
+            text += &format!(
+                "{head}kind: Service\nspec: {{selector: {{app: r{number}}}, ports: [{{port: 6379}}]}}\n"
+            );
         }
         ManifestSet::parse(&text, "a.yaml").expect("manifests")
     }
@@ -228,9 +316,14 @@ mod tests {
     #[case::of_the_first_master("redis-server", false)]
     #[case::of_one_that_names_itself("redis-server --replicaof r1 6379", false)]
     #[case::of_one_that_follows_no_one("redis-server --replicaof no one", false)]
-    fn a_replica_is_chained_only_behind_a_fixed_replica(#[case] followed: &str, #[case] is_chained: bool) {
-        let roles = Roles::of(&pods(&["redis-server", followed, "redis-server --replicaof r1 6379"]));
-        let expected = is_chained.then(|| ("Pod default/r2".to_owned(), "Pod default/r1".to_owned()));
+    fn a_replica_is_chained_only_behind_a_fixed_replica(
+        #[case] followed: &str,
+        #[case] is_chained: bool,
+    ) {
+        let roles =
+            Roles::of(&pods(&["redis-server", followed, "redis-server --replicaof r1 6379"]));
+        let expected =
+            is_chained.then(|| ("Pod default/r2".to_owned(), "Pod default/r1".to_owned()));
         assert_eq!(roles.chained_replicas(), Vec::from_iter(expected));
     }
 

@@ -26,15 +26,26 @@ pub(crate) struct Untested {
 
 impl Untested {
     fn of(object: &Object, place: Place, reason: String) -> Self {
-        let fingerprint = format!("{:x}", Sha256::digest(object.json.get("spec").unwrap_or(&object.json).to_string()));
+        let fingerprint = format!(
+            "{:x}",
+            Sha256::digest(object.json.get("spec").unwrap_or(&object.json).to_string())
+        );
         let kind = if object.is_of_compose() { "service" } else { object.kind() };
-        Self { subject: format!("{kind} {}", object.written_name()), place, reason, fingerprint, needs_operator: false }
+        Self {
+            subject: format!("{kind} {}", object.written_name()),
+            place,
+            reason,
+            fingerprint,
+            needs_operator: false,
+        }
     }
 
     /// Its resource, if it needs an operator.
     pub(crate) fn resource<'s>(&self, set: &'s ManifestSet) -> Option<&'s Object> {
         let is_it = |object: &&Object| {
-            self.needs_operator && object.place == self.place && self.subject == format!("{} {}", object.kind(), object.name())
+            self.needs_operator
+                && object.place == self.place
+                && self.subject == format!("{} {}", object.kind(), object.name())
         };
         set.objects.iter().find(is_it)
     }
@@ -44,10 +55,14 @@ impl Untested {
 pub(in crate::manifest) fn of_operators(set: &ManifestSet) -> Vec<Untested> {
     let is_owned_by = |owner: &Object, object: &Object| {
         let owners = json::list(&object.json, "/metadata/ownerReferences");
-        Workload::of(object).is_some() && owners.iter().any(|known| known["kind"] == owner.kind() && known["name"] == owner.name())
+        Workload::of(object).is_some()
+            && owners
+                .iter()
+                .any(|known| known["kind"] == owner.kind() && known["name"] == owner.name())
     };
-    let resources =
-        set.objects.iter().filter(|object| is_of_an_operator(object) && !set.objects.iter().any(|other| is_owned_by(object, other)));
+    let resources = set.objects.iter().filter(|object| {
+        is_of_an_operator(object) && !set.objects.iter().any(|other| is_owned_by(object, other))
+    });
     let resources = resources.map(|object| {
         let command = format!("redis-conformance verify {} --target kind --with OPERATOR", object.place.file.display());
         let reason = format!("it is made by an operator, which needs a cluster; with the operator's manifests or chart, run: {command}");
@@ -58,13 +73,23 @@ pub(in crate::manifest) fn of_operators(set: &ManifestSet) -> Vec<Untested> {
 
 /// A Redis in a workload of Argo Rollouts, OpenShift or OpenKruise.
 fn of_another_controller(object: &Object) -> Option<Untested> {
-    let is_foreign = ["Rollout", "DeploymentConfig", "Template", "CloneSet"].contains(&object.kind()) && !is_built_in(object.api_version());
-    let is_redis =
-        |at: &&String| at.ends_with("/image") && object.str_at(at).is_some_and(|image| ImageRef::parse(image).family().is_some());
-    let is_server =
-        |at: &&String| object.at(&at.replace("/image", "/command")).is_none_or(|command| command.to_string().contains("-server"));
+    let is_foreign = ["Rollout", "DeploymentConfig", "Template", "CloneSet"]
+        .contains(&object.kind())
+        && !is_built_in(object.api_version());
+    let is_redis = |at: &&String| {
+        at.ends_with("/image")
+            && object.str_at(at).is_some_and(|image| ImageRef::parse(image).family().is_some())
+    };
+    let is_server = |at: &&String| {
+        object
+            .at(&at.replace("/image", "/command"))
+            .is_none_or(|command| command.to_string().contains("-server"))
+    };
     let image = is_foreign.then(|| object.places.keys())?.filter(is_redis).find(is_server)?;
-    let reason = format!("a {} does not run here; test a copy as a Deployment or StatefulSet", object.kind());
+    let reason = format!(
+        "a {} does not run here; test a copy as a Deployment or StatefulSet",
+        object.kind()
+    );
     Some(Untested::of(object, object.place_of(image), reason))
 }
 
@@ -79,16 +104,24 @@ pub(in crate::manifest) fn is_of_an_operator(object: &Object) -> bool {
 
 /// The containers that may be a Redis, and whose image is unknown.
 pub(in crate::manifest) fn unknown_servers(index: &Index<'_>, roles: &Roles) -> Vec<Untested> {
-    let containers = index.all.workloads().filter(Workload::lasts).flat_map(|workload| workload.containers());
+    let containers =
+        index.all.workloads().filter(Workload::lasts).flat_map(|workload| workload.containers());
     let suspects = containers.filter(|container| {
         let image = container.image();
-        let is_named = image.family().is_none() && container.json["command"].is_null() && is_name_of_a_server(container.name());
-        !container.init && !image.is_relay() && (container.ports().contains(&6379) || image.is_other_server() || is_named)
+        let is_named = image.family().is_none()
+            && container.json["command"].is_null()
+            && is_name_of_a_server(container.name());
+        !container.init
+            && !image.is_relay()
+            && (container.ports().contains(&6379) || image.is_other_server() || is_named)
     });
-    let proxies = LazyCell::new(|| HashSet::<_>::from_iter(roles.proxies(index).into_iter().map(|proxy| proxy.id.workload)));
+    let proxies = LazyCell::new(|| {
+        HashSet::<_>::from_iter(roles.proxies(index).into_iter().map(|proxy| proxy.id.workload))
+    });
     // An application that only declares the port of its Redis is a client.
     let known = roles.servers().map(|server| &server.id);
-    let known: HashSet<_> = known.chain(roles.clients.iter().map(|client| &client.id)).map(|id| &id.workload).collect();
+    let known: HashSet<_> =
+        known.chain(roles.clients.iter().map(|client| &client.id)).map(|id| &id.workload).collect();
     let is_known = |key| known.contains(&key) || proxies.contains(&key);
     let untested = suspects.filter(|container| !is_known(container.workload.object.key())).map(|container| {
         let (object, image) = (container.workload.object, json::text(container.json, "/image"));
@@ -123,8 +156,13 @@ pub(crate) fn unknowable(index: &Index<'_>, roles: &Roles) -> Vec<Untested> {
 pub(crate) fn partly_unknown(index: &Index<'_>, roles: &Roles) -> Vec<String> {
     let sentence = |redis: &Redis| {
         let unknown = redis.unknown_settings();
-        let (names, (_, Unknown { why, place })) = (unknown.iter().map(|(name, _)| *name).collect::<Vec<_>>(), unknown.first()?);
-        Some(format!("{} of {}, because {why} ({place})", names.join(", "), index.get(&redis.server.id.workload)?.subject()))
+        let (names, (_, Unknown { why, place })) =
+            (unknown.iter().map(|(name, _)| *name).collect::<Vec<_>>(), unknown.first()?);
+        Some(format!(
+            "{} of {}, because {why} ({place})",
+            names.join(", "),
+            index.get(&redis.server.id.workload)?.subject()
+        ))
     };
     roles.redis.iter().filter(|redis| !redis.is_wholly_unknown()).filter_map(sentence).collect()
 }

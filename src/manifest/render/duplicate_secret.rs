@@ -18,7 +18,13 @@ use std::{collections::BTreeMap, path::Path};
 type Entries = BTreeMap<String, String>;
 
 /// Whether a generator has every key and value of the other definitions; `None` if that is unknown.
-pub(super) fn has_all_values(generator: &Value, folder: &Path, all: &[Kustomization], objects: &[Object], root: &Root) -> Option<bool> {
+pub(super) fn has_all_values(
+    generator: &Value,
+    folder: &Path,
+    all: &[Kustomization],
+    objects: &[Object],
+    root: &Root,
+) -> Option<bool> {
     let name = text(generator, "/name");
     let own = generated(generator, folder, root)?;
     // Its owner will fill in one of the two, and we cannot know which.
@@ -27,7 +33,8 @@ pub(super) fn has_all_values(generator: &Value, folder: &Path, all: &[Kustomizat
     }
 
     let mut others = Vec::new();
-    for secret in objects.iter().filter(|object| object.kind() == "Secret" && object.name() == name) {
+    for secret in objects.iter().filter(|object| object.kind() == "Secret" && object.name() == name)
+    {
         others.push(written(secret)?);
     }
     for kustomization in all {
@@ -40,7 +47,8 @@ pub(super) fn has_all_values(generator: &Value, folder: &Path, all: &[Kustomizat
             }
         }
     }
-    (!others.is_empty()).then(|| others.iter().flatten().all(|(key, value)| own.get(key) == Some(value)))
+    (!others.is_empty())
+        .then(|| others.iter().flatten().all(|(key, value)| own.get(key) == Some(value)))
 }
 
 /// `None` if a value is no text.
@@ -55,7 +63,9 @@ fn generated(generator: &Value, folder: &Path, root: &Root) -> Option<Entries> {
     let mut entries = Entries::new();
     for literal in list(generator, "/literals") {
         let (key, value) = literal.as_str()?.split_once('=')?;
-        let unquoted = ['"', '\''].into_iter().find_map(|quote| value.strip_prefix(quote)?.strip_suffix(quote));
+        let unquoted = ['"', '\'']
+            .into_iter()
+            .find_map(|quote| value.strip_prefix(quote)?.strip_suffix(quote));
         entries.insert(key.to_owned(), unquoted.unwrap_or(value).to_owned());
     }
     for file in list(generator, "/files") {
@@ -65,7 +75,11 @@ fn generated(generator: &Value, folder: &Path, root: &Root) -> Option<Entries> {
     }
     for file in list(generator, "/envs").iter().chain(generator.get("env")) {
         let lines = files::read_text(&folder.join(file.as_str()?), root).ok()?;
-        for line in lines.lines().map(str::trim_start).filter(|line| !line.is_empty() && !line.starts_with('#')) {
+        for line in lines
+            .lines()
+            .map(str::trim_start)
+            .filter(|line| !line.is_empty() && !line.starts_with('#'))
+        {
             let (key, value) = line.split_once('=')?;
             entries.insert(key.to_owned(), value.to_owned());
         }

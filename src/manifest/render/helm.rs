@@ -11,13 +11,21 @@ use std::{
 };
 
 /// The first field of a chart that only helm can read: in a template, or its list of dependencies. `None` where all of it is plain YAML.
-pub(in crate::manifest) fn first_template(chart: &Path, root: &Root) -> Result<Option<Place>, ManifestError> {
+pub(in crate::manifest) fn first_template(
+    chart: &Path,
+    root: &Root,
+) -> Result<Option<Place>, ManifestError> {
     let about = chart.join("Chart.yaml");
-    let below = |file: &Path| file.strip_prefix(chart).is_ok_and(|way| way.iter().any(|part| part == "templates"));
+    let below = |file: &Path| {
+        file.strip_prefix(chart).is_ok_and(|way| way.iter().any(|part| part == "templates"))
+    };
     let templates = files::walk(chart, root)?.files.into_iter().filter(|file| below(file));
     for (file, words) in templates.map(|file| (file, "{{")).chain([(about, "dependencies:")]) {
         let text = files::read_text(&file, root)?;
-        let found = text.lines().zip(1..).find_map(|(line, number)| Some((number, line.find(words)? as u64 + 1)));
+        let found = text
+            .lines()
+            .zip(1..)
+            .find_map(|(line, number)| Some((number, line.find(words)? as u64 + 1)));
         if let Some((line, column)) = found {
             return Ok(Some(Place { line, column, ..Place::of_file(files::normal(&file)) }));
         }
@@ -38,18 +46,28 @@ type Template = HashMap<String, Option<Place>>;
 
 impl<'t> Sources<'t> {
     /// `file` gives the location and text of a file of the chart.
-    pub(in crate::manifest) fn of(text: &'t str, file: impl Fn(&Path) -> Option<(Place, String)>) -> Self {
+    pub(in crate::manifest) fn of(
+        text: &'t str,
+        file: impl Fn(&Path) -> Option<(Place, String)>,
+    ) -> Self {
         let lines: Vec<&str> = text.lines().collect();
         let source = |line: &&'t str| Some(line.strip_prefix("# Source: ")?.split_once('/')?.1);
-        let named: BTreeMap<_, _> = (1..).zip(&lines).filter_map(|(number, line)| Some((number, source(line)?))).collect();
-        let template = |name: &&'t str| file(Path::new(name)).map(|(place, text)| (*name, (place.clone(), lines_of(&place, &text))));
+        let named: BTreeMap<_, _> =
+            (1..).zip(&lines).filter_map(|(number, line)| Some((number, source(line)?))).collect();
+        let template = |name: &&'t str| {
+            file(Path::new(name))
+                .map(|(place, text)| (*name, (place.clone(), lines_of(&place, &text))))
+        };
         Self { lines, templates: named.values().filter_map(template).collect(), named }
     }
 
     /// Places an object and its fields in their template. A field that stands on no line of its own there is left to the one above it.
     pub(in crate::manifest) fn place(&self, object: &mut Object) {
         let places = std::mem::take(&mut object.places);
-        object.places = places.into_iter().filter_map(|(pointer, place)| Some((pointer, self.find(place.line)?))).collect();
+        object.places = places
+            .into_iter()
+            .filter_map(|(pointer, place)| Some((pointer, self.find(place.line)?)))
+            .collect();
         object.place = self.line(object.place.line);
     }
 
@@ -73,9 +91,16 @@ fn lines_of(file: &Place, text: &str) -> Template {
     let mut template = Template::new();
     for (line, text) in (1..).zip(text.lines()) {
         let bare = text.trim();
-        let place = Place { line, column: (text.len() - text.trim_start().len()) as u64 + 1, ..file.clone() };
+        let place = Place {
+            line,
+            column: (text.len() - text.trim_start().len()) as u64 + 1,
+            ..file.clone()
+        };
         for words in [Some(bare), key(bare).filter(|key| *key != bare)].into_iter().flatten() {
-            template.entry(words.to_owned()).and_modify(|place| *place = None).or_insert_with(|| Some(place.clone()));
+            template
+                .entry(words.to_owned())
+                .and_modify(|place| *place = None)
+                .or_insert_with(|| Some(place.clone()));
         }
     }
     template
@@ -112,10 +137,19 @@ pub(in crate::manifest) fn without_report(text: &str) -> Cow<'_, str> {
 
 /// What Helm reads of a chart's folder. It reads no other file of values unless a flag names it.
 pub(in crate::manifest) fn chart_files(chart: &Path, root: &Root) -> Vec<PathBuf> {
-    let entries = root.entries(&Path::new(".").join(chart)).into_iter().flatten().map(|path| files::normal(&path));
+    let entries = root
+        .entries(&Path::new(".").join(chart))
+        .into_iter()
+        .flatten()
+        .map(|path| files::normal(&path));
     let is_read = |path: &PathBuf| match path.file_name().and_then(|name| name.to_str()) {
         Some("Chart.yaml" | "values.yaml" | "values.schema.json") => true,
-        name => !files::is_manifest_name(path) && !name.is_some_and(|name| path.under(root).is_dir() && has_only_values(path, name, root)),
+        name => {
+            !files::is_manifest_name(path)
+                && !name.is_some_and(|name| {
+                    path.under(root).is_dir() && has_only_values(path, name, root)
+                })
+        }
     };
     entries.filter(is_read).collect()
 }
@@ -164,7 +198,8 @@ spec:
     #[test]
     fn fields_are_placed_in_their_template() {
         let mut set = ManifestSet::parse(RENDERED, "rendered.yaml").expect("manifests");
-        Sources::of(RENDERED, |name| Some((Place::of_file(name), TEMPLATE.into()))).place(&mut set.objects[0]);
+        Sources::of(RENDERED, |name| Some((Place::of_file(name), TEMPLATE.into())))
+            .place(&mut set.objects[0]);
         let at = |pointer: &str| set.objects[0].place_of(pointer).to_string();
         assert_eq!(at(""), "templates/redis.yaml:1:1");
         assert_eq!(at("/spec/replicas"), "templates/redis.yaml:6:3");
@@ -173,8 +208,9 @@ spec:
 
     #[test]
     fn manifests_keep_their_lines_within_the_report_of_an_installation() {
-        let text =
-            format!("NAME: a\nLAST DEPLOYED: Mon\nCOMPUTED VALUES:\nredis: [\n\nMANIFEST:\n{RENDERED}\nNOTES:\nUse: kubectl: {{}}\n");
+        let text = format!(
+            "NAME: a\nLAST DEPLOYED: Mon\nCOMPUTED VALUES:\nredis: [\n\nMANIFEST:\n{RENDERED}\nNOTES:\nUse: kubectl: {{}}\n"
+        );
         let set = ManifestSet::parse(&text, "a.yaml").expect("manifests");
         assert_eq!(set.objects.len(), 1);
         assert_eq!(set.objects[0].place.to_string(), "a.yaml:9:1");

@@ -26,7 +26,9 @@ impl Ignore {
     pub(super) fn ignores(&mut self, lists: &[PathBuf], path: &Path, root: &Root) -> bool {
         let verdict = |file: &PathBuf| {
             let below = path.strip_prefix(root.real(&file.with_file_name(""))).ok()?;
-            let read = |file: &PathBuf| files::read_text(file, root).map(|text| parse(&text)).unwrap_or_default();
+            let read = |file: &PathBuf| {
+                files::read_text(file, root).map(|text| parse(&text)).unwrap_or_default()
+            };
             last_match(self.0.entry(file.clone()).or_insert_with_key(read), below)
         };
         lists.iter().rev().find_map(verdict).unwrap_or(false)
@@ -42,9 +44,17 @@ fn located(file: &Path, root: &Root) -> Option<(PathBuf, PathBuf)> {
 
 /// The `.gitignore` files that apply to a missing file, the outermost first.
 pub(super) fn gitignores(file: &Path, root: &Root) -> Vec<PathBuf> {
-    let above = |folder: &PathBuf| folder.parent().filter(|_| !folder.join(".git").exists()).map(Path::to_owned);
-    let folders: Vec<PathBuf> = std::iter::successors(located(file, root).map(|(folder, _)| folder), above).collect();
-    folders.iter().rev().map(|folder| folder.join(".gitignore")).filter(|list| list.is_file()).collect()
+    let above = |folder: &PathBuf| {
+        folder.parent().filter(|_| !folder.join(".git").exists()).map(Path::to_owned)
+    };
+    let folders: Vec<PathBuf> =
+        std::iter::successors(located(file, root).map(|(folder, _)| folder), above).collect();
+    folders
+        .iter()
+        .rev()
+        .map(|folder| folder.join(".gitignore"))
+        .filter(|list| list.is_file())
+        .collect()
 }
 
 /// Whether a file that `folder` needs is missing because git ignores it.
@@ -55,8 +65,10 @@ pub(super) fn is_left_out(folder: &Path, file: &Path, root: &Root) -> bool {
 /// Whether git ignores a file, and not the `folder` that needs it. Git cannot be asked in the copies of `gate` and `fix`.
 pub(super) fn is_ignored(folder: &Path, file: &Path, root: &Root) -> bool {
     let Some((_, whole)) = located(file, root) else { return false };
-    let (lists, mut ignore, folder) = (gitignores(file, root), Ignore::default(), root.real(folder));
-    ignore.ignores(&lists, &whole, root) && !ignore.ignores(&lists, &folder, root) || git::ignores(&folder, &whole)
+    let (lists, mut ignore, folder) =
+        (gitignores(file, root), Ignore::default(), root.real(folder));
+    ignore.ignores(&lists, &whole, root) && !ignore.ignores(&lists, &folder, root)
+        || git::ignores(&folder, &whole)
 }
 
 /// Whether the name of a file says that it holds secrets.
@@ -70,7 +82,9 @@ pub(super) fn names_secrets(name: &str) -> bool {
 /// One matcher for each valid line, because for Flux a later line about a folder overrides an earlier one about a file in it.
 fn parse(text: &str) -> Vec<Gitignore> {
     text.lines()
-        .filter(|line| line.len() <= LONGEST_PATTERN && !line.trim_matches(['!', '/', ' ']).is_empty())
+        .filter(|line| {
+            line.len() <= LONGEST_PATTERN && !line.trim_matches(['!', '/', ' ']).is_empty()
+        })
         .filter_map(matcher)
         .collect()
 }
@@ -82,7 +96,9 @@ fn matcher(line: &str) -> Option<Gitignore> {
     // All that is in a folder includes its kustomization, so the folder itself matches.
     if let Some(folder) = line.strip_suffix("/**").filter(|_| !line.starts_with('#')) {
         let negation = if folder.starts_with('!') { "!" } else { "" };
-        builder.add_line(None, &format!("{negation}/{}", folder.trim_start_matches(['!', '/']))).ok()?;
+        builder
+            .add_line(None, &format!("{negation}/{}", folder.trim_start_matches(['!', '/'])))
+            .ok()?;
     }
     builder.build().ok()
 }
@@ -90,7 +106,10 @@ fn matcher(line: &str) -> Option<Gitignore> {
 /// Whether the last pattern that matches the path, or a folder above it, leaves the path out.
 fn last_match(patterns: &[Gitignore], path: &Path) -> Option<bool> {
     let paths: Vec<_> = path.ancestors().filter(|path| !path.as_os_str().is_empty()).collect();
-    let mut matches = patterns.iter().rev().flat_map(|pattern| paths.iter().map(|path| pattern.matched(path, true)));
+    let mut matches = patterns
+        .iter()
+        .rev()
+        .flat_map(|pattern| paths.iter().map(|path| pattern.matched(path, true)));
     matches.find(|found| !found.is_none()).map(|found| found.is_ignore())
 }
 

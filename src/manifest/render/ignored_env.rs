@@ -38,7 +38,9 @@ fn env_files(object: &Object) -> Vec<&Path> {
         return object.env_files().chain(object.own_env_files()).collect();
     }
     let sources = object.places.values().map(|place| place.file.as_path());
-    sources.filter(|file| *file != object.place.file.as_path() && !files::is_manifest_name(file)).collect()
+    sources
+        .filter(|file| *file != object.place.file.as_path() && !files::is_manifest_name(file))
+        .collect()
 }
 
 /// Readers differ in how they treat quotes, escapes and variables. The text between those is the same for all.
@@ -49,7 +51,8 @@ fn private_parts(line: &str) -> Vec<&str> {
         return Vec::new();
     }
 
-    let parts = value.split(" #").flat_map(|part| part.split(['"', '\'', '\\', '$', '}'])).map(str::trim);
+    let parts =
+        value.split(" #").flat_map(|part| part.split(['"', '\'', '\\', '$', '}'])).map(str::trim);
     parts.filter(|part| is_private(name, part)).collect()
 }
 
@@ -60,8 +63,12 @@ fn is_private(name: &str, value: &str) -> bool {
         return !mentions_redis(scheme) && (has_path_or_login || looks_random(rest));
     }
 
-    let is_host = ["HOST", "ADDR", "SENTINEL", "NODES"].iter().any(|word| name.to_uppercase().contains(word));
-    let is_quoted_by_findings = is_host || value.starts_with(['{', '.', '/']) || value.starts_with("--") || mentions_redis(value);
+    let is_host =
+        ["HOST", "ADDR", "SENTINEL", "NODES"].iter().any(|word| name.to_uppercase().contains(word));
+    let is_quoted_by_findings = is_host
+        || value.starts_with(['{', '.', '/'])
+        || value.starts_with("--")
+        || mentions_redis(value);
     looks_random(value) || value.len() >= LONG && !is_quoted_by_findings
 }
 

@@ -94,18 +94,30 @@ impl InputGraph {
 
     pub(crate) fn of_release(&mut self, release: &Listed) -> Inputs {
         let mut inputs = self.inputs(&release.folders);
-        inputs.files.extend(release.files.iter().cloned().flat_map(|path| with_target(path, self.options.root())));
+        inputs.files.extend(
+            release.files.iter().cloned().flat_map(|path| with_target(path, self.options.root())),
+        );
         inputs
     }
 
     fn read(&mut self, path: &Path) -> Node {
         let here = Path::new(".").join(path);
-        let Some(real) = here.under(self.options.root()).canonicalize().ok().filter(|real| real.starts_with(&self.top)) else {
+        let Some(real) = here
+            .under(self.options.root())
+            .canonicalize()
+            .ok()
+            .filter(|real| real.starts_with(&self.top))
+        else {
             return Node::default();
         };
-        let mut node = if real.is_dir() { of_folder(&here, self.options.root()) } else { self.of_file(path) };
+        let mut node =
+            if real.is_dir() { of_folder(&here, self.options.root()) } else { self.of_file(path) };
         node.next.extend(with_target(here, self.options.root()));
-        node.own.files.extend(path.ancestors().filter(|above| above.under(self.options.root()).is_symlink()).map(Path::to_owned));
+        node.own.files.extend(
+            path.ancestors()
+                .filter(|above| above.under(self.options.root()).is_symlink())
+                .map(Path::to_owned),
+        );
         node
     }
 
@@ -115,28 +127,46 @@ impl InputGraph {
         node.own.files.insert(file.to_owned());
         // Loading reports a file that cannot be read.
         let text = files::read_text(file, root).unwrap_or_default();
-        if let Some(Ok(Some(kustomization))) =
-            files::is_kustomization_file(file).then(|| Kustomization::read(&file.with_file_name(""), root))
+        if let Some(Ok(Some(kustomization))) = files::is_kustomization_file(file)
+            .then(|| Kustomization::read(&file.with_file_name(""), root))
         {
-            let file_of = |path: PathBuf| if path.under(root).is_file() { Some(path) } else { files::kustomization_in(&path, root) };
+            let file_of = |path: PathBuf| {
+                if path.under(root).is_file() {
+                    Some(path)
+                } else {
+                    files::kustomization_in(&path, root)
+                }
+            };
             node.next.extend(kustomization.references().into_iter().filter_map(file_of));
             releases = of_kustomization(&kustomization, &self.options.trust);
             let patches = kustomization.patches().into_iter().map(|patch| patch.object.json);
-            node.own.may_be_more = patches.chain([kustomization.object.json["replacements"].clone()]).any(|patch| redirects(&patch));
+            node.own.may_be_more = patches
+                .chain([kustomization.object.json["replacements"].clone()])
+                .any(|patch| redirects(&patch));
         } else if is_helmfile(file) {
             releases = declared(&[], &[file.to_owned()], &self.options);
         } else if may_declare(&text) {
             let objects = yaml::documents(&text, &Arc::new(file.to_owned()));
             releases = declared(&objects, &[], &self.options);
-            let mut patches = objects.iter().flat_map(|object| json::list(&object.json, "/spec/patches"));
-            node.own.may_be_more = patches.any(|entry| yaml::embedded(json::text(entry, "/patch")).is_some_and(|patch| redirects(&patch)))
-                || objects
+            let mut patches =
+                objects.iter().flat_map(|object| json::list(&object.json, "/spec/patches"));
+            node.own.may_be_more = patches.any(|entry| {
+                yaml::embedded(json::text(entry, "/patch")).is_some_and(|patch| redirects(&patch))
+            }) || objects.iter().any(|object| {
+                PATHS
                     .iter()
-                    .any(|object| PATHS.iter().filter_map(|field| object.at(field)).any(|path| path.to_string().contains("${")));
+                    .filter_map(|field| object.at(field))
+                    .any(|path| path.to_string().contains("${"))
+            });
         }
         for release in releases {
             let listed = release.listed(&[]);
-            node.own.files.extend(release.referred_files().chain(listed.files.iter().cloned()).flat_map(|path| with_target(path, root)));
+            node.own.files.extend(
+                release
+                    .referred_files()
+                    .chain(listed.files.iter().cloned())
+                    .flat_map(|path| with_target(path, root)),
+            );
             node.next.extend_from_slice(&listed.folders);
             self.releases.insert(listed);
         }
@@ -146,7 +176,9 @@ impl InputGraph {
 
 /// Git names the target of a link as changed.
 fn with_target(path: PathBuf, root: &Root) -> impl Iterator<Item = PathBuf> {
-    let target = root.folder().and_then(|current| Ok(files::relative(&current, &path.under(root).canonicalize()?)));
+    let target = root
+        .folder()
+        .and_then(|current| Ok(files::relative(&current, &path.under(root).canonicalize()?)));
     target.into_iter().chain([path])
 }
 
@@ -158,7 +190,11 @@ fn redirects(patch: &Value) -> bool {
 
 fn of_folder(folder: &Path, root: &Root) -> Node {
     let kustomization = files::kustomization_in(folder, root);
-    let mut node = if folder.join("Chart.yaml").under(root).is_file() { of_chart(folder, root) } else { Node::default() };
+    let mut node = if folder.join("Chart.yaml").under(root).is_file() {
+        of_chart(folder, root)
+    } else {
+        Node::default()
+    };
     if kustomization.is_none() && node.own.files.is_empty() {
         node.next.extend(entries(folder, root).filter(|path| {
             path.ends_with(SOURCE_IGNORE)
@@ -171,22 +207,38 @@ fn of_folder(folder: &Path, root: &Root) -> Node {
 }
 
 fn of_chart(chart: &Path, root: &Root) -> Node {
-    let mut own: Vec<PathBuf> = OF_HELM.iter().flat_map(|name| files_below(&chart.join(name), root)).collect();
-    let texts: Vec<String> = own.iter().filter_map(|file| files::read_text(file, root).ok()).collect();
-    let read: BTreeSet<&str> = texts.iter().flat_map(|text| text.split(".Files").skip(1)).map(path_of_call).collect();
+    let mut own: Vec<PathBuf> =
+        OF_HELM.iter().flat_map(|name| files_below(&chart.join(name), root)).collect();
+    let texts: Vec<String> =
+        own.iter().filter_map(|file| files::read_text(file, root).ok()).collect();
+    let read: BTreeSet<&str> =
+        texts.iter().flat_map(|text| text.split(".Files").skip(1)).map(path_of_call).collect();
     own.extend(read.into_iter().flat_map(|path| files_below(&chart.join(path), root)));
-    let declares =
-        |text: &String| may_declare(text) && ["Application", "HelmRelease", "Kustomization"].iter().any(|kind| text.contains(kind));
+    let declares = |text: &String| {
+        may_declare(text)
+            && ["Application", "HelmRelease", "Kustomization"]
+                .iter()
+                .any(|kind| text.contains(kind))
+    };
     let links = own.iter().filter(|file| file.under(root).is_symlink());
-    let may_be_more = texts.iter().any(declares) || links.clone().any(|link| link.under(root).is_dir());
+    let may_be_more =
+        texts.iter().any(declares) || links.clone().any(|link| link.under(root).is_dir());
     let next = Release::folders_of(chart, root).into_iter().chain(links.cloned()).collect();
-    Node { own: Inputs { files: own.iter().map(|file| files::normal(file)).collect(), may_be_more }, next }
+    Node {
+        own: Inputs { files: own.iter().map(|file| files::normal(file)).collect(), may_be_more },
+        next,
+    }
 }
 
 /// The file or folder that a template reads, from the text after `.Files`; empty, and so the whole chart, unless that is a plain string.
 fn path_of_call(call: &str) -> &str {
-    let argument = [".Get \"", ".GetBytes \"", ".Lines \"", ".Glob \""].iter().find_map(|start| call.strip_prefix(*start));
-    let path = argument.and_then(|rest| rest.split('"').next()).filter(|path| !path.starts_with('/') && !path.contains("..")).unwrap_or("");
+    let argument = [".Get \"", ".GetBytes \"", ".Lines \"", ".Glob \""]
+        .iter()
+        .find_map(|start| call.strip_prefix(*start));
+    let path = argument
+        .and_then(|rest| rest.split('"').next())
+        .filter(|path| !path.starts_with('/') && !path.contains(".."))
+        .unwrap_or("");
     match path.find(['*', '?', '[', '{', '\\']) {
         Some(pattern) => path[..pattern].rsplit_once('/').map_or("", |(folder, _)| folder),
         None => path,
@@ -201,7 +253,9 @@ fn entries(folder: &Path, root: &Root) -> impl Iterator<Item = PathBuf> {
 /// A link counts as a file.
 pub(crate) fn files_below(path: &Path, root: &Root) -> Vec<PathBuf> {
     match path.under(root).symlink_metadata() {
-        Ok(about) if about.is_dir() => entries(path, root).flat_map(|entry| files_below(&entry, root)).collect(),
+        Ok(about) if about.is_dir() => {
+            entries(path, root).flat_map(|entry| files_below(&entry, root)).collect()
+        }
         Ok(_) => vec![path.to_owned()],
         Err(_) => Vec::new(),
     }
@@ -210,7 +264,9 @@ pub(crate) fn files_below(path: &Path, root: &Root) -> Vec<PathBuf> {
 impl Inputs {
     /// The texts of the files that name a Redis.
     pub(crate) fn texts_with_redis(&self, root: &Root) -> impl Iterator<Item = (&PathBuf, String)> {
-        self.files.iter().filter_map(|file| Some((file, files::read_text(file, root).ok().filter(|text| mentions_redis(text))?)))
+        self.files.iter().filter_map(|file| {
+            Some((file, files::read_text(file, root).ok().filter(|text| mentions_redis(text))?))
+        })
     }
 }
 

@@ -46,24 +46,46 @@ pub(in crate::manifest) struct Patch {
 
 impl Kustomization {
     /// The kustomization of a folder; `None` where there is none, or where it is no YAML, which kustomize then says.
-    pub(in crate::manifest) fn read(folder: &Path, root: &Root) -> Result<Option<Self>, ManifestError> {
+    pub(in crate::manifest) fn read(
+        folder: &Path,
+        root: &Root,
+    ) -> Result<Option<Self>, ManifestError> {
         let Some(file) = files::kustomization_in(folder, root) else { return Ok(None) };
         let place = Place::of_file(files::normal(&file));
-        let written = yaml::documents(&files::read_text(&file, root)?, &place.file).into_iter().next();
-        Ok(written.map(|written| Self { folder: folder.to_owned(), object: Object { place, ..written }, root: root.clone() }))
+        let written =
+            yaml::documents(&files::read_text(&file, root)?, &place.file).into_iter().next();
+        Ok(written.map(|written| Self {
+            folder: folder.to_owned(),
+            object: Object { place, ..written },
+            root: root.clone(),
+        }))
     }
 
-    pub(in crate::manifest) fn read_unless(folder: &Path, edited: Option<&Self>, root: &Root) -> Result<Option<Self>, ManifestError> {
-        edited.map_or_else(|| Self::read(folder, root), |edited| Ok(Some(Self { folder: folder.to_owned(), ..edited.clone() })))
+    pub(in crate::manifest) fn read_unless(
+        folder: &Path,
+        edited: Option<&Self>,
+        root: &Root,
+    ) -> Result<Option<Self>, ManifestError> {
+        edited.map_or_else(
+            || Self::read(folder, root),
+            |edited| Ok(Some(Self { folder: folder.to_owned(), ..edited.clone() })),
+        )
     }
 
     /// All kustomizations that one refers to, itself first, then depth first in the order of the text.
-    pub(in crate::manifest) fn read_all(folder: &Path, root: &Root) -> Result<Vec<Self>, ManifestError> {
+    pub(in crate::manifest) fn read_all(
+        folder: &Path,
+        root: &Root,
+    ) -> Result<Vec<Self>, ManifestError> {
         Self::read_all_from(folder, None, root)
     }
 
     /// The same, with `edited` in the place of the folder's own.
-    pub(in crate::manifest) fn read_all_from(folder: &Path, mut edited: Option<&Self>, root: &Root) -> Result<Vec<Self>, ManifestError> {
+    pub(in crate::manifest) fn read_all_from(
+        folder: &Path,
+        mut edited: Option<&Self>,
+        root: &Root,
+    ) -> Result<Vec<Self>, ManifestError> {
         let mut found: Vec<Self> = Vec::new();
         traverse(folder, root, |folder| {
             let kustomization = Self::read_unless(folder, edited.take(), root)?;
@@ -75,7 +97,10 @@ impl Kustomization {
     }
 
     fn resources(&self) -> impl Iterator<Item = &str> {
-        RESOURCES.into_iter().flat_map(|field| list(&self.object.json, field)).filter_map(Value::as_str)
+        RESOURCES
+            .into_iter()
+            .flat_map(|field| list(&self.object.json, field))
+            .filter_map(Value::as_str)
     }
 
     /// The folders that it builds on.
@@ -90,26 +115,46 @@ impl Kustomization {
     pub(in crate::manifest) fn remote_base(&self) -> Option<(&str, Place)> {
         let entries = RESOURCES.into_iter().flat_map(|field| self.object.items_at(field));
         let mut ways = entries.filter_map(|(at, way)| Some((way.as_str()?, at)));
-        ways.find(|(way, _)| way.contains(':') || way.starts_with("github.com")).map(|(way, at)| (way, self.object.place_of(&at)))
+        ways.find(|(way, _)| way.contains(':') || way.starts_with("github.com"))
+            .map(|(way, at)| (way, self.object.place_of(&at)))
     }
 
     /// Checks what kustomize is about to read: no file may exceed the limits of YAML, and an untrusted change stays in its repository.
-    pub(in crate::manifest) fn check_references(folder: &Path, mut edited: Option<&Self>, trust: &Trust) -> Result<(), ManifestError> {
+    pub(in crate::manifest) fn check_references(
+        folder: &Path,
+        mut edited: Option<&Self>,
+        trust: &Trust,
+    ) -> Result<(), ManifestError> {
         let root = trust.root();
         traverse(&files::normal(folder), root, |folder| {
             let mut folders = Vec::new();
-            files::kustomization_in(folder, root).iter().try_for_each(|file| check_size(file, root))?;
-            let Some(kustomization) = Self::read_unless(folder, edited.take(), root)? else { return Ok(folders) };
-            let fields = ["resources", "bases", "components", "generators", "transformers", "validators"];
-            for (at, entry) in fields.iter().flat_map(|field| kustomization.object.items_at(&format!("/{field}"))) {
+            files::kustomization_in(folder, root)
+                .iter()
+                .try_for_each(|file| check_size(file, root))?;
+            let Some(kustomization) = Self::read_unless(folder, edited.take(), root)? else {
+                return Ok(folders);
+            };
+            let fields =
+                ["resources", "bases", "components", "generators", "transformers", "validators"];
+            for (at, entry) in
+                fields.iter().flat_map(|field| kustomization.object.items_at(&format!("/{field}")))
+            {
                 let written = entry.as_str().unwrap_or_default();
                 let path = files::normal(&folder.join(written));
                 // Kustomize fetches anything that is no file, with the logins of this machine.
-                let is_remote =
-                    !path.under(root).exists() && !written.contains('\n') && (written.contains(':') || written.contains("github.com"));
-                if !(if is_remote { trust.admits_reference(repository_of(written)) } else { trust.admits_path(&path) }) {
+                let is_remote = !path.under(root).exists()
+                    && !written.contains('\n')
+                    && (written.contains(':') || written.contains("github.com"));
+                if !(if is_remote {
+                    trust.admits_reference(repository_of(written))
+                } else {
+                    trust.admits_path(&path)
+                }) {
                     let place = kustomization.object.place_of(&at);
-                    return Err(ManifestError::Outside { place, words: trust.refuse_path(Path::new(written)) });
+                    return Err(ManifestError::Outside {
+                        place,
+                        words: trust.refuse_path(Path::new(written)),
+                    });
                 }
                 folders.extend(path.under(root).is_dir().then_some(path));
             }
@@ -126,7 +171,10 @@ impl Kustomization {
     pub(in crate::manifest) fn references(&self) -> BTreeSet<PathBuf> {
         let mut words = Vec::new();
         every_text(&self.object.json, &mut words);
-        let both = words.iter().flat_map(|word| [Some(*word), word.split_once('=').map(|(_, path)| path)]).flatten();
+        let both = words
+            .iter()
+            .flat_map(|word| [Some(*word), word.split_once('=').map(|(_, path)| path)])
+            .flatten();
         both.filter(|word| !word.is_empty() && word.len() < 1024 && !word.contains('\n'))
             .map(|word| files::normal(&self.folder.join(word)))
             .filter(|path| *path != files::normal(&self.folder) && path.under(&self.root).exists())
@@ -139,7 +187,8 @@ impl Kustomization {
         for field in ["/patches", "/patchesStrategicMerge", "/patchesJson6902"] {
             for (at, entry) in self.object.items_at(field) {
                 let bare = entry.as_str();
-                let inline = entry["patch"].as_str().or_else(|| bare.filter(|text| text.contains('\n')));
+                let inline =
+                    entry["patch"].as_str().or_else(|| bare.filter(|text| text.contains('\n')));
                 let (content, file, above) = if let Some(inline) = inline {
                     let key = if bare.is_some() { at } else { format!("{at}/patch") };
                     let Place { file, line, .. } = self.object.place_of(&key);
@@ -154,7 +203,10 @@ impl Kustomization {
                 for mut object in yaml::documents(&content, &file) {
                     if above > 0 {
                         // Inside a block scalar only the line is known: the text begins below its key, with an indent that is gone.
-                        object.places.values_mut().for_each(|place| (place.line, place.column) = (place.line + above, 0));
+                        object
+                            .places
+                            .values_mut()
+                            .for_each(|place| (place.line, place.column) = (place.line + above, 0));
                     }
                     let (kind, name) = match entry.get("target") {
                         Some(target) => (text(target, "/kind"), text(target, "/name")),
@@ -177,11 +229,15 @@ fn repository_of(url: &str) -> &str {
 fn check_size(file: &Path, root: &Root) -> Result<(), ManifestError> {
     let text = match files::read_text(file, root) {
         Ok(text) if text.contains('&') && text.contains('*') => text,
-        Err(large @ ManifestError::TooLarge { .. }) if files::is_manifest_name(file) => return Err(large),
+        Err(large @ ManifestError::TooLarge { .. }) if files::is_manifest_name(file) => {
+            return Err(large);
+        }
         _ => return Ok(()),
     };
     match yaml::read(&text, &Arc::new(files::normal(file))) {
-        Err(error) if error.words.contains("more than ") => Err(ManifestError::NotYaml { place: error.place, words: error.words }),
+        Err(error) if error.words.contains("more than ") => {
+            Err(ManifestError::NotYaml { place: error.place, words: error.words })
+        }
         _ => Ok(()),
     }
 }
@@ -189,9 +245,13 @@ fn check_size(file: &Path, root: &Root) -> Result<(), ManifestError> {
 impl Patch {
     /// Whether the patch may be meant for an object; a target's name is a regular expression, which is taken to match.
     pub(in crate::manifest) fn may_touch(&self, kind: &str, name: &str) -> bool {
-        let is_pattern = self.name.contains(|c: char| !(c.is_alphanumeric() || matches!(c, '-' | '.')));
+        let is_pattern =
+            self.name.contains(|c: char| !(c.is_alphanumeric() || matches!(c, '-' | '.')));
         (self.kind.is_empty() || self.kind == kind)
-            && (self.name.is_empty() || is_pattern || self.name == name || name.contains(&self.name))
+            && (self.name.is_empty()
+                || is_pattern
+                || self.name == name
+                || name.contains(&self.name))
     }
 }
 
@@ -202,14 +262,22 @@ pub fn home(folder: &Path) -> PathBuf {
 }
 
 pub(crate) fn home_under(folder: &Path, root: &Root) -> PathBuf {
-    let whole = |path: &Path| path.under(root).canonicalize().unwrap_or_else(|_| files::normal(path));
+    let whole =
+        |path: &Path| path.under(root).canonicalize().unwrap_or_else(|_| files::normal(path));
     let Ok(all) = Kustomization::read_all(folder, root) else { return folder.to_owned() };
     let all: Vec<PathBuf> = all.iter().map(|kustomization| whole(&kustomization.folder)).collect();
     let own = whole(folder);
-    let levels = own.ancestors().take_while(|home| !all.iter().all(|folder| folder.starts_with(home))).count();
+    let levels = own
+        .ancestors()
+        .take_while(|home| !all.iter().all(|folder| folder.starts_with(home)))
+        .count();
     // As the user named it, where that says as much.
     let named = files::normal(folder);
-    match named.ancestors().nth(levels).filter(|home| !home.as_os_str().is_empty() && !home.ends_with("..")) {
+    match named
+        .ancestors()
+        .nth(levels)
+        .filter(|home| !home.as_os_str().is_empty() && !home.ends_with(".."))
+    {
         Some(home) => home.to_owned(),
         None => own.ancestors().nth(levels).unwrap_or(&own).to_owned(),
     }
@@ -218,10 +286,15 @@ pub(crate) fn home_under(folder: &Path, root: &Root) -> PathBuf {
 /// The folders in which a document's other files may be, nearest first: the manifests' own, their [`home`], and the one above that,
 /// unless it is outside the repository.
 pub(crate) fn neighbourhood(manifests: &Path, root: &Root) -> Vec<PathBuf> {
-    let own = if manifests.under(root).is_file() { manifests.with_file_name(".") } else { manifests.to_owned() };
+    let own = if manifests.under(root).is_file() {
+        manifests.with_file_name(".")
+    } else {
+        manifests.to_owned()
+    };
     let home = home_under(&own, root);
-    let above = (!home.join(".git").under(root).exists())
-        .then(|| if home.file_name().is_some() { home.with_file_name(".") } else { home.join("..") });
+    let above = (!home.join(".git").under(root).exists()).then(|| {
+        if home.file_name().is_some() { home.with_file_name(".") } else { home.join("..") }
+    });
     [own, home].into_iter().chain(above).map(|folder| folder.components().collect()).collect()
 }
 

@@ -34,7 +34,11 @@ pub(in crate::manifest) struct Naming {
 impl Naming {
     pub(in crate::manifest) fn new(given: &Path, root: &Root) -> Result<Self, ManifestError> {
         let unreadable = |cause| ManifestError::Unreadable { path: given.to_owned(), cause };
-        let folder = if given.under(root).is_dir() { given.to_owned() } else { given.parent().map(Path::to_owned).unwrap_or_default() };
+        let folder = if given.under(root).is_dir() {
+            given.to_owned()
+        } else {
+            given.parent().map(Path::to_owned).unwrap_or_default()
+        };
         let folder = if folder.as_os_str().is_empty() { PathBuf::from(".") } else { folder };
         let resolved = folder.under(root).canonicalize().map_err(unreadable)?;
         let here = root.folder().and_then(|here| here.canonicalize()).map_err(unreadable)?;
@@ -60,9 +64,19 @@ pub(in crate::manifest) struct Origins {
 }
 
 impl Origins {
-    pub(in crate::manifest) fn new(naming: Naming, kustomizations: Vec<Kustomization>, rendered_in: &Path) -> Self {
+    pub(in crate::manifest) fn new(
+        naming: Naming,
+        kustomizations: Vec<Kustomization>,
+        rendered_in: &Path,
+    ) -> Self {
         let patches = kustomizations.iter().flat_map(Kustomization::patches).collect();
-        Self { naming, rendered_in: rendered_in.to_owned(), kustomizations, patches, sources: HashMap::new() }
+        Self {
+            naming,
+            rendered_in: rendered_in.to_owned(),
+            kustomizations,
+            patches,
+            sources: HashMap::new(),
+        }
     }
 
     /// Takes the objects of a file that only kustomize has seen.
@@ -74,7 +88,11 @@ impl Origins {
     pub(in crate::manifest) fn place(&mut self, object: &mut Object) {
         let origin = object.str_at(ORIGIN).map(ToOwned::to_owned);
         pointer::remove(&mut object.json, ORIGIN);
-        if object.at("/metadata/annotations").and_then(Value::as_object).is_some_and(serde_json::Map::is_empty) {
+        if object
+            .at("/metadata/annotations")
+            .and_then(Value::as_object)
+            .is_some_and(serde_json::Map::is_empty)
+        {
             pointer::remove(&mut object.json, "/metadata/annotations");
         }
         object.places.clear();
@@ -83,7 +101,11 @@ impl Origins {
         match (origin["path"].as_str(), origin["repo"].as_str(), origin["configuredIn"].as_str()) {
             (Some(path), Some(repo), _) => object.place = Place::of_file(format!("{repo}/{path}")),
             (Some(path), None, _) => self.place_from_source(object, path),
-            (None, _, Some(configured_in)) => self.place_from_generator(object, configured_in, text(&origin, "/configuredBy/kind")),
+            (None, _, Some(configured_in)) => self.place_from_generator(
+                object,
+                configured_in,
+                text(&origin, "/configuredBy/kind"),
+            ),
             (None, _, None) => {}
         }
         self.place_merged_entries(object);
@@ -99,8 +121,13 @@ impl Origins {
         });
         let Some(source) = closest(documents, object) else { return };
         object.place = source.place.clone();
-        let patches = self.patches.iter().filter(|patch| patch.may_touch(object.kind(), source.name())).map(|patch| &patch.object);
-        let (operations, partial): (Vec<&Object>, Vec<&Object>) = patches.partition(|patch| patch.json.is_array());
+        let patches = self
+            .patches
+            .iter()
+            .filter(|patch| patch.may_touch(object.kind(), source.name()))
+            .map(|patch| &patch.object);
+        let (operations, partial): (Vec<&Object>, Vec<&Object>) =
+            patches.partition(|patch| patch.json.is_array());
         let layers: Vec<&Object> = std::iter::once(source).chain(partial).collect();
         let counterparts = vec![Some(String::new()); layers.len()];
         let finder = Finder { layers, operations, kustomizations: &self.kustomizations };
@@ -114,13 +141,23 @@ impl Origins {
         object.place = Place::of_file(self.naming.name(&file));
         let folder = file.parent().unwrap_or(Path::new("/"));
         let is_it = |kustomization: &&Kustomization| {
-            kustomization.folder.under(&kustomization.root).canonicalize().is_ok_and(|resolved| resolved == folder)
+            kustomization
+                .folder
+                .under(&kustomization.root)
+                .canonicalize()
+                .is_ok_and(|resolved| resolved == folder)
         };
         let Some(kustomization) = self.kustomizations.iter().find(is_it) else { return };
         let written = &kustomization.object;
-        let field = if by.starts_with("Secret") { "/secretGenerator" } else { "/configMapGenerator" };
-        let named = |entry: &Value| entry["name"].as_str().filter(|name| object.name().contains(name)).map(str::len);
-        let Some((at, _)) = written.items_at(field).filter(|(_, entry)| named(entry).is_some()).max_by_key(|(_, entry)| named(entry))
+        let field =
+            if by.starts_with("Secret") { "/secretGenerator" } else { "/configMapGenerator" };
+        let named = |entry: &Value| {
+            entry["name"].as_str().filter(|name| object.name().contains(name)).map(str::len)
+        };
+        let Some((at, _)) = written
+            .items_at(field)
+            .filter(|(_, entry)| named(entry).is_some())
+            .max_by_key(|(_, entry)| named(entry))
         else {
             return;
         };
@@ -134,13 +171,20 @@ impl Origins {
 
     /// A patch may replace an entry of a generated object.
     fn place_patched_entries(&self, object: &mut Object) {
-        let patches = self.patches.iter().filter(|patch| patch.may_touch(object.kind(), object.name())).map(|patch| &patch.object);
-        let (operations, layers): (Vec<&Object>, Vec<&Object>) = patches.partition(|patch| patch.json.is_array());
+        let patches = self
+            .patches
+            .iter()
+            .filter(|patch| patch.may_touch(object.kind(), object.name()))
+            .map(|patch| &patch.object);
+        let (operations, layers): (Vec<&Object>, Vec<&Object>) =
+            patches.partition(|patch| patch.json.is_array());
         let finder = Finder { layers, operations, kustomizations: &[] };
         for (key, value) in map(&object.json, "/data") {
             let at = pointer::join("/data", key);
             let partial = finder.layers.iter().find(|patch| patch.at(&at) == Some(value));
-            if let Some(place) = partial.map(|patch| patch.place_of(&at)).or_else(|| finder.by_operation(value, &at)) {
+            if let Some(place) =
+                partial.map(|patch| patch.place_of(&at)).or_else(|| finder.by_operation(value, &at))
+            {
                 object.places.insert(at, place);
             }
         }
@@ -157,7 +201,8 @@ impl Origins {
         let mut merged = Vec::new();
         for Kustomization { folder, object: written, root } in self.kustomizations.iter().rev() {
             for (at, generator) in written.items_at(field) {
-                let is_for_it = generator["behavior"].is_string() && object.name().contains(text(generator, "/name"));
+                let is_for_it = generator["behavior"].is_string()
+                    && object.name().contains(text(generator, "/name"));
                 if is_for_it && let Ok(folder) = folder.under(root).canonicalize() {
                     merged.extend(self.generated_entries(written, &at, &folder));
                 }
@@ -173,19 +218,34 @@ impl Origins {
 
     /// What the generator at this pointer of a kustomization takes from literals, files and env files.
     fn generated_entries(&self, written: &Object, at: &str, folder: &Path) -> Vec<GeneratedEntry> {
-        let words = |field: &str| written.items_at(&format!("{at}/{field}")).filter_map(|(at, word)| Some((at, word.as_str()?)));
+        let words = |field: &str| {
+            written
+                .items_at(&format!("{at}/{field}"))
+                .filter_map(|(at, word)| Some((at, word.as_str()?)))
+        };
         let mut all = Vec::new();
         for (at, word) in words("literals") {
             let (key, value) = word.split_once('=').unwrap_or((word, ""));
-            let unquoted = ['"', '\''].into_iter().find_map(|quote| value.strip_prefix(quote)?.strip_suffix(quote));
-            all.push(GeneratedEntry { key: key.into(), value: unquoted.unwrap_or(value).into(), place: written.place_of(&at) });
+            let unquoted = ['"', '\'']
+                .into_iter()
+                .find_map(|quote| value.strip_prefix(quote)?.strip_suffix(quote));
+            all.push(GeneratedEntry {
+                key: key.into(),
+                value: unquoted.unwrap_or(value).into(),
+                place: written.place_of(&at),
+            });
         }
 
         for (_, word) in words("files") {
-            let (key, way) = word.split_once('=').unwrap_or((word.rsplit('/').next().unwrap_or(word), word));
+            let (key, way) =
+                word.split_once('=').unwrap_or((word.rsplit('/').next().unwrap_or(word), word));
             let path = files::normal(&folder.join(way));
             let value = files::read_text(&path, Root::CURRENT).unwrap_or_default();
-            all.push(GeneratedEntry { key: key.into(), value, place: Place::of_file(self.naming.name(&path)) });
+            all.push(GeneratedEntry {
+                key: key.into(),
+                value,
+                place: Place::of_file(self.naming.name(&path)),
+            });
         }
 
         for way in words("envs").map(|(_, word)| word).chain(written.str_at(&format!("{at}/env"))) {
@@ -193,7 +253,11 @@ impl Origins {
             let text = files::read_text(&path, Root::CURRENT).unwrap_or_default();
             for (line, number) in text.lines().zip(1..) {
                 if let Some((key, value)) = line.split_once('=') {
-                    let place = Place { line: number, column: 1, ..Place::of_file(self.naming.name(&path)) };
+                    let place = Place {
+                        line: number,
+                        column: 1,
+                        ..Place::of_file(self.naming.name(&path))
+                    };
                     all.push(GeneratedEntry { key: key.trim().into(), value: value.into(), place });
                 }
             }
@@ -213,7 +277,11 @@ fn closest<'d>(documents: &'d [Object], object: &Object) -> Option<&'d Object> {
     let same_kind = || documents.iter().filter(|document| document.kind() == object.kind());
     same_kind()
         .find(|document| document.name() == object.name())
-        .or_else(|| same_kind().filter(|document| object.name().contains(document.name())).max_by_key(|document| document.name().len()))
+        .or_else(|| {
+            same_kind()
+                .filter(|document| object.name().contains(document.name()))
+                .max_by_key(|document| document.name().len())
+        })
         .or_else(|| same_kind().next())
 }
 
@@ -226,7 +294,13 @@ struct Finder<'f> {
 }
 
 impl Finder<'_> {
-    fn descend(&self, value: &Value, at: &str, counterparts: &[Option<String>], places: &mut BTreeMap<String, Place>) {
+    fn descend(
+        &self,
+        value: &Value,
+        at: &str,
+        counterparts: &[Option<String>],
+        places: &mut BTreeMap<String, Place>,
+    ) {
         if !at.is_empty()
             && let Some(place) = self.find(value, at, counterparts)
         {
@@ -235,7 +309,8 @@ impl Finder<'_> {
         match value {
             Value::Object(map) => {
                 for (key, below) in map {
-                    let next = self.each(counterparts, |_, pointer| Some(pointer::join(pointer, key)));
+                    let next =
+                        self.each(counterparts, |_, pointer| Some(pointer::join(pointer, key)));
                     self.descend(below, &pointer::join(at, key), &next, places);
                 }
             }
@@ -252,9 +327,17 @@ impl Finder<'_> {
         }
     }
 
-    fn each(&self, counterparts: &[Option<String>], next: impl Fn(&Object, &str) -> Option<String>) -> Vec<Option<String>> {
+    fn each(
+        &self,
+        counterparts: &[Option<String>],
+        next: impl Fn(&Object, &str) -> Option<String>,
+    ) -> Vec<Option<String>> {
         let pairs = self.layers.iter().zip(counterparts);
-        pairs.map(|(layer, pointer)| next(layer, pointer.as_ref()?).filter(|pointer| layer.at(pointer).is_some())).collect()
+        pairs
+            .map(|(layer, pointer)| {
+                next(layer, pointer.as_ref()?).filter(|pointer| layer.at(pointer).is_some())
+            })
+            .collect()
     }
 
     fn find(&self, value: &Value, at: &str, counterparts: &[Option<String>]) -> Option<Place> {
@@ -266,14 +349,25 @@ impl Finder<'_> {
             same.then(|| layer.places.get(pointer).cloned()).flatten()
         });
         // A map that an operation replaces has the same name in the source.
-        let original = || self.layers.first().zip(counterparts.first()).and_then(|(source, pointer)| source.at(pointer.as_ref()?));
-        let replaced = if value.is_object() { self.by_operation(value, at).filter(|_| original() != Some(value)) } else { None };
-        replaced.or_else(|| written.next()).or_else(|| self.by_operation(value, at)).or_else(|| self.by_transformer(value, at)).or_else(
-            || {
+        let original = || {
+            self.layers
+                .first()
+                .zip(counterparts.first())
+                .and_then(|(source, pointer)| source.at(pointer.as_ref()?))
+        };
+        let replaced = if value.is_object() {
+            self.by_operation(value, at).filter(|_| original() != Some(value))
+        } else {
+            None
+        };
+        replaced
+            .or_else(|| written.next())
+            .or_else(|| self.by_operation(value, at))
+            .or_else(|| self.by_transformer(value, at))
+            .or_else(|| {
                 let (source, pointer) = (self.layers.first()?, counterparts.first()?.as_ref()?);
                 source.places.get(pointer).cloned()
-            },
-        )
+            })
     }
 
     fn by_operation(&self, value: &Value, at: &str) -> Option<Place> {
@@ -281,10 +375,16 @@ impl Finder<'_> {
             for (index, operation) in patch.json.as_array()?.iter().enumerate() {
                 let Some(path) = operation.get("path").and_then(Value::as_str) else { continue };
                 let under = path.strip_suffix("/-").unwrap_or(path);
-                let Some(rest) = at.strip_prefix(under).filter(|rest| rest.is_empty() || rest.starts_with('/')) else { continue };
+                let Some(rest) =
+                    at.strip_prefix(under).filter(|rest| rest.is_empty() || rest.starts_with('/'))
+                else {
+                    continue;
+                };
                 // An appended item has an index that the operation does not know.
                 let rest = if under.len() < path.len() {
-                    rest.get(1..).and_then(|rest| rest.find('/').map(|slash| &rest[slash..])).unwrap_or_default()
+                    rest.get(1..)
+                        .and_then(|rest| rest.find('/').map(|slash| &rest[slash..]))
+                        .unwrap_or_default()
                 } else {
                     rest
                 };
@@ -309,16 +409,28 @@ impl Finder<'_> {
                 "image" => written.items_at("/images").find_map(|(at, entry)| {
                     let word = |key: &str| entry.get(key).and_then(Value::as_str);
                     let name = word("newName").or_else(|| word("name"))?;
-                    let changed =
-                        ["newTag", "digest", "newName"].into_iter().find(|key| word(key).is_some_and(|word| text.ends_with(word)))?;
+                    let changed = ["newTag", "digest", "newName"]
+                        .into_iter()
+                        .find(|key| word(key).is_some_and(|word| text.ends_with(word)))?;
                     text.starts_with(name).then(|| format!("{at}/{changed}"))
                 }),
-                "replicas" => written.items_at("/replicas").find(|(_, entry)| entry.get("count") == Some(value)).map(|(at, _)| at),
-                "name" if at == "/metadata/name" => has("/namePrefix").or_else(|| has("/nameSuffix")),
+                "replicas" => written
+                    .items_at("/replicas")
+                    .find(|(_, entry)| entry.get("count") == Some(value))
+                    .map(|(at, _)| at),
+                "name" if at == "/metadata/name" => {
+                    has("/namePrefix").or_else(|| has("/nameSuffix"))
+                }
                 key if above.ends_with("/annotations") => has(&format!("/commonAnnotations/{key}")),
-                key if ["/labels", "/matchLabels", "/selector"].iter().any(|end| above.ends_with(end)) => {
-                    has(&format!("/commonLabels/{key}"))
-                        .or_else(|| written.items_at("/labels").find_map(|(at, _)| has(&format!("{at}/pairs/{key}"))))
+                key if ["/labels", "/matchLabels", "/selector"]
+                    .iter()
+                    .any(|end| above.ends_with(end)) =>
+                {
+                    has(&format!("/commonLabels/{key}")).or_else(|| {
+                        written
+                            .items_at("/labels")
+                            .find_map(|(at, _)| has(&format!("{at}/pairs/{key}")))
+                    })
                 }
                 _ => None,
             }?;
@@ -329,12 +441,13 @@ impl Finder<'_> {
 
 /// Which item of another list is the same one: by what identifies it in Kubernetes, else by its value, else by where it stands.
 fn same_item(item: &Value, index: usize, others: &[Value]) -> Option<usize> {
-    let identity = ["mountPath", "containerPort", "port", "name", "key", "topologyKey"].iter().find(|key| item.get(key).is_some());
+    let identity = ["mountPath", "containerPort", "port", "name", "key", "topologyKey"]
+        .iter()
+        .find(|key| item.get(key).is_some());
     if let Some(key) = identity {
         return others.iter().position(|other| other.get(key) == item.get(key));
     }
-    others
-        .iter()
-        .position(|other| other == item)
-        .or_else(|| (index < others.len() && (item.is_object() || item.is_array())).then_some(index))
+    others.iter().position(|other| other == item).or_else(|| {
+        (index < others.len() && (item.is_object() || item.is_array())).then_some(index)
+    })
 }

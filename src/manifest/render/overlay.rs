@@ -18,7 +18,9 @@ impl Overlay {
     /// Takes those of the fields below `at` that are not empty.
     pub(in crate::manifest) fn of(declaration: &Object, at: &str, fields: &[&str]) -> Self {
         let mut own = Object::made(json!({}), declaration.place_of(at));
-        for (field, value) in map(&declaration.json, at).iter().filter(|(field, _)| fields.contains(&field.as_str())) {
+        for (field, value) in
+            map(&declaration.json, at).iter().filter(|(field, _)| fields.contains(&field.as_str()))
+        {
             if ![json!(null), json!(""), json!([]), json!({})].contains(value) {
                 own.copy_field(&pointer::join("", field), declaration, &pointer::join(at, field));
             }
@@ -28,11 +30,25 @@ impl Overlay {
 
     /// The same for Flux, whose older versions have patches as YAML where kustomize wants text.
     pub(in crate::manifest) fn of_flux(declaration: &Object, at: &str) -> Self {
-        let fields = ["patches", "patchesStrategicMerge", "patchesJson6902", "images", "components", "namePrefix", "nameSuffix"];
+        let fields = [
+            "patches",
+            "patchesStrategicMerge",
+            "patchesJson6902",
+            "images",
+            "components",
+            "namePrefix",
+            "nameSuffix",
+        ];
         let mut overlay = Self::of(declaration, at, &fields);
         for (field, below) in [("patchesStrategicMerge", ""), ("patchesJson6902", "/patch")] {
-            let patches = overlay.entries_mut(field).into_iter().flatten().filter_map(|entry| entry.pointer_mut(below));
-            patches.filter(|patch| !patch.is_string()).for_each(|patch| *patch = format!("{patch}\n").into());
+            let patches = overlay
+                .entries_mut(field)
+                .into_iter()
+                .flatten()
+                .filter_map(|entry| entry.pointer_mut(below));
+            patches
+                .filter(|patch| !patch.is_string())
+                .for_each(|patch| *patch = format!("{patch}\n").into());
         }
         overlay
     }
@@ -56,7 +72,9 @@ impl Overlay {
             }
             for (from, entry) in self.0.items_at(&at) {
                 let known = list(&object.json, &at);
-                let same = known.iter().position(|other| entry["name"].is_string() && other["name"] == entry["name"]);
+                let same = known
+                    .iter()
+                    .position(|other| entry["name"].is_string() && other["name"] == entry["name"]);
                 object.copy_field(&pointer::item(&at, same.unwrap_or(known.len())), &self.0, &from);
             }
         }
@@ -70,13 +88,21 @@ impl Object {
         for (at, _) in self.places_below(to) {
             self.places.remove(&at);
         }
-        self.places.extend(other.places_below(from).into_iter().map(|(at, place)| (format!("{to}{}", &at[from.len()..]), place)));
+        self.places.extend(
+            other
+                .places_below(from)
+                .into_iter()
+                .map(|(at, place)| (format!("{to}{}", &at[from.len()..]), place)),
+        );
         self.places.insert(to.to_owned(), other.place_of(from));
     }
 
     fn places_below(&self, at: &str) -> Vec<(String, Place)> {
         // `0` follows `/` in ASCII.
-        self.places.range(format!("{at}/")..format!("{at}0")).map(|(at, place)| (at.clone(), place.clone())).collect()
+        self.places
+            .range(format!("{at}/")..format!("{at}0"))
+            .map(|(at, place)| (at.clone(), place.clone()))
+            .collect()
     }
 
     /// Applies a field of another object as a JSON merge patch.
@@ -84,7 +110,9 @@ impl Object {
         match patch.at(from) {
             Some(Value::Null) => drop(pointer::remove(&mut self.json, to)),
             Some(Value::Object(fields)) if self.at(to).is_some_and(Value::is_object) => {
-                fields.keys().for_each(|key| self.merge_field(&pointer::join(to, key), patch, &pointer::join(from, key)));
+                fields.keys().for_each(|key| {
+                    self.merge_field(&pointer::join(to, key), patch, &pointer::join(from, key))
+                });
             }
             Some(value) if self.at(to) != Some(value) => self.copy_field(to, patch, from),
             _ => {}

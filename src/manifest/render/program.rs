@@ -43,30 +43,44 @@ pub(in crate::manifest) async fn run(
     let Ok(output) = tokio::time::timeout(LIMIT, command.output()).await else {
         return Ok(Err(format!("{} {TIMED_OUT} {} s", program.display(), LIMIT.as_secs())));
     };
-    let output = output.map_err(|cause| ManifestError::Unreadable { path: program.to_owned(), cause })?;
+    let output =
+        output.map_err(|cause| ManifestError::Unreadable { path: program.to_owned(), cause })?;
     let errors = String::from_utf8_lossy(&output.stderr);
     // `helm repo update` prints its reason on standard output, and Helm 3 then exits with 0.
     let printed = String::from_utf8_lossy(&output.stdout);
-    let reason = printed.lines().skip_while(|line| !line.starts_with("...Unable to get an update")).nth(1);
+    let reason =
+        printed.lines().skip_while(|line| !line.starts_with("...Unable to get an update")).nth(1);
     if !output.status.success() || reason.is_some() {
         let note = if program.ends_with("helm") { note_on_old_helm().await } else { "" };
         return Ok(Err(words_of(reason.unwrap_or(&errors)) + note));
     }
-    let warnings = errors.lines().map(|line| line.trim_start_matches("# ").trim().to_owned()).filter(|line| !line.is_empty()).collect();
+    let warnings = errors
+        .lines()
+        .map(|line| line.trim_start_matches("# ").trim().to_owned())
+        .filter(|line| !line.is_empty())
+        .collect();
     Ok(Ok(Output { text: printed.into_owned(), warnings }))
 }
 
 /// Empty unless Helm is too old. It is asked once.
 async fn note_on_old_helm() -> &'static str {
     static NOTE: OnceCell<String> = OnceCell::const_new();
-    let ask = || old_helm(&ThisHost::default()).map(|failure| format!(" ({failure})")).unwrap_or_default();
-    NOTE.get_or_init(|| async { spawn_blocking(ask).await.unwrap_or_else(|error| resume_unwind(error.into_panic())) }).await
+    let ask = || {
+        old_helm(&ThisHost::default()).map(|failure| format!(" ({failure})")).unwrap_or_default()
+    };
+    NOTE.get_or_init(|| async {
+        spawn_blocking(ask).await.unwrap_or_else(|error| resume_unwind(error.into_panic()))
+    })
+    .await
 }
 
 /// The program's own words, without what the logger of kubectl puts around them.
 fn words_of(errors: &str) -> String {
     let errors = errors.trim();
-    let line = errors.lines().find(|line| line.contains(" err=\"") || line.to_lowercase().starts_with("error:")).unwrap_or(errors);
+    let line = errors
+        .lines()
+        .find(|line| line.contains(" err=\"") || line.to_lowercase().starts_with("error:"))
+        .unwrap_or(errors);
     if let Some((_, quoted)) = line.split_once(" err=")
         && let Ok(words) = serde_json::from_str::<String>(quoted)
     {
@@ -86,7 +100,12 @@ fn words_of(errors: &str) -> String {
     if let Some((_, rest)) = errors.split_once("Error: ")
         && rest.contains("\n  executing ")
     {
-        return rest.lines().map(str::trim).take_while(|line| !line.is_empty()).collect::<Vec<_>>().join(" ");
+        return rest
+            .lines()
+            .map(str::trim)
+            .take_while(|line| !line.is_empty())
+            .collect::<Vec<_>>()
+            .join(" ");
     }
     // A chart's own message and the list of a schema's errors have several lines.
     if let Some((_, rest)) = errors.split_once("Error: ")
@@ -100,9 +119,17 @@ fn words_of(errors: &str) -> String {
             .join(" ");
     }
     // Without its logger, kubectl prints the further lines as they are.
-    let further = errors.lines().skip_while(|other| *other != line).map(str::trim).filter(|line| !line.is_empty());
+    let further = errors
+        .lines()
+        .skip_while(|other| *other != line)
+        .map(str::trim)
+        .filter(|line| !line.is_empty());
     let further = further.collect::<Vec<_>>().join("\n");
-    let bare = further.strip_prefix("error:").or_else(|| line.strip_prefix("Error:")).unwrap_or(errors).trim();
+    let bare = further
+        .strip_prefix("error:")
+        .or_else(|| line.strip_prefix("Error:"))
+        .unwrap_or(errors)
+        .trim();
     if bare.is_empty() { "it failed without a word".to_owned() } else { bare.to_owned() }
 }
 
@@ -118,9 +145,18 @@ mod tests {
         assert_eq!(words_of("error: no such file\n"), "no such file");
         assert_eq!(words_of("# Warning: old\nerror: one\n  two\n"), "one\ntwo");
         assert_eq!(words_of("something\nelse"), "something\nelse");
-        assert_eq!(words_of("E1222 09:40:01.1 7 run.go:72] \"command failed\" err=<\n\tone\n\ttwo\n >\n"), "one\ntwo");
-        assert_eq!(words_of("Error: a:4\n  executing a:\n    nil pointer\n\nUse --debug"), "a:4 executing a: nil pointer");
-        assert_eq!(words_of("Error: execution error at (a:4:1): \n\n set a\n\nUse --debug"), "execution error at (a:4:1): set a");
+        assert_eq!(
+            words_of("E1222 09:40:01.1 7 run.go:72] \"command failed\" err=<\n\tone\n\ttwo\n >\n"),
+            "one\ntwo"
+        );
+        assert_eq!(
+            words_of("Error: a:4\n  executing a:\n    nil pointer\n\nUse --debug"),
+            "a:4 executing a: nil pointer"
+        );
+        assert_eq!(
+            words_of("Error: execution error at (a:4:1): \n\n set a\n\nUse --debug"),
+            "execution error at (a:4:1): set a"
+        );
         assert_eq!(words_of(""), "it failed without a word");
     }
 }

@@ -17,9 +17,15 @@ impl ManifestSet {
         Ok(set)
     }
 
-    pub(in crate::manifest) fn read_in(&mut self, text: &str, file: &Path) -> Result<(), ManifestError> {
-        let (documents, mut remarks) = yaml::read(&helm::without_report(text), &Arc::new(file.to_owned()))
-            .map_err(|error| ManifestError::NotYaml { place: error.place, words: error.words })?;
+    pub(in crate::manifest) fn read_in(
+        &mut self,
+        text: &str,
+        file: &Path,
+    ) -> Result<(), ManifestError> {
+        let (documents, mut remarks) =
+            yaml::read(&helm::without_report(text), &Arc::new(file.to_owned())).map_err(
+                |error| ManifestError::NotYaml { place: error.place, words: error.words },
+            )?;
         self.remarks.append(&mut remarks);
         documents.into_iter().try_for_each(|document| self.take_in(document))
     }
@@ -27,7 +33,11 @@ impl ManifestSet {
     /// The object with this key.
     #[must_use]
     pub fn get(&self, key: &ObjectKey) -> Option<&Object> {
-        let is_meant = |object: &&Object| object.name() == key.name && object.kind() == key.kind && object.namespace() == key.namespace;
+        let is_meant = |object: &&Object| {
+            object.name() == key.name
+                && object.kind() == key.kind
+                && object.namespace() == key.namespace
+        };
         self.objects.iter().find(is_meant)
     }
 

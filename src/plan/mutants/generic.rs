@@ -2,7 +2,10 @@
 
 use super::{
     Change, Killer, Mutant,
-    change::{CONTAINER, claim_becomes_empty_dir, file, more_options, object, option, redis_workload, remove, set, set_in_redis, text},
+    change::{
+        CONTAINER, claim_becomes_empty_dir, file, more_options, object, option, redis_workload,
+        remove, set, set_in_redis, text,
+    },
 };
 use serde_json::json;
 
@@ -13,52 +16,96 @@ pub(crate) const MUTANTS: &[Mutant] = &[
         guarantee: "GEN-1",
         what: "--dir /tmp: the claim holds nothing",
         change: Change::Objects(|all| more_options(all, &["--dir", "/tmp"])),
-        killer: Killer { step: "is kept as far as the manifests promise", message: "first: lost in database" },
+        killer: Killer {
+            step: "is kept as far as the manifests promise",
+            message: "first: lost in database",
+        },
     },
     Mutant {
         name: "data-beside-the-claim",
         guarantee: "GEN-2",
         what: "the claim is mounted at /elsewhere",
-        change: Change::Objects(|all| set(redis_workload(all), &format!("{CONTAINER}/volumeMounts/0/mountPath"), json!("/elsewhere"))),
-        killer: Killer { step: "is kept as far as the manifests promise", message: "first: lost in database" },
+        change: Change::Objects(|all| {
+            set(
+                redis_workload(all),
+                &format!("{CONTAINER}/volumeMounts/0/mountPath"),
+                json!("/elsewhere"),
+            )
+        }),
+        killer: Killer {
+            step: "is kept as far as the manifests promise",
+            message: "first: lost in database",
+        },
     },
     Mutant {
         name: "claim-under-the-data",
         guarantee: "GEN-3",
         what: "the claim is mounted at /data/claim, a folder below the data directory",
-        change: Change::Objects(|all| set(redis_workload(all), &format!("{CONTAINER}/volumeMounts/0/mountPath"), json!("/data/claim"))),
-        killer: Killer { step: "is kept as far as the manifests promise", message: "first: lost in database" },
+        change: Change::Objects(|all| {
+            set(
+                redis_workload(all),
+                &format!("{CONTAINER}/volumeMounts/0/mountPath"),
+                json!("/data/claim"),
+            )
+        }),
+        killer: Killer {
+            step: "is kept as far as the manifests promise",
+            message: "first: lost in database",
+        },
     },
     Mutant {
         name: "data-of-the-container",
         guarantee: "GEN-4",
         what: "--dir /var/tmp: each new pod begins with an empty folder",
         change: Change::Objects(|all| more_options(all, &["--dir", "/var/tmp"])),
-        killer: Killer { step: "is kept as far as the manifests promise", message: "first: lost in database" },
+        killer: Killer {
+            step: "is kept as far as the manifests promise",
+            message: "first: lost in database",
+        },
     },
     Mutant {
         name: "claim-of-another-folder",
         guarantee: "GEN-5",
         what: "the claim is mounted at /srv",
-        change: Change::Objects(|all| set(redis_workload(all), &format!("{CONTAINER}/volumeMounts/0/mountPath"), json!("/srv"))),
-        killer: Killer { step: "is kept as far as the manifests promise", message: "first: lost in database" },
+        change: Change::Objects(|all| {
+            set(
+                redis_workload(all),
+                &format!("{CONTAINER}/volumeMounts/0/mountPath"),
+                json!("/srv"),
+            )
+        }),
+        killer: Killer {
+            step: "is kept as far as the manifests promise",
+            message: "first: lost in database",
+        },
     },
     Mutant {
         name: "quorum-above-the-sentinels",
         guarantee: "GEN-6",
         what: "a quorum of 4 among three Sentinels, and no probe that notices",
         change: Change::Objects(|all| {
-            set(redis_workload(all), "/spec/template/spec/containers/1/env", json!([{ "name": "QUORUM", "value": "4" }]))
-                && remove(redis_workload(all), "/spec/template/spec/containers/1/startupProbe")
+            set(
+                redis_workload(all),
+                "/spec/template/spec/containers/1/env",
+                json!([{ "name": "QUORUM", "value": "4" }]),
+            ) && remove(redis_workload(all), "/spec/template/spec/containers/1/startupProbe")
         }),
-        killer: Killer { step: "is kept as far as the manifests promise", message: "the quorum is 4" },
+        killer: Killer {
+            step: "is kept as far as the manifests promise",
+            message: "the quorum is 4",
+        },
     },
     Mutant {
         name: "no-promotable-replica",
         guarantee: "GEN-7",
         what: "replica-priority 0: no replica may take over",
-        change: Change::Objects(|all| file(all, "redis-config", "redis.conf", "dir /data", "dir /data\nreplica-priority 0")),
-        killer: Killer { step: "is kept as far as the manifests promise", message: "replica-priority" },
+        change: Change::Objects(|all| {
+            file(all, "redis-config", "redis.conf", "dir /data", "dir /data\nreplica-priority 0")
+        }),
+        killer: Killer {
+            step: "is kept as far as the manifests promise",
+            message: "replica-priority",
+        },
     },
     Mutant {
         name: "data-only-in-replicas",
@@ -66,23 +113,42 @@ pub(crate) const MUTANTS: &[Mutant] = &[
         what: "the start script deletes the data files: the data lives only as long as one pod does",
         // The pause lets the old master end before it can hand over to a new pod.
         change: Change::Objects(|all| {
-            file(all, "redis-scripts", "start-redis", "umask 077", "rm -rf /data/appendonlydir /data/dump.rdb; sleep 6; umask 077")
+            file(
+                all,
+                "redis-scripts",
+                "start-redis",
+                "umask 077",
+                "rm -rf /data/appendonlydir /data/dump.rdb; sleep 6; umask 077",
+            )
         }),
-        killer: Killer { step: "is kept as far as the manifests promise", message: "first: lost in database" },
+        killer: Killer {
+            step: "is kept as far as the manifests promise",
+            message: "first: lost in database",
+        },
     },
     Mutant {
         name: "new-folder-on-the-claim",
         guarantee: "GEN-9",
         what: "the claim gets a subPath: every restart keeps the data, and this change does not",
-        change: Change::Objects(|all| set(redis_workload(all), &format!("{CONTAINER}/volumeMounts/0/subPath"), json!("redis"))),
-        killer: Killer { step: "is kept as far as the manifests promise", message: "looks for its data in /redis" },
+        change: Change::Objects(|all| {
+            set(redis_workload(all), &format!("{CONTAINER}/volumeMounts/0/subPath"), json!("redis"))
+        }),
+        killer: Killer {
+            step: "is kept as far as the manifests promise",
+            message: "looks for its data in /redis",
+        },
     },
     Mutant {
         name: "claim-above-no-data",
         guarantee: "GEN-10",
         what: "the claim is mounted at /mnt: what Redis syncs is on no volume",
-        change: Change::Objects(|all| set_in_redis(all, "/volumeMounts/0/mountPath", json!("/mnt"))),
-        killer: Killer { step: "is kept as far as the manifests promise", message: "is on no volume" },
+        change: Change::Objects(|all| {
+            set_in_redis(all, "/volumeMounts/0/mountPath", json!("/mnt"))
+        }),
+        killer: Killer {
+            step: "is kept as far as the manifests promise",
+            message: "is on no volume",
+        },
     },
     Mutant {
         name: "limit-below-maxmemory",
@@ -100,9 +166,16 @@ pub(crate) const MUTANTS: &[Mutant] = &[
         guarantee: "GEN-12",
         what: "a claim of 32Mi for 512mb of data",
         change: Change::Objects(|all| {
-            set(object(all, "PersistentVolumeClaim", "redis-data-pvc"), "/spec/resources/requests/storage", json!("32Mi"))
+            set(
+                object(all, "PersistentVolumeClaim", "redis-data-pvc"),
+                "/spec/resources/requests/storage",
+                json!("32Mi"),
+            )
         }),
-        killer: Killer { step: "is kept as far as the manifests promise", message: "The claim of 32 MiB" },
+        killer: Killer {
+            step: "is kept as far as the manifests promise",
+            message: "The claim of 32 MiB",
+        },
     },
     Mutant {
         name: "no-time-for-the-snapshot",
@@ -110,9 +183,16 @@ pub(crate) const MUTANTS: &[Mutant] = &[
         what: "only snapshots, and one second for the last one",
         change: Change::Objects(|all| {
             text(redis_workload(all), &format!("{CONTAINER}/args/2"), "yes", "no")
-                && set(redis_workload(all), "/spec/template/spec/terminationGracePeriodSeconds", json!(1))
+                && set(
+                    redis_workload(all),
+                    "/spec/template/spec/terminationGracePeriodSeconds",
+                    json!(1),
+                )
         }),
-        killer: Killer { step: "is kept as far as the manifests promise", message: "killed before it could save" },
+        killer: Killer {
+            step: "is kept as far as the manifests promise",
+            message: "killed before it could save",
+        },
     },
     Mutant {
         name: "restore-of-a-snapshot",
@@ -120,17 +200,23 @@ pub(crate) const MUTANTS: &[Mutant] = &[
         what: "an init container restores dump.rdb, and the append-only file is on",
         change: Change::Objects(|all| {
             let script = "if [ -f /tmp/backup.rdb ]; then cp /tmp/backup.rdb /data/dump.rdb; fi";
-            let mounts = redis_workload(all).and_then(|redis| redis.pointer(&format!("{CONTAINER}/volumeMounts")).cloned());
+            let mounts = redis_workload(all)
+                .and_then(|redis| redis.pointer(&format!("{CONTAINER}/volumeMounts")).cloned());
             let restore = json!({ "name": "restore", "image": "redis:7-alpine", "command": ["sh", "-c", script], "volumeMounts": mounts });
             set(redis_workload(all), "/spec/template/spec/initContainers", json!([restore]))
         }),
-        killer: Killer { step: "is kept as far as the manifests promise", message: "Redis ignores the dump.rdb" },
+        killer: Killer {
+            step: "is kept as far as the manifests promise",
+            message: "Redis ignores the dump.rdb",
+        },
     },
     Mutant {
         name: "cache-that-refuses",
         guarantee: "GEN-15",
         what: "maxmemory-policy noeviction: a full cache refuses writes",
-        change: Change::Objects(|all| file(all, "redis-config", "redis.conf", "allkeys-lru", "noeviction")),
+        change: Change::Objects(|all| {
+            file(all, "redis-config", "redis.conf", "allkeys-lru", "noeviction")
+        }),
         killer: Killer { step: "cache-without-eviction", message: "would refuse writes" },
     },
     Mutant {
@@ -148,7 +234,9 @@ pub(crate) const MUTANTS: &[Mutant] = &[
         name: "queue-that-evicts-locks",
         guarantee: "GEN-17",
         what: "maxmemory-policy volatile-lru",
-        change: Change::Objects(|all| option(all, "--maxmemory-policy", &["--maxmemory-policy", "volatile-lru"])),
+        change: Change::Objects(|all| {
+            option(all, "--maxmemory-policy", &["--maxmemory-policy", "volatile-lru"])
+        }),
         killer: Killer { step: "eviction-drops-data", message: "volatile-lru" },
     },
     Mutant {
@@ -162,14 +250,19 @@ pub(crate) const MUTANTS: &[Mutant] = &[
         name: "store-that-evicts",
         guarantee: "GEN-19",
         what: "maxmemory-policy allkeys-lru",
-        change: Change::Objects(|all| option(all, "--maxmemory-policy", &["--maxmemory-policy", "allkeys-lru"])),
+        change: Change::Objects(|all| {
+            option(all, "--maxmemory-policy", &["--maxmemory-policy", "allkeys-lru"])
+        }),
         killer: Killer { step: "eviction-drops-data", message: "allkeys-lru" },
     },
     Mutant {
         name: "store-on-an-empty-dir",
         guarantee: "GEN-20",
         what: "an emptyDir replaces the claim",
-        change: Change::Objects(|all| object(all, "PersistentVolumeClaim", "redis-data-pvc").is_some() && claim_becomes_empty_dir(all)),
+        change: Change::Objects(|all| {
+            object(all, "PersistentVolumeClaim", "redis-data-pvc").is_some()
+                && claim_becomes_empty_dir(all)
+        }),
         killer: Killer { step: "no acknowledged writes are lost", message: "lost in database" },
     },
 ];

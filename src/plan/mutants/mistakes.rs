@@ -30,9 +30,27 @@ pub(crate) struct Mistake {
 }
 
 impl Mistake {
-    const fn new(name: &'static str, what: &'static str, absent: &'static str, change: fn(&mut ManifestSet) -> bool) -> Self {
-        let mutant = Mutant { name, guarantee: "", what, change: Change::Objects(change), killer: Killer { step: "", message: "" } };
-        Self { mutant, absent, settings: |_, _| &[], harmless: |_| None, exposes_redis: false, loses_data: false }
+    const fn new(
+        name: &'static str,
+        what: &'static str,
+        absent: &'static str,
+        change: fn(&mut ManifestSet) -> bool,
+    ) -> Self {
+        let mutant = Mutant {
+            name,
+            guarantee: "",
+            what,
+            change: Change::Objects(change),
+            killer: Killer { step: "", message: "" },
+        };
+        Self {
+            mutant,
+            absent,
+            settings: |_, _| &[],
+            harmless: |_| None,
+            exposes_redis: false,
+            loses_data: false,
+        }
     }
 
     /// The set with this mistake; `None` if it does not apply.
@@ -55,18 +73,28 @@ pub(crate) const MISTAKES: &[Mistake] = &[
     Mistake {
         harmless: |redis| (!may_persist(redis)).then_some("Redis writes no files"),
         loses_data: true,
-        ..Mistake::new("claim-gone", "the data is on a volume that goes with the pod", "no volume keeps the data of Redis", remove_claims)
+        ..Mistake::new(
+            "claim-gone",
+            "the data is on a volume that goes with the pod",
+            "no volume keeps the data of Redis",
+            remove_claims,
+        )
     },
     Mistake {
         settings: without_persistence,
         loses_data: true,
-        ..Mistake::new("persistence-off", "no snapshots and no append-only file", "persistence is off already", |set| {
-            configure_each(set, without_persistence)
-        })
+        ..Mistake::new(
+            "persistence-off",
+            "no snapshots and no append-only file",
+            "persistence is off already",
+            |set| configure_each(set, without_persistence),
+        )
     },
     Mistake {
         settings: other_eviction_policy,
-        harmless: |redis| (redis.maxmemory() == Some(None)).then_some("without maxmemory Redis evicts nothing"),
+        harmless: |redis| {
+            (redis.maxmemory() == Some(None)).then_some("without maxmemory Redis evicts nothing")
+        },
         ..Mistake::new(
             "other-eviction-policy",
             "allkeys-lru for noeviction, or noeviction for any other",
@@ -74,30 +102,59 @@ pub(crate) const MISTAKES: &[Mistake] = &[
             |set| configure_each(set, other_eviction_policy),
         )
     },
-    Mistake::new("one-replica", "only one Redis pod is left", "Redis has no further pods to remove", keep_one_pod),
-    Mistake::new("wrong-quorum", "the quorum is above the number of Sentinels", "the manifests show no Sentinel's quorum", raise_quorum),
+    Mistake::new(
+        "one-replica",
+        "only one Redis pod is left",
+        "Redis has no further pods to remove",
+        keep_one_pod,
+    ),
+    Mistake::new(
+        "wrong-quorum",
+        "the quorum is above the number of Sentinels",
+        "the manifests show no Sentinel's quorum",
+        raise_quorum,
+    ),
     Mistake {
         settings: without_failover,
-        ..Mistake::new("no-failover", "no replica may become master", "there is no automatic failover", |set| {
-            configure_each(set, without_failover)
-        })
+        ..Mistake::new(
+            "no-failover",
+            "no replica may become master",
+            "there is no automatic failover",
+            |set| configure_each(set, without_failover),
+        )
     },
-    Mistake::new("no-disruption-budget", "the PodDisruptionBudget is deleted", "no PodDisruptionBudget selects Redis", |set| {
-        delete(set, |redis| &redis.budgets)
-    }),
+    Mistake::new(
+        "no-disruption-budget",
+        "the PodDisruptionBudget is deleted",
+        "no PodDisruptionBudget selects Redis",
+        |set| delete(set, |redis| &redis.budgets),
+    ),
     Mistake {
         exposes_redis: true,
-        ..Mistake::new("no-password", "Redis asks for no password", "Redis has no requirepass that an option can remove", remove_passwords)
+        ..Mistake::new(
+            "no-password",
+            "Redis asks for no password",
+            "Redis has no requirepass that an option can remove",
+            remove_passwords,
+        )
     },
     Mistake {
         exposes_redis: true,
-        ..Mistake::new("no-network-policy", "the NetworkPolicy is deleted", "no NetworkPolicy selects Redis", |set| {
-            delete(set, |redis| &redis.policies)
-        })
+        ..Mistake::new(
+            "no-network-policy",
+            "the NetworkPolicy is deleted",
+            "no NetworkPolicy selects Redis",
+            |set| delete(set, |redis| &redis.policies),
+        )
     },
     Mistake {
         exposes_redis: true,
-        ..Mistake::new("open-port", "the port of Redis is open to other machines", "Redis has no closed port to open", open_ports)
+        ..Mistake::new(
+            "open-port",
+            "the port of Redis is open to other machines",
+            "Redis has no closed port to open",
+            open_ports,
+        )
     },
 ];
 
@@ -111,7 +168,8 @@ fn configure_each(set: &mut ManifestSet, settings: fn(&Roles, &Redis) -> Setting
 
 fn may_persist(redis: &Redis) -> bool {
     let config = &redis.server.config;
-    let is_unknown = redis.unknown_settings().iter().any(|(name, _)| ["appendonly", "save"].contains(name));
+    let is_unknown =
+        redis.unknown_settings().iter().any(|(name, _)| ["appendonly", "save"].contains(name));
     is_unknown || config.is_on("appendonly", false) || !config.saves().is_empty()
 }
 
@@ -120,12 +178,25 @@ fn without_persistence(_: &Roles, redis: &Redis) -> Settings {
 }
 
 fn other_eviction_policy(_: &Roles, redis: &Redis) -> Settings {
-    let evicts = redis.server.config.value("maxmemory-policy").is_some_and(|policy| !policy.eq_ignore_ascii_case("noeviction"));
-    if evicts { &[("maxmemory-policy", "noeviction")] } else { &[("maxmemory-policy", "allkeys-lru")] }
+    let evicts = redis
+        .server
+        .config
+        .value("maxmemory-policy")
+        .is_some_and(|policy| !policy.eq_ignore_ascii_case("noeviction"));
+    if evicts {
+        &[("maxmemory-policy", "noeviction")]
+    } else {
+        &[("maxmemory-policy", "allkeys-lru")]
+    }
 }
 
 fn without_failover(roles: &Roles, redis: &Redis) -> Settings {
-    let nodes: u64 = roles.redis.iter().filter(|node| node.is_cluster()).map(|node| node.server.replicas.unwrap_or(1)).sum();
+    let nodes: u64 = roles
+        .redis
+        .iter()
+        .filter(|node| node.is_cluster())
+        .map(|node| node.server.replicas.unwrap_or(1))
+        .sum();
     // The first three nodes of a Cluster are masters.
     if redis.is_cluster() && nodes > 3 {
         return &[("cluster-replica-no-failover", "yes")];
@@ -164,8 +235,11 @@ fn mounts(workload: &Workload<'_>, claim: &ObjectKey) -> bool {
 fn keep_one_pod(set: &mut ManifestSet) -> bool {
     let (roles, mut changed) = (Roles::of(set), false);
     for server in roles.redis.iter().map(|redis| &redis.server) {
-        let is_its_master =
-            |other: &Redis| !other.replicates && other.server.id.workload != server.id.workload && server.names_as_master(&other.server);
+        let is_its_master = |other: &Redis| {
+            !other.replicates
+                && other.server.id.workload != server.id.workload
+                && server.names_as_master(&other.server)
+        };
         if roles.redis.iter().any(is_its_master) {
             set.objects.retain(|object| object.key() != server.id.workload);
             changed = true;
@@ -177,14 +251,19 @@ fn keep_one_pod(set: &mut ManifestSet) -> bool {
         }
     }
     // A master that waits for replicas would only refuse to start.
-    for redis in roles.redis.iter().filter(|redis| changed && redis.server.config.setting("min-replicas-to-write").is_some()) {
+    for redis in roles
+        .redis
+        .iter()
+        .filter(|redis| changed && redis.server.config.setting("min-replicas-to-write").is_some())
+    {
         configure(set, &redis.server.id, SINGLE);
     }
     changed
 }
 
 fn remove_passwords(set: &mut ManifestSet) -> bool {
-    const NO_PASSWORD: Settings = &[("requirepass", ""), ("masterauth", ""), ("protected-mode", "no")];
+    const NO_PASSWORD: Settings =
+        &[("requirepass", ""), ("masterauth", ""), ("protected-mode", "no")];
     let roles = Roles::of(set);
     let mut passwords = Vec::new();
     for redis in roles.redis.iter().filter(|redis| !has_acl_for_default_user(redis)) {
@@ -192,12 +271,18 @@ fn remove_passwords(set: &mut ManifestSet) -> bool {
         configure(set, &redis.server.id, NO_PASSWORD);
         passwords.push(password);
     }
-    let with_password = |roles: &Roles| roles.redis.iter().filter(|redis| redis.password.is_some()).count();
+    let with_password =
+        |roles: &Roles| roles.redis.iter().filter(|redis| redis.password.is_some()).count();
     if with_password(&Roles::of(set)) == with_password(&roles) {
         return false;
     }
     // A Redis without a password refuses clients that send one, and that is not the mistake.
-    for id in roles.clients.iter().map(|client| &client.id).chain(roles.exporters.iter().map(|exporter| &exporter.id)) {
+    for id in roles
+        .clients
+        .iter()
+        .map(|client| &client.id)
+        .chain(roles.exporters.iter().map(|exporter| &exporter.id))
+    {
         for password in &passwords {
             forget_password(set, id, password);
         }
@@ -208,21 +293,28 @@ fn remove_passwords(set: &mut ManifestSet) -> bool {
 /// An ACL for the default user overrides `requirepass`.
 fn has_acl_for_default_user(redis: &Redis) -> bool {
     let config = &redis.server.config;
-    let has_line = config.settings("user").iter().any(|line| line.values.first().is_some_and(|user| user == "default"));
+    let has_line = config
+        .settings("user")
+        .iter()
+        .any(|line| line.values.first().is_some_and(|user| user == "default"));
     has_line || config.setting("aclfile").is_some()
 }
 
 /// Takes the password out of the variables of a container, also out of URLs.
 fn forget_password(set: &mut ManifestSet, id: &ContainerId, password: &Password) {
     let workload = set.get(&id.workload).and_then(Workload::of);
-    let container = workload.and_then(|workload| workload.containers().find(|container| container.pointer == id.pointer));
-    let variables = container.map(|container| Index::of(set).environment(&container)).unwrap_or_default();
+    let container = workload.and_then(|workload| {
+        workload.containers().find(|container| container.pointer == id.pointer)
+    });
+    let variables =
+        container.map(|container| Index::of(set).environment(&container)).unwrap_or_default();
     let in_url = password.value.as_ref().map(|password| format!(":{password}@"));
     for variable in variables {
         let has_same_source = variable.source.is_some() && variable.source == password.source;
         let has_same_value = variable.value.is_some() && variable.value == password.value;
         // A short password may equal a host name.
-        if has_same_source || has_same_value && holds(&variable.name, &[Kind::Password, Kind::Auth]) {
+        if has_same_source || has_same_value && holds(&variable.name, &[Kind::Password, Kind::Auth])
+        {
             set_variable(set, id, &variable.name, "");
         } else if let Some((url, in_url)) = variable.value.as_ref().zip(in_url.as_ref())
             && url.contains(in_url)
@@ -235,8 +327,16 @@ fn forget_password(set: &mut ManifestSet, id: &ContainerId, password: &Password)
 fn open_ports(set: &mut ManifestSet) -> bool {
     let mut changed = false;
     for (index, redis) in Roles::of(set).redis.iter().enumerate() {
-        let Some(workload) = set.objects.iter_mut().find(|object| object.key() == redis.server.id.workload) else { continue };
-        changed |= if workload.is_of_compose() { workload.publish_port() } else { add_node_port(set, redis, index) };
+        let Some(workload) =
+            set.objects.iter_mut().find(|object| object.key() == redis.server.id.workload)
+        else {
+            continue;
+        };
+        changed |= if workload.is_of_compose() {
+            workload.publish_port()
+        } else {
+            add_node_port(set, redis, index)
+        };
     }
     changed
 }
@@ -244,16 +344,24 @@ fn open_ports(set: &mut ManifestSet) -> bool {
 /// Makes its Service a `NodePort`, or adds one if it has only headless ones.
 fn add_node_port(set: &mut ManifestSet, redis: &Redis, index: usize) -> bool {
     let (services, key) = (&redis.server.services, &redis.server.id.workload);
-    let is_open = |service: &Object| matches!(service.str_at("/spec/type"), Some("NodePort" | "LoadBalancer"));
+    let is_open = |service: &Object| {
+        matches!(service.str_at("/spec/type"), Some("NodePort" | "LoadBalancer"))
+    };
     if services.iter().filter_map(|service| set.get(&service.key)).any(is_open) {
         return false;
     }
-    let has_cluster_ip = |object: &&mut Object| services.iter().any(|service| !service.headless && service.key == object.key());
+    let has_cluster_ip = |object: &&mut Object| {
+        services.iter().any(|service| !service.headless && service.key == object.key())
+    };
     if let Some(service) = set.objects.iter_mut().find(has_cluster_ip) {
         service.json["spec"]["type"] = json!("NodePort");
         return true;
     }
-    let labels = set.get(key).and_then(Workload::of).map(|workload| workload.labels().clone()).unwrap_or_default();
+    let labels = set
+        .get(key)
+        .and_then(Workload::of)
+        .map(|workload| workload.labels().clone())
+        .unwrap_or_default();
     if labels.is_empty() {
         return false;
     }

@@ -20,11 +20,16 @@ pub(crate) fn configure_sentinels(set: &mut ManifestSet, name: &str, value: &str
     let mut is_changed = false;
     for sentinel in Roles::of(set).sentinels {
         let options: Vec<&str> = if OF_A_MASTER.contains(&name) {
-            sentinel.monitors.iter().flat_map(|monitor| ["--sentinel", name, monitor.name.as_str(), value]).collect()
+            sentinel
+                .monitors
+                .iter()
+                .flat_map(|monitor| ["--sentinel", name, monitor.name.as_str(), value])
+                .collect()
         } else {
             vec!["--sentinel", name, value]
         };
-        is_changed |= !options.is_empty() && set.add_options(&sentinel.server.id, Runs::Sentinel, &options).is_some();
+        is_changed |= !options.is_empty()
+            && set.add_options(&sentinel.server.id, Runs::Sentinel, &options).is_some();
     }
     is_changed
 }
@@ -40,10 +45,19 @@ pub(super) fn raise_quorum(set: &mut ManifestSet) -> bool {
 fn set_quorum(set: &mut ManifestSet, quorum: &str) -> bool {
     let sentinels = Roles::of(set).sentinels;
     let containers = |set: &ManifestSet| -> Vec<Option<Value>> {
-        sentinels.iter().map(|sentinel| set.get(&sentinel.server.id.workload)?.at(&sentinel.server.id.pointer).cloned()).collect()
+        sentinels
+            .iter()
+            .map(|sentinel| {
+                set.get(&sentinel.server.id.workload)?.at(&sentinel.server.id.pointer).cloned()
+            })
+            .collect()
     };
     let unchanged = containers(set);
-    for id in sentinels.iter().map(|sentinel| &sentinel.server.id).filter(|id| id.image.family() == Some(Family::Bitnami)) {
+    for id in sentinels
+        .iter()
+        .map(|sentinel| &sentinel.server.id)
+        .filter(|id| id.image.family() == Some(Family::Bitnami))
+    {
         if let Some(product) = id.image.base().strip_suffix("-sentinel") {
             set_variable(set, id, &format!("{}_SENTINEL_QUORUM", product.to_uppercase()), quorum);
         }
@@ -54,7 +68,11 @@ fn set_quorum(set: &mut ManifestSet, quorum: &str) -> bool {
         }
     }
     let quorums = |sentinels: &[Sentinel]| -> Vec<Option<u32>> {
-        sentinels.iter().flat_map(|sentinel| &sentinel.monitors).map(|monitor| monitor.quorum).collect()
+        sentinels
+            .iter()
+            .flat_map(|sentinel| &sentinel.monitors)
+            .map(|monitor| monitor.quorum)
+            .collect()
     };
     let (before, after) = (quorums(&sentinels), quorums(&Roles::of(set).sentinels));
     // The roles show no monitor that only arguments or variables name.
@@ -64,7 +82,11 @@ fn set_quorum(set: &mut ManifestSet, quorum: &str) -> bool {
 fn replace_in(value: &mut Value, quorum: &str) {
     match value {
         Value::String(text) => {
-            let starts: Vec<usize> = text.to_ascii_lowercase().match_indices(MONITOR).map(|(at, _)| at + MONITOR.len()).collect();
+            let starts: Vec<usize> = text
+                .to_ascii_lowercase()
+                .match_indices(MONITOR)
+                .map(|(at, _)| at + MONITOR.len())
+                .collect();
             for start in starts.into_iter().rev() {
                 if let Some(found) = quorum_in(&text[start..]) {
                     text.replace_range(start + found.start..start + found.end, quorum);
@@ -72,7 +94,8 @@ fn replace_in(value: &mut Value, quorum: &str) {
             }
         }
         Value::Array(words) => {
-            let monitor = words.windows(2).position(|pair| pair[0] == "--sentinel" && pair[1] == "monitor");
+            let monitor =
+                words.windows(2).position(|pair| pair[0] == "--sentinel" && pair[1] == "monitor");
             if let Some(word) = monitor.and_then(|at| words.get_mut(at + 5)) {
                 *word = quorum.into();
             }
@@ -94,9 +117,12 @@ fn quorum_in(text: &str) -> Option<Range<usize>> {
         at += length(&line[at..], |letter| letter != ' ');
     }
     // A script may also search for such a line.
-    let is_number = |start: usize| line[start..].starts_with(|letter: char| letter == '$' || letter.is_ascii_digit());
+    let is_number = |start: usize| {
+        line[start..].starts_with(|letter: char| letter == '$' || letter.is_ascii_digit())
+    };
     let (port, quorum) = (words[2], words[3]);
-    let end = quorum + length(&line[quorum..], |letter| letter.is_ascii_alphanumeric() || "$_".contains(letter));
+    let end = quorum
+        + length(&line[quorum..], |letter| letter.is_ascii_alphanumeric() || "$_".contains(letter));
     (is_number(port) && is_number(quorum)).then_some(quorum..end)
 }
 
@@ -122,7 +148,9 @@ mod tests {
     /// `[…]` marks what is replaced.
     #[rstest::rstest]
     #[case("port 26379\nSENTINEL monitor main kv-0.kv 6379 [2]\nsentinel auth-pass main 2")]
-    #[case("echo \"sentinel monitor m $(getent hosts a | cut -f 1) ${PORT} [${QUORUM:-2}]\" > /s.conf")]
+    #[case(
+        "echo \"sentinel monitor m $(getent hosts a | cut -f 1) ${PORT} [${QUORUM:-2}]\" > /s.conf"
+    )]
     #[case("printf 'sentinel monitor m %s 6379 [2]\\n' $host")]
     #[case("sentinel monitor a x 6379 [$((N / 2 + 1))]\nsentinel monitor b y 6379 \"[$Q]\"")]
     #[case("exec redis-server /s.conf --sentinel monitor m  redis 6379 [2]; exit")]

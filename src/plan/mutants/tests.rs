@@ -53,8 +53,7 @@ spec:
         - {name: URL, value: 'redis://:$(WORD)@kv:6379/0'}
 ";
 
-const BARE: &str =
-    "{apiVersion: v1, kind: Pod, metadata: {name: kv}, spec: {containers: [{name: kv, image: 'redis:7', args: [--save, '']}]}}";
+const BARE: &str = "{apiVersion: v1, kind: Pod, metadata: {name: kv}, spec: {containers: [{name: kv, image: 'redis:7', args: [--save, '']}]}}";
 
 const BITNAMI: &str = "
 apiVersion: v1
@@ -85,7 +84,11 @@ async fn shape(name: &str) -> ManifestSet {
         "bare" => ("a.yaml", BARE),
         "bitnami" => ("a.yaml", BITNAMI),
         "compose" => ("compose.yaml", COMPOSE),
-        path => return ManifestSet::load(&Path::new(env!("CARGO_MANIFEST_DIR")).join(path)).await.expect("manifests"),
+        path => {
+            return ManifestSet::load(&Path::new(env!("CARGO_MANIFEST_DIR")).join(path))
+                .await
+                .expect("manifests");
+        }
     };
     fs::write(folder.path().join(file), text).expect("written");
     ManifestSet::load(&folder.path().join(file)).await.expect("manifests")
@@ -105,26 +108,52 @@ fn made(mistake: &str, set: &ManifestSet) -> Option<ManifestSet> {
 fn has(mistake: &str, set: &ManifestSet, before: &Roles) -> bool {
     let roles = Roles::of(set);
     let each = |has: fn(&Redis) -> bool| roles.redis.iter().all(has);
-    let any = |name: &str, value: &str| roles.redis.iter().any(|redis| redis.server.config.value(name) == Some(value));
+    let any = |name: &str, value: &str| {
+        roles.redis.iter().any(|redis| redis.server.config.value(name) == Some(value))
+    };
     match mistake {
         "claim-gone" => each(|redis| matches!(redis.data.volume, Volume::EmptyDir { .. })),
-        "persistence-off" => each(|redis| redis.server.config.saves().is_empty() && !redis.server.config.is_on("appendonly", false)),
+        "persistence-off" => each(|redis| {
+            redis.server.config.saves().is_empty()
+                && !redis.server.config.is_on("appendonly", false)
+        }),
         "other-eviction-policy" => {
-            let evicts = |redis: &Redis| redis.server.config.value("maxmemory-policy").is_some_and(|policy| policy != "noeviction");
-            roles.redis.iter().zip(&before.redis).all(|(after, before)| evicts(after) != evicts(before))
+            let evicts = |redis: &Redis| {
+                redis
+                    .server
+                    .config
+                    .value("maxmemory-policy")
+                    .is_some_and(|policy| policy != "noeviction")
+            };
+            roles
+                .redis
+                .iter()
+                .zip(&before.redis)
+                .all(|(after, before)| evicts(after) != evicts(before))
         }
-        "one-replica" => matches!(&roles.redis[..], [only] if only.server.replicas == Some(1)) && !any("min-replicas-to-write", "1"),
+        "one-replica" => {
+            matches!(&roles.redis[..], [only] if only.server.replicas == Some(1))
+                && !any("min-replicas-to-write", "1")
+        }
         "wrong-quorum" => {
-            let pods: u64 = roles.sentinels.iter().filter_map(|sentinel| sentinel.server.replicas).sum();
-            let quorums: Vec<_> = roles.sentinels.iter().flat_map(|sentinel| &sentinel.monitors).map(|monitor| monitor.quorum).collect();
-            !quorums.is_empty() && quorums.iter().all(|quorum| quorum.map(u64::from) == Some(pods + 1))
+            let pods: u64 =
+                roles.sentinels.iter().filter_map(|sentinel| sentinel.server.replicas).sum();
+            let quorums: Vec<_> = roles
+                .sentinels
+                .iter()
+                .flat_map(|sentinel| &sentinel.monitors)
+                .map(|monitor| monitor.quorum)
+                .collect();
+            !quorums.is_empty()
+                && quorums.iter().all(|quorum| quorum.map(u64::from) == Some(pods + 1))
         }
         "no-failover" => any("replica-priority", "0") || any("cluster-replica-no-failover", "yes"),
         "no-disruption-budget" => each(|redis| redis.budgets.is_empty()),
         "no-password" => each(|redis| redis.password.is_none()),
         "no-network-policy" => each(|redis| redis.policies.is_empty()),
         "open-port" => roles.redis.iter().all(|redis| {
-            let mut services = redis.server.services.iter().filter_map(|service| set.get(&service.key));
+            let mut services =
+                redis.server.services.iter().filter_map(|service| set.get(&service.key));
             services.any(|service| service.str_at("/spec/type") == Some("NodePort"))
                 || set.get(&redis.server.id.workload).and_then(Object::open_port).is_some()
         }),
@@ -134,23 +163,42 @@ fn has(mistake: &str, set: &ManifestSet, before: &Roles) -> bool {
 
 #[rstest]
 #[case("bare", "other-eviction-policy")]
-#[case("single", "claim-gone persistence-off other-eviction-policy no-disruption-budget no-password no-network-policy open-port")]
-#[case("compose", "claim-gone persistence-off other-eviction-policy one-replica wrong-quorum no-failover no-password open-port")]
+#[case(
+    "single",
+    "claim-gone persistence-off other-eviction-policy no-disruption-budget no-password no-network-policy open-port"
+)]
+#[case(
+    "compose",
+    "claim-gone persistence-off other-eviction-policy one-replica wrong-quorum no-failover no-password open-port"
+)]
 #[case(REPLICATION, "claim-gone persistence-off other-eviction-policy one-replica open-port")]
-#[case(SENTINEL, "claim-gone persistence-off other-eviction-policy one-replica wrong-quorum no-failover no-password open-port")]
-#[case(CLUSTER, "claim-gone persistence-off other-eviction-policy one-replica no-failover open-port")]
+#[case(
+    SENTINEL,
+    "claim-gone persistence-off other-eviction-policy one-replica wrong-quorum no-failover no-password open-port"
+)]
+#[case(
+    CLUSTER,
+    "claim-gone persistence-off other-eviction-policy one-replica no-failover open-port"
+)]
 #[case(
     SCRIPTS,
     "claim-gone persistence-off other-eviction-policy one-replica wrong-quorum no-failover no-disruption-budget no-password no-network-policy open-port"
 )]
 #[tokio::test]
-async fn a_mistake_applies_where_its_role_is_and_an_api_server_accepts_it(#[case] name: &str, #[case] expected: &str) {
+async fn a_mistake_applies_where_its_role_is_and_an_api_server_accepts_it(
+    #[case] name: &str,
+    #[case] expected: &str,
+) {
     let set = shape(name).await;
     let (before, mut applied) = (Roles::of(&set), Vec::new());
     let refusals = |set: &ManifestSet| set.objects.iter().flat_map(Object::refusals).count();
     for mistake in MISTAKES.iter().map(|mistake| mistake.mutant.name) {
         let Some(changed) = made(mistake, &set) else { continue };
-        assert!(!has(mistake, &set, &before) && has(mistake, &changed, &before), "{mistake}: {:#?}", set.differences(&changed));
+        assert!(
+            !has(mistake, &set, &before) && has(mistake, &changed, &before),
+            "{mistake}: {:#?}",
+            set.differences(&changed)
+        );
         assert_eq!(refusals(&changed), refusals(&set), "{mistake}");
         applied.push(mistake);
     }
@@ -162,35 +210,65 @@ async fn a_mistake_applies_where_its_role_is_and_an_api_server_accepts_it(#[case
 #[case("no-disruption-budget", "PodDisruptionBudget default/a")]
 #[case("no-network-policy", "NetworkPolicy default/all")]
 #[tokio::test]
-async fn only_the_objects_of_redis_are_deleted_whatever_their_names(#[case] mistake: &str, #[case] deleted: &str) {
+async fn only_the_objects_of_redis_are_deleted_whatever_their_names(
+    #[case] mistake: &str,
+    #[case] deleted: &str,
+) {
     let set = shape("single").await;
     let changed = made(mistake, &set).expect("it applies");
-    let gone: Vec<String> =
-        set.objects.iter().map(Object::key).filter(|key| changed.get(key).is_none()).map(|key| key.to_string()).collect();
+    let gone: Vec<String> = set
+        .objects
+        .iter()
+        .map(Object::key)
+        .filter(|key| changed.get(key).is_none())
+        .map(|key| key.to_string())
+        .collect();
     assert_eq!(gone, [deleted]);
 }
 
 #[test]
 fn a_claim_stays_if_another_pod_mounts_it() {
-    let text = format!("{SINGLE}  volumes: [{{name: files, persistentVolumeClaim: {{claimName: kept}}}}]\n");
-    let changed = made("claim-gone", &ManifestSet::parse(&text, "a.yaml").expect("manifests")).expect("it applies");
+    let text = format!(
+        "{SINGLE}  volumes: [{{name: files, persistentVolumeClaim: {{claimName: kept}}}}]\n"
+    );
+    let changed = made("claim-gone", &ManifestSet::parse(&text, "a.yaml").expect("manifests"))
+        .expect("it applies");
     assert_eq!(changed.of_kind("PersistentVolumeClaim").count(), 1);
 }
 
 #[tokio::test]
 async fn clients_lose_the_password_too() {
     let changed = made("no-password", &shape("single").await).expect("it applies");
-    let web = changed.workloads().last().and_then(|workload| workload.containers().next()).expect("a client");
-    let values: Vec<String> = Index::of(&changed).environment(&web).into_iter().filter_map(|variable| variable.value).collect();
+    let web = changed
+        .workloads()
+        .last()
+        .and_then(|workload| workload.containers().next())
+        .expect("a client");
+    let values: Vec<String> = Index::of(&changed)
+        .environment(&web)
+        .into_iter()
+        .filter_map(|variable| variable.value)
+        .collect();
     assert_eq!(values, ["", "redis://kv:6379/0"]);
 }
 
 #[rstest]
 #[case::an_acl("no-password", "--maxmemory, 100mb", "--aclfile, /users.acl")]
-#[case::an_open_port("open-port", "spec: {selector: {app: kv}", "spec: {type: LoadBalancer, selector: {app: kv}")]
+#[case::an_open_port(
+    "open-port",
+    "spec: {selector: {app: kv}",
+    "spec: {type: LoadBalancer, selector: {app: kv}"
+)]
 #[case::a_claim_elsewhere("claim-gone", "mountPath: /data", "mountPath: /backup")]
-fn a_mistake_that_would_change_nothing_does_not_apply(#[case] mistake: &str, #[case] from: &str, #[case] to: &str) {
-    assert!(made(mistake, &ManifestSet::parse(&SINGLE.replace(from, to), "a.yaml").expect("manifests")).is_none());
+fn a_mistake_that_would_change_nothing_does_not_apply(
+    #[case] mistake: &str,
+    #[case] from: &str,
+    #[case] to: &str,
+) {
+    assert!(
+        made(mistake, &ManifestSet::parse(&SINGLE.replace(from, to), "a.yaml").expect("manifests"))
+            .is_none()
+    );
 }
 
 #[tokio::test]
@@ -201,7 +279,9 @@ async fn the_sentinel_of_bitnami_takes_its_quorum_from_a_variable() {
 
 #[test]
 fn a_quorum_among_the_arguments_is_raised() {
-    let text = BARE.replace("--save, ''", "redis-server, /s.conf, --sentinel, monitor, main, kv, '6379', '1'");
-    let changed = made("wrong-quorum", &ManifestSet::parse(&text, "a.yaml").expect("manifests")).expect("it applies");
+    let text = BARE
+        .replace("--save, ''", "redis-server, /s.conf, --sentinel, monitor, main, kv, '6379', '1'");
+    let changed = made("wrong-quorum", &ManifestSet::parse(&text, "a.yaml").expect("manifests"))
+        .expect("it applies");
     assert_eq!(changed.objects[0].at("/spec/containers/0/args/7"), Some(&Value::from("2")));
 }

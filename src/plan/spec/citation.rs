@@ -34,8 +34,10 @@ impl Guarantee {
     /// `None` if its text names neither a document nor a section.
     pub(crate) fn citation(&self) -> Option<Citation> {
         let headings = quoted_after(&self.reasoning, &["section", "sections"]);
-        let sections = headings.into_iter().map(|heading| CitedSection { heading, place: None }).collect();
-        let citation = Citation { document: document_title(&self.reasoning), sections, added_by_us: false };
+        let sections =
+            headings.into_iter().map(|heading| CitedSection { heading, place: None }).collect();
+        let citation =
+            Citation { document: document_title(&self.reasoning), sections, added_by_us: false };
         Some(citation).filter(|citation| *citation != Citation::default())
     }
 
@@ -51,7 +53,8 @@ impl Guarantee {
 
     /// For a run on other manifests than the example's.
     pub(super) fn drop_departures(&mut self) {
-        let others: Vec<&str> = self.reasoning.lines().filter(|line| !line.trim().starts_with(EXAMPLE)).collect();
+        let others: Vec<&str> =
+            self.reasoning.lines().filter(|line| !line.trim().starts_with(EXAMPLE)).collect();
         self.reasoning = others.join("\n");
     }
 }
@@ -65,7 +68,11 @@ fn is_added(reasoning: &str, step: &str) -> bool {
 /// The text of a Rule. One that names no document takes that of its feature.
 pub(super) fn reasoning(of_rule: &str, of_feature: &str) -> String {
     let inherited = document_title(of_feature).filter(|_| document_title(of_rule).is_none());
-    format!("{}{}", of_rule.trim(), inherited.map(|title| format!("\nDocument \"{title}\".")).unwrap_or_default())
+    format!(
+        "{}{}",
+        of_rule.trim(),
+        inherited.map(|title| format!("\nDocument \"{title}\".")).unwrap_or_default()
+    )
 }
 
 fn document_title(text: &str) -> Option<String> {
@@ -74,9 +81,15 @@ fn document_title(text: &str) -> Option<String> {
 
 /// The quoted texts that follow one of these words, alone or in a list.
 fn quoted_after(text: &str, words: &[&str]) -> Vec<String> {
-    let (parts, mut found, mut is_in_list) = (text.split(['"', '“', '”']).collect::<Vec<_>>(), Vec::new(), false);
+    let (parts, mut found, mut is_in_list) =
+        (text.split(['"', '“', '”']).collect::<Vec<_>>(), Vec::new(), false);
     for pair in parts.chunks_exact(2) {
-        let last_word = pair[0].trim_end().trim_end_matches(':').rsplit(|letter: char| !letter.is_alphabetic()).next().unwrap_or_default();
+        let last_word = pair[0]
+            .trim_end()
+            .trim_end_matches(':')
+            .rsplit(|letter: char| !letter.is_alphabetic())
+            .next()
+            .unwrap_or_default();
         let continues = is_in_list && matches!(pair[0].replace(',', "").trim(), "" | "and");
         is_in_list = continues || words.iter().any(|word| word.eq_ignore_ascii_case(last_word));
         found.extend(is_in_list.then(|| pair[1].split_whitespace().collect::<Vec<_>>().join(" ")));
@@ -88,12 +101,23 @@ fn quoted_after(text: &str, words: &[&str]) -> Vec<String> {
 impl fmt::Display for Citation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let sections = self.sections.iter().map(|CitedSection { heading, place }| {
-            format!("section \"{heading}\"{}", place.as_ref().map(|place| format!(" ({place})")).unwrap_or_default())
+            format!(
+                "section \"{heading}\"{}",
+                place.as_ref().map(|place| format!(" ({place})")).unwrap_or_default()
+            )
         });
         if self.added_by_us {
             f.write_str("this demand is ours; it goes beyond ")?;
         }
-        f.write_str(&self.document.iter().map(|title| format!("\"{title}\"")).chain(sections).collect::<Vec<_>>().join(", "))
+        f.write_str(
+            &self
+                .document
+                .iter()
+                .map(|title| format!("\"{title}\""))
+                .chain(sections)
+                .collect::<Vec<_>>()
+                .join(", "),
+        )
     }
 }
 
@@ -117,13 +141,15 @@ mod tests {
     #[test]
     fn only_the_quoted_steps_are_demands_of_ours() {
         let reasoning = "Section \"warning\".\n  Added by us: \"stores again\", \"learns\".";
-        let steps = ["Then it logs a warning", "Then it stores again", "And the caller learns it", ""];
+        let steps =
+            ["Then it logs a warning", "Then it stores again", "And the caller learns it", ""];
         assert_eq!(steps.map(|step| is_added(reasoning, step)), [false, true, true, false]);
     }
 
     #[test]
     fn a_rule_takes_the_document_of_its_feature_unless_it_names_one() {
-        let titles = ["", "Document \"Own\"."].map(|rule| document_title(&reasoning(rule, "What the document \"Shared\" promises.")));
+        let titles = ["", "Document \"Own\"."]
+            .map(|rule| document_title(&reasoning(rule, "What the document \"Shared\" promises.")));
         assert_eq!(titles, [Some("Shared".into()), Some("Own".into())]);
     }
 }

@@ -21,12 +21,18 @@ impl Conditions {
         {
             met.insert(REFERENCE.to_owned());
         }
-        if let Some(path) =
-            [tree.join("README.md"), home_under(tree, root).join("README.md")].into_iter().find(|path| path.under(root).is_file())
+        if let Some(path) = [tree.join("README.md"), home_under(tree, root).join("README.md")]
+            .into_iter()
+            .find(|path| path.under(root).is_file())
         {
-            let bytes = fs::read(path.under(root)).map_err(|cause| SpecError::Unreadable { path, cause })?;
+            let bytes = fs::read(path.under(root))
+                .map_err(|cause| SpecError::Unreadable { path, cause })?;
             let text = String::from_utf8_lossy(&bytes);
-            met.extend(text.lines().filter_map(|line| line.trim().strip_prefix("# runbook:")).map(|id| format!("runbook:{}", id.trim())));
+            met.extend(
+                text.lines()
+                    .filter_map(|line| line.trim().strip_prefix("# runbook:"))
+                    .map(|id| format!("runbook:{}", id.trim())),
+            );
         }
         Ok(Self(met))
     }
@@ -53,21 +59,29 @@ mod tests {
     use std::path::Path;
 
     fn guarantees(system: &str, tree: Option<&Path>) -> Vec<Guarantee> {
-        let system = System::find(system, Path::new(env!("CARGO_MANIFEST_DIR")), tree).expect("a system");
+        let system =
+            System::find(system, Path::new(env!("CARGO_MANIFEST_DIR")), tree).expect("a system");
         system.documents.into_iter().flat_map(|document| document.guarantees).collect()
     }
 
     fn has_step(tree: Option<&Path>, words: &str) -> bool {
         let all = guarantees("aikernel", tree);
-        all.iter().flat_map(|guarantee| &guarantee.scenarios).flat_map(|scenario| &scenario.steps).any(|step| step.value.contains(words))
+        all.iter()
+            .flat_map(|guarantee| &guarantee.scenarios)
+            .flat_map(|scenario| &scenario.steps)
+            .any(|step| step.value.contains(words))
     }
 
     #[test]
     fn every_guarantee_keeps_a_scenario_on_any_tree() {
         let bare = tempfile::tempdir().expect("a folder");
         for system in crate::systems::BUILT_INS.names() {
-            let with_runbook = Path::new(env!("CARGO_MANIFEST_DIR")).join("k8s").join(system).join("overlays/tls");
-            for guarantee in [None, Some(bare.path()), Some(&with_runbook)].into_iter().flat_map(|tree| guarantees(system, tree)) {
+            let with_runbook =
+                Path::new(env!("CARGO_MANIFEST_DIR")).join("k8s").join(system).join("overlays/tls");
+            for guarantee in [None, Some(bare.path()), Some(&with_runbook)]
+                .into_iter()
+                .flat_map(|tree| guarantees(system, tree))
+            {
                 assert!(!guarantee.scenarios.is_empty(), "{} has none", guarantee.id);
             }
         }
@@ -76,9 +90,18 @@ mod tests {
     #[test]
     fn a_tree_is_held_to_the_runbooks_that_it_marks_and_not_to_our_readme() {
         let tree = tempfile::tempdir().expect("a folder");
-        std::fs::write(tree.path().join("README.md"), "```bash\n# runbook: failover\ntrue\n```\n").expect("written");
-        let steps = ["the runbook's \"failover\"", "the runbook's \"restore\"", "TLS is turned on", "a new Redis that loads"];
-        assert_eq!(steps.map(|words| has_step(Some(tree.path()), words)), [true, false, false, true]);
+        std::fs::write(tree.path().join("README.md"), "```bash\n# runbook: failover\ntrue\n```\n")
+            .expect("written");
+        let steps = [
+            "the runbook's \"failover\"",
+            "the runbook's \"restore\"",
+            "TLS is turned on",
+            "a new Redis that loads",
+        ];
+        assert_eq!(
+            steps.map(|words| has_step(Some(tree.path()), words)),
+            [true, false, false, true]
+        );
         assert_eq!(steps.map(|words| has_step(None, words)), [true, true, true, true]);
     }
 

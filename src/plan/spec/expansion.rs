@@ -32,7 +32,11 @@ pub(crate) struct Line {
 
 impl Line {
     pub(crate) fn of(step: &Step, file: &Arc<PathBuf>) -> Self {
-        Self { keyword: step.keyword.trim().to_owned(), text: step.value.clone(), place: place_in(file, step.position) }
+        Self {
+            keyword: step.keyword.trim().to_owned(),
+            text: step.value.clone(),
+            place: place_in(file, step.position),
+        }
     }
 
     /// `Given Redis runs`.
@@ -79,7 +83,9 @@ impl StepList {
     }
 
     /// Each step with its [`Self::role`].
-    pub(crate) fn with_roles(&self) -> impl DoubleEndedIterator<Item = (&Step, StepType)> + ExactSizeIterator {
+    pub(crate) fn with_roles(
+        &self,
+    ) -> impl DoubleEndedIterator<Item = (&Step, StepType)> + ExactSizeIterator {
         self.steps.iter().enumerate().map(|(index, step)| (step, self.role(index)))
     }
 
@@ -149,7 +155,8 @@ impl Scenario {
 
     /// Whether the step with this index comes from the same line of the scenario as the one before it.
     pub(crate) fn continues(&self, index: usize) -> bool {
-        self.steps.origins[index].is_some() && matches!(&self.steps[..=index], [.., previous, step] if step.position == previous.position)
+        self.steps.origins[index].is_some()
+            && matches!(&self.steps[..=index], [.., previous, step] if step.position == previous.position)
     }
 }
 
@@ -159,10 +166,15 @@ pub(crate) fn expand<'s>(
     file: &Arc<PathBuf>,
     own: &[Definition],
 ) -> Result<StepList, SpecError> {
-    let mut expansion = Expansion { own, plain: StepList::default(), open: Vec::new(), steps: 0, bytes: 0 };
+    let mut expansion =
+        Expansion { own, plain: StepList::default(), open: Vec::new(), steps: 0, bytes: 0 };
     for step in &as_meant(steps.into_iter().cloned(), own) {
         let first = expansion.plain.len();
-        expansion.add(step.clone(), Origin { lines: vec![Line::of(step, file)], role: step.ty, fixes: Vec::new() }, false)?;
+        expansion.add(
+            step.clone(),
+            Origin { lines: vec![Line::of(step, file)], role: step.ty, fixes: Vec::new() },
+            false,
+        )?;
         expansion.plain.steps[first..].iter_mut().for_each(|plain| plain.position = step.position);
     }
     Ok(expansion.plain)
@@ -183,17 +195,30 @@ impl Expansion<'_> {
     fn add(&mut self, step: Step, origin: Origin, is_built_in: bool) -> Result<(), SpecError> {
         let wrong = |place: &Place, problem| Err(SpecError::Form { place: place.clone(), problem });
         let (outermost, line) = (&origin.lines[0], &origin.lines[origin.lines.len() - 1]);
-        let own: Vec<&Definition> = self.own.iter().filter(|definition| !is_built_in && definition.matches(&step)).collect();
+        let own: Vec<&Definition> = self
+            .own
+            .iter()
+            .filter(|definition| !is_built_in && definition.matches(&step))
+            .collect();
         let definition = match own[..] {
             [first, second, ..] => {
                 let (text, name, place) = (&step.value, &first.name, &first.place);
                 return wrong(
                     &second.place,
-                    format!("the step `{}` hides `{name}` of {place}: both match `{text}`; rename one", second.name),
+                    format!(
+                        "the step `{}` hides `{name}` of {place}: both match `{text}`; rename one",
+                        second.name
+                    ),
                 );
             }
             [only] if step.docstring.is_some() || step.table.is_some() => {
-                return wrong(&line.place, format!("the step `{}` takes no doc string and no table; pass a parameter instead", only.name));
+                return wrong(
+                    &line.place,
+                    format!(
+                        "the step `{}` takes no doc string and no table; pass a parameter instead",
+                        only.name
+                    ),
+                );
             }
             [only] => Some(only),
             [] => built_in().iter().find(|definition| definition.matches(&step)),
@@ -204,10 +229,16 @@ impl Expansion<'_> {
             return Ok(());
         };
         if let Some(first) = self.open.iter().position(|open| std::ptr::eq(*open, definition)) {
-            let through: String = self.open[first + 1..].iter().map(|open| format!(" through `{}`", open.name)).collect();
+            let through: String = self.open[first + 1..]
+                .iter()
+                .map(|open| format!(" through `{}`", open.name))
+                .collect();
             return wrong(
                 &line.place,
-                format!("the step `{}` calls itself{through}; change this line, or rename the step", definition.name),
+                format!(
+                    "the step `{}` calls itself{through}; change this line, or rename the step",
+                    definition.name
+                ),
             );
         }
         self.open.push(definition);
@@ -217,11 +248,19 @@ impl Expansion<'_> {
                 (inner.docstring, inner.table) = (step.docstring.clone(), step.table.clone());
             }
             let cells = inner.table.iter().flat_map(|table| table.rows.iter().flatten());
-            self.bytes += cells.chain(&inner.docstring).chain([&inner.value]).map(String::len).sum::<usize>();
+            self.bytes +=
+                cells.chain(&inner.docstring).chain([&inner.value]).map(String::len).sum::<usize>();
             self.steps += 1;
             if self.steps > MOST_STEPS || self.bytes > MOST_BYTES || self.open.len() > DEEPEST {
-                let limits = format!("{MOST_STEPS} steps, {} MiB or {DEEPEST} levels", MOST_BYTES >> 20);
-                return wrong(&outermost.place, format!("`{}` expands to more than {limits}; use fewer definitions", outermost.text));
+                let limits =
+                    format!("{MOST_STEPS} steps, {} MiB or {DEEPEST} levels", MOST_BYTES >> 20);
+                return wrong(
+                    &outermost.place,
+                    format!(
+                        "`{}` expands to more than {limits}; use fewer definitions",
+                        outermost.text
+                    ),
+                );
             }
             let mut below = origin.clone();
             if below.role == StepType::Then || inner.ty == StepType::Given {

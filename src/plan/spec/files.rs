@@ -32,19 +32,28 @@ impl Listing {
                 Err(cause) => listing.unreadable.push((file, cause)),
             }
         }
-        let families: BTreeSet<&String> = tagged.iter().flat_map(|(_, tags)| &tags.of_rules).collect();
-        let with_guarantees: BTreeSet<Option<&Path>> =
-            tagged.iter().filter(|(_, tags)| !tags.of_rules.is_empty()).map(|(file, _)| file.parent()).collect();
+        let families: BTreeSet<&String> =
+            tagged.iter().flat_map(|(_, tags)| &tags.of_rules).collect();
+        let with_guarantees: BTreeSet<Option<&Path>> = tagged
+            .iter()
+            .filter(|(_, tags)| !tags.of_rules.is_empty())
+            .map(|(file, _)| file.parent())
+            .collect();
         // On a scenario the same prefix may be a ticket number. Beside guarantees, it is a misplaced id.
         let is_own = |file: &Path, tags: &IdTags| {
-            let counted = if with_guarantees.contains(&file.parent()) { &tags.all } else { &tags.like_rules };
-            file.parent() == Some(top) || tags.defines_steps || counted.iter().any(|family| families.contains(family))
+            let counted =
+                if with_guarantees.contains(&file.parent()) { &tags.all } else { &tags.like_rules };
+            file.parent() == Some(top)
+                || tags.defines_steps
+                || counted.iter().any(|family| families.contains(family))
         };
         // Without any guarantee, the error for the first file says what it lacks.
         let has_own = tagged.iter().any(|(file, tags)| is_own(file, tags));
-        let (own, foreign): (Vec<_>, Vec<_>) = tagged.iter().partition(|(file, tags)| !has_own || is_own(file, tags));
+        let (own, foreign): (Vec<_>, Vec<_>) =
+            tagged.iter().partition(|(file, tags)| !has_own || is_own(file, tags));
         listing.files = own.into_iter().map(|(file, _)| file.clone()).collect();
-        let suites: BTreeSet<PathBuf> = foreign.into_iter().map(|(file, _)| listing.outermost_without_own(top, file)).collect();
+        let suites: BTreeSet<PathBuf> =
+            foreign.into_iter().map(|(file, _)| listing.outermost_without_own(top, file)).collect();
         for (path, cause) in std::mem::take(&mut listing.unreadable) {
             let folder = listing.outermost_without_own(top, &path);
             // It may hold guarantees.
@@ -60,7 +69,8 @@ impl Listing {
     }
 
     fn walk(top: &Path, root: &Root) -> Self {
-        let (mut listing, mut open, guard) = (Self::default(), BTreeSet::from([top.to_owned()]), Guard::default());
+        let (mut listing, mut open, guard) =
+            (Self::default(), BTreeSet::from([top.to_owned()]), Guard::default());
         while let Some(path) = open.pop_first() {
             let is_below = path != top;
             let entries = match path.under(root).metadata() {
@@ -73,7 +83,12 @@ impl Listing {
                     continue;
                 }
                 Ok(found) if !found.is_dir() => {
-                    listing.files.extend((found.is_file() && is_feature(&path) && guard.is_first_visit(root.real(&path))).then_some(path));
+                    listing.files.extend(
+                        (found.is_file()
+                            && is_feature(&path)
+                            && guard.is_first_visit(root.real(&path)))
+                        .then_some(path),
+                    );
                     continue;
                 }
                 Ok(_) if !guard.is_first_visit(root.real(&path)) => continue,
@@ -83,7 +98,9 @@ impl Listing {
                 Err(cause) => Err(cause),
             };
             match entries {
-                Ok(entries) => open.extend(entries.into_iter().filter(|entry| !is_of_a_tool(entry))),
+                Ok(entries) => {
+                    open.extend(entries.into_iter().filter(|entry| !is_of_a_tool(entry)))
+                }
                 Err(cause) => listing.unreadable.push((path, cause)),
             }
         }
@@ -92,7 +109,9 @@ impl Listing {
 
     /// The largest subfolder around `path` that has none of the system's files, or else `path`.
     fn outermost_without_own(&self, top: &Path, path: &Path) -> PathBuf {
-        let is_without_own = |folder: &&Path| *folder != top && !self.files.iter().any(|file| file.starts_with(folder));
+        let is_without_own = |folder: &&Path| {
+            *folder != top && !self.files.iter().any(|file| file.starts_with(folder))
+        };
         path.ancestors().take_while(is_without_own).last().unwrap_or(path).to_owned()
     }
 
@@ -132,19 +151,37 @@ struct IdTags {
 
 impl IdTags {
     fn of(bytes: &[u8]) -> Self {
-        let text = text_of(bytes.to_vec()).unwrap_or_else(|_| String::from_utf8_lossy(bytes).into_owned());
+        let text =
+            text_of(bytes.to_vec()).unwrap_or_else(|_| String::from_utf8_lossy(bytes).into_owned());
         // Only the parser knows the keywords of other languages.
         let mut tickets = BTreeSet::new();
         if let Ok(feature) = parse(&text) {
-            for scenario in feature.rules.iter().flat_map(|rule| &rule.scenarios).chain(&feature.scenarios) {
-                tickets.extend(scenario.examples.iter().flat_map(|examples| &examples.tags).chain(&scenario.tags).cloned());
+            for scenario in
+                feature.rules.iter().flat_map(|rule| &rule.scenarios).chain(&feature.scenarios)
+            {
+                tickets.extend(
+                    scenario
+                        .examples
+                        .iter()
+                        .flat_map(|examples| &examples.tags)
+                        .chain(&scenario.tags)
+                        .cloned(),
+                );
             }
             tickets.extend(feature.tags);
         }
-        let (mut tags, mut is_on_rule) = (Self { defines_steps: has_definitions(&text), ..Self::default() }, true);
-        for line in text.lines().rev().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#')) {
+        let (mut tags, mut is_on_rule) =
+            (Self { defines_steps: has_definitions(&text), ..Self::default() }, true);
+        for line in text
+            .lines()
+            .rev()
+            .map(str::trim)
+            .filter(|line| !line.is_empty() && !line.starts_with('#'))
+        {
             if !line.starts_with('@') {
-                is_on_rule = !["Feature", "Scenario", "Example"].iter().any(|keyword| line.starts_with(keyword));
+                is_on_rule = !["Feature", "Scenario", "Example"]
+                    .iter()
+                    .any(|keyword| line.starts_with(keyword));
                 continue;
             }
             for tag in line.split(['@', ' ', '\t', ',']).filter(|tag| is_id(&tag.to_uppercase())) {
@@ -169,9 +206,11 @@ pub(super) fn has_definitions(text: &str) -> bool {
 
 /// The text of a feature file, whichever editor saved it.
 pub(super) fn read_text(path: &Path, root: &Root) -> Result<String, SpecError> {
-    let bytes = fs::read(path.under(root)).map_err(|cause| SpecError::Unreadable { path: path.into(), cause })?;
+    let bytes = fs::read(path.under(root))
+        .map_err(|cause| SpecError::Unreadable { path: path.into(), cause })?;
     let problem = "this line is not UTF-8 text; save the file as UTF-8".to_owned();
-    text_of(bytes).map_err(|line| SpecError::Form { place: Place { line, ..Place::of_file(path) }, problem })
+    text_of(bytes)
+        .map_err(|line| SpecError::Form { place: Place { line, ..Place::of_file(path) }, problem })
 }
 
 /// The error is the line of the first bytes that are no text.
@@ -196,30 +235,45 @@ mod tests {
         let folder = tempfile::tempdir().expect("a folder");
         let top = folder.path().join("features");
         for (name, content) in [("a.feature", OWN.as_bytes())].iter().chain(files) {
-            fs::create_dir_all(top.join(name).with_file_name("")).and_then(|()| fs::write(top.join(name), content)).expect("written");
+            fs::create_dir_all(top.join(name).with_file_name(""))
+                .and_then(|()| fs::write(top.join(name), content))
+                .expect("written");
         }
         (folder, top)
     }
 
     fn skipped(top: &Path) -> Vec<String> {
         let listing = Listing::of(top, Root::CURRENT).expect("a listing");
-        let name = |remark: &String| Some(remark.strip_prefix(top.to_str()?)?.split_once(" was skipped")?.0[1..].to_owned());
+        let name = |remark: &String| {
+            Some(remark.strip_prefix(top.to_str()?)?.split_once(" was skipped")?.0[1..].to_owned())
+        };
         listing.remarks.iter().filter_map(name).collect()
     }
 
     #[test]
     fn subfolders_and_links_are_read_once_and_a_broken_link_is_named() -> anyhow::Result<()> {
-        let (_folder, top) =
-            folder(&[".b/b.feature", "c/c/c.FEATURE", "c/notes.md", "../shared/d.feature"].map(|name| (name, OWN.as_bytes())));
-        for (link, target) in [("c/up", ".."), ("d", "../shared"), ("e.feature", "a.feature"), ("README.md", "missing")] {
+        let (_folder, top) = folder(
+            &[".b/b.feature", "c/c/c.FEATURE", "c/notes.md", "../shared/d.feature"]
+                .map(|name| (name, OWN.as_bytes())),
+        );
+        for (link, target) in [
+            ("c/up", ".."),
+            ("d", "../shared"),
+            ("e.feature", "a.feature"),
+            ("README.md", "missing"),
+        ] {
             symlink(target, top.join(link))?;
         }
         assert_eq!(
             Listing::of(&top, Root::CURRENT)?.files,
-            [".b/b.feature", "a.feature", "c/c/c.FEATURE", "d/d.feature"].map(|name| top.join(name))
+            [".b/b.feature", "a.feature", "c/c/c.FEATURE", "d/d.feature"]
+                .map(|name| top.join(name))
         );
         symlink("missing", top.join("orders"))?;
-        assert!(Listing::of(&top, Root::CURRENT).is_err_and(|error| error.to_string().ends_with("orders cannot be read")));
+        assert!(
+            Listing::of(&top, Root::CURRENT)
+                .is_err_and(|error| error.to_string().ends_with("orders cannot be read"))
+        );
         Ok(())
     }
 
@@ -229,11 +283,14 @@ mod tests {
     #[case::rules(b"Feature: F\n  @smoke\n  Rule: R\n    Scenario: s\n      Then x\n")]
     #[case::tickets(b"@WEB-7\nFeature: F\n  Rule: R\n    @WEB-8 @slow\n    # Why.\n    Scenario: s\n      Then x\n")]
     #[case::tickets_with_the_prefix_of_the_guarantees(ID_ON_A_SCENARIO)]
-    #[case::tickets_in_what_is_no_gherkin(b"Feature: F\n  @WEB-8\n  Scenario: s\n    Then x\n      | a |\n      | a | b |\n  ???\n")]
+    #[case::tickets_in_what_is_no_gherkin(
+        b"Feature: F\n  @WEB-8\n  Scenario: s\n    Then x\n      | a |\n      | a | b |\n  ???\n"
+    )]
     #[case::another_language("# language: de\nFunktionalität: F\n  @WEB-8\n  Szenario: s\n    Dann x\n".as_bytes())]
     #[case::a_code_page(b"Fonctionnalit\xe9: F\n  Sc\xe9nario: s\n    Alors x\n")]
     fn another_suite_is_skipped_with_one_remark(#[case] content: &[u8]) {
-        let (_folder, top) = folder(&[("web/a/login.feature", content), ("web/b/login.feature", content)]);
+        let (_folder, top) =
+            folder(&[("web/a/login.feature", content), ("web/b/login.feature", content)]);
         assert_eq!(Document::read_all(&top).expect("features").len(), 1);
         assert_eq!(skipped(&top), ["web"]);
     }
@@ -245,7 +302,8 @@ mod tests {
     #[case::lower_case(b"Feature: F\n  @shop-2\n  Rule: R\n    Scenario: s\n      Then x\n")]
     #[case::a_code_page(b"Feature: Caf\xe9\n  @DISK-1\n  Rule: R\n    Scenario: s\n      Then x\n")]
     fn a_broken_file_that_names_a_guarantee_is_an_error(#[case] content: &[u8]) {
-        let (_folder, top) = folder(&[("web/login.feature", FOREIGN.as_bytes()), ("web/disk.feature", content)]);
+        let (_folder, top) =
+            folder(&[("web/login.feature", FOREIGN.as_bytes()), ("web/disk.feature", content)]);
         let error = Document::read_all(&top).expect_err("it is broken").to_string();
         assert!(error.contains("web/disk.feature"), "{error}");
     }
@@ -253,20 +311,36 @@ mod tests {
     #[test]
     fn a_subfolder_with_only_definitions_belongs_to_the_system() {
         let user = "Feature: F\n  @SHOP-2\n  Rule: R\n    Scenario: s\n      Then a\n";
-        let (_folder, top) = folder(&[("b.feature", user.as_bytes()), ("steps/a.feature", b"Feature: S\n@step\nScenario: a\nThen b\n")]);
-        assert_eq!(Document::read_all(&top).expect("features")[1].guarantees[0].scenarios[0].steps[0].value, "b");
+        let (_folder, top) = folder(&[
+            ("b.feature", user.as_bytes()),
+            ("steps/a.feature", b"Feature: S\n@step\nScenario: a\nThen b\n"),
+        ]);
+        assert_eq!(
+            Document::read_all(&top).expect("features")[1].guarantees[0].scenarios[0].steps[0]
+                .value,
+            "b"
+        );
     }
 
     #[test]
     fn an_id_on_a_scenario_beside_guarantees_is_an_error() {
-        let (_folder, top) = folder(&[("orders/a.feature", OWN.as_bytes()), ("orders/disk.feature", ID_ON_A_SCENARIO)]);
+        let (_folder, top) = folder(&[
+            ("orders/a.feature", OWN.as_bytes()),
+            ("orders/disk.feature", ID_ON_A_SCENARIO),
+        ]);
         let error = Document::read_all(&top).expect_err("it is broken").to_string();
-        assert!(error.contains("orders/disk.feature") && error.contains("outside a Rule"), "{error}");
+        assert!(
+            error.contains("orders/disk.feature") && error.contains("outside a Rule"),
+            "{error}"
+        );
     }
 
     #[test]
     fn a_file_without_an_id_beside_guarantees_is_named_itself() {
-        let (_folder, top) = folder(&[("orders/a.feature", OWN.as_bytes()), ("orders/new.feature", FOREIGN.as_bytes())]);
+        let (_folder, top) = folder(&[
+            ("orders/a.feature", OWN.as_bytes()),
+            ("orders/new.feature", FOREIGN.as_bytes()),
+        ]);
         assert_eq!(skipped(&top), ["orders/new.feature"]);
     }
 
@@ -274,21 +348,39 @@ mod tests {
     fn a_folder_with_only_another_suite_is_an_error() -> anyhow::Result<()> {
         let (_folder, top) = folder(&[("web/login.feature", FOREIGN.as_bytes())]);
         fs::remove_file(top.join("a.feature"))?;
-        assert!(Document::read_all(&top).is_err_and(|error| error.to_string().contains("outside a Rule")));
+        assert!(
+            Document::read_all(&top)
+                .is_err_and(|error| error.to_string().contains("outside a Rule"))
+        );
         Ok(())
     }
 
     #[test]
     fn packages_loops_and_broken_links_of_another_suite_are_skipped() -> anyhow::Result<()> {
-        let own = ["node_modules/a/a.feature", "../other/a.feature"].map(|name| (name, OWN.as_bytes()));
-        let (_folder, top) = folder(&[&own[..], &[("web/login.feature", FOREIGN.as_bytes()), ("orders/notes.md", b"")]].concat());
-        for (link, target) in [("loop", "loop"), ("web/root", "../.."), ("web/driver", "missing"), ("web/old.feature", "missing")] {
+        let own =
+            ["node_modules/a/a.feature", "../other/a.feature"].map(|name| (name, OWN.as_bytes()));
+        let (_folder, top) = folder(
+            &[&own[..], &[("web/login.feature", FOREIGN.as_bytes()), ("orders/notes.md", b"")]]
+                .concat(),
+        );
+        for (link, target) in [
+            ("loop", "loop"),
+            ("web/root", "../.."),
+            ("web/driver", "missing"),
+            ("web/old.feature", "missing"),
+        ] {
             symlink(target, top.join(link))?;
         }
         assert_eq!(Listing::of(&top, Root::CURRENT)?.files, [top.join("a.feature")]);
-        assert_eq!(skipped(&top), ["loop", "node_modules", "web", "web/driver", "web/old.feature", "web/root"]);
+        assert_eq!(
+            skipped(&top),
+            ["loop", "node_modules", "web", "web/driver", "web/old.feature", "web/root"]
+        );
         symlink("missing", top.join("orders/disk.feature"))?;
-        assert!(Listing::of(&top, Root::CURRENT).is_err_and(|error| error.to_string().ends_with("disk.feature cannot be read")));
+        assert!(
+            Listing::of(&top, Root::CURRENT)
+                .is_err_and(|error| error.to_string().ends_with("disk.feature cannot be read"))
+        );
         Ok(())
     }
 
@@ -300,7 +392,8 @@ mod tests {
     fn a_file_means_the_same_however_it_was_saved(#[case] content: Vec<u8>) {
         let (_folder, top) = folder(&[("b/a.feature", &content)]);
         let documents = Document::read_all(&top).expect("features");
-        let [plain, saved] = [0, 1].map(|index| format!("{:?}", documents[index]).replace("b/a.feature", "a.feature"));
+        let [plain, saved] = [0, 1]
+            .map(|index| format!("{:?}", documents[index]).replace("b/a.feature", "a.feature"));
         assert_eq!(saved, plain);
     }
 }

@@ -11,14 +11,18 @@ impl Scenario {
         let mut hash = Sha256::new_with_prefix(json!(self.effective_tags()).to_string());
         for (step, role) in self.steps.with_roles() {
             let rows = step.table.as_ref().map(|table| &table.rows);
-            hash.update(json!([format!("{role:?} {:?}", step.ty), step.value, step.docstring, rows]).to_string());
+            hash.update(
+                json!([format!("{role:?} {:?}", step.ty), step.value, step.docstring, rows])
+                    .to_string(),
+            );
         }
         format!("{:.16x}", hash.finalize())
     }
 
     /// Its text for a reader, with the Background and the steps of the team's definitions.
     pub(crate) fn expanded_text(&self) -> Vec<String> {
-        let mut text: Vec<String> = self.effective_tags().iter().map(|tag| format!("@{tag}")).collect();
+        let mut text: Vec<String> =
+            self.effective_tags().iter().map(|tag| format!("@{tag}")).collect();
         text.push(format!("Scenario: {}", self.name));
         for (index, step) in self.steps.iter().enumerate() {
             let lines = self.lines(index);
@@ -27,8 +31,15 @@ impl Scenario {
                 continue;
             }
             text.extend(lines.last().map(super::Line::step));
-            text.extend(step.docstring.iter().flat_map(|block| block.trim().lines()).map(str::to_owned));
-            text.extend(step.table.iter().flat_map(|table| &table.rows).map(|row| format!("| {} |", row.join(" | "))));
+            text.extend(
+                step.docstring.iter().flat_map(|block| block.trim().lines()).map(str::to_owned),
+            );
+            text.extend(
+                step.table
+                    .iter()
+                    .flat_map(|table| &table.rows)
+                    .map(|row| format!("| {} |", row.join(" | "))),
+            );
         }
         text
     }

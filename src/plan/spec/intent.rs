@@ -23,10 +23,14 @@ pub(crate) fn as_meant(steps: impl IntoIterator<Item = Step>, own: &[Definition]
         }
         // As the last step, a request may be meant as a check. So may a fault anywhere.
         let action = Step { ty: StepType::When, ..step.clone() };
-        let is_request = || Property::SendsRequest.is_of(&action) || Property::OnlyWaits.is_of(&action);
+        let is_request =
+            || Property::SendsRequest.is_of(&action) || Property::OnlyWaits.is_of(&action);
         if step.ty == StepType::Then && index + 1 < count && is_request() {
             step.ty = StepType::When;
-        } else if step.ty != parsed && !is_defined(step, own) && is_defined(&Step { ty: parsed, ..step.clone() }, own) {
+        } else if step.ty != parsed
+            && !is_defined(step, own)
+            && is_defined(&Step { ty: parsed, ..step.clone() }, own)
+        {
             step.ty = parsed;
         }
     }
@@ -39,7 +43,9 @@ fn is_defined(step: &Step, own: &[Definition]) -> bool {
 
 fn is_any_step(text: &str, own: &[Definition]) -> bool {
     let step = |ty| Step::builder().keyword(String::new()).ty(ty).value(text.into()).build();
-    [StepType::Given, StepType::When, StepType::Then].into_iter().any(|ty| is_defined(&step(ty), own))
+    [StepType::Given, StepType::When, StepType::Then]
+        .into_iter()
+        .any(|ty| is_defined(&step(ty), own))
 }
 
 /// With straight quotes and single spaces. What stands between double quotes stays, except for no-break spaces between curly ones.
@@ -47,7 +53,8 @@ fn tidied(text: &str) -> String {
     let mut tidy = String::new();
     let mut open = None;
     for letter in text.chars() {
-        let is_quote = letter == '"' && !tidy.ends_with('\\') || "“”„".contains(letter) && open != Some('"');
+        let is_quote =
+            letter == '"' && !tidy.ends_with('\\') || "“”„".contains(letter) && open != Some('"');
         match letter {
             _ if is_quote => {
                 open = open.xor(Some(letter));
@@ -78,13 +85,19 @@ pub(super) fn lost_line<'f>(feature: &'f Feature, own: &[Definition]) -> Option<
     let scenarios = rules.clone().flat_map(|rule| &rule.scenarios).chain(&feature.scenarios);
     let mut all = vec![(feature.position.line, &feature.description, false)];
     all.extend(rules.map(|rule| (rule.position.line, &rule.description, false)));
-    all.extend(backgrounds.map(|background| (background.position.line, &background.description, true)));
+    all.extend(
+        backgrounds.map(|background| (background.position.line, &background.description, true)),
+    );
     all.extend(scenarios.map(|scenario| (scenario.position.line, &scenario.description, true)));
     all.sort();
     for (below, description, has_steps) in all {
         let mut begins_sentence = true;
         for text in description.iter().flat_map(|description| description.lines()).map(str::trim) {
-            let problem = if has_steps { above_steps(text, begins_sentence, own) } else { above_scenarios(text, own) };
+            let problem = if has_steps {
+                above_steps(text, begins_sentence, own)
+            } else {
+                above_scenarios(text, own)
+            };
             if let Some(problem) = problem {
                 return Some(LostLine { text, below, problem });
             }
@@ -97,12 +110,18 @@ pub(super) fn lost_line<'f>(feature: &'f Feature, own: &[Definition]) -> Option<
 fn above_steps(line: &str, begins_sentence: bool, own: &[Definition]) -> Option<&'static str> {
     let line = tidied(line);
     let (first, rest) = line.split_once(' ')?;
-    let is_keyword = STEP_KEYWORDS.iter().any(|keyword| keyword.eq_ignore_ascii_case(first.trim_end_matches(':')));
+    let is_keyword = STEP_KEYWORDS
+        .iter()
+        .any(|keyword| keyword.eq_ignore_ascii_case(first.trim_end_matches(':')));
     let is_step = match rest.strip_suffix('.') {
         Some(step) => begins_sentence && nearest_keyword(first).is_some() && is_any_step(step, own),
         None if is_keyword && begins_sentence => true,
         // Its keyword may be missing, mistyped, or after the mark of a list.
-        None => is_any_step(&line, &[]) || is_any_step(rest, own) || after_keyword(rest).is_some_and(|step| is_any_step(step, own)),
+        None => {
+            is_any_step(&line, &[])
+                || is_any_step(rest, own)
+                || after_keyword(rest).is_some_and(|step| is_any_step(step, own))
+        }
     };
     is_step.then_some("looks like a step, but is read as a description and would not run; begin it with Given, When or Then, or with # if it is a comment")
 }

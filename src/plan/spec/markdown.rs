@@ -42,25 +42,49 @@ impl Markdown {
         ensure!(path.is_file(), "the document {name} is not a file; name each Markdown file");
         let unreadable = || format!("the document {name} cannot be read");
         let size = path.metadata().with_context(unreadable)?.len();
-        ensure!(size <= MOST_BYTES, "the document {name} is too large: it has {size} bytes, and the limit is 1 MiB; split it");
+        ensure!(
+            size <= MOST_BYTES,
+            "the document {name} is too large: it has {size} bytes, and the limit is 1 MiB; split it"
+        );
         let text = String::from_utf8(fs::read(path).with_context(unreadable)?);
-        let text = text.with_context(|| format!("the document {name} is not UTF-8 text; save it as Markdown in UTF-8"))?;
+        let text = text.with_context(|| {
+            format!("the document {name} is not UTF-8 text; save it as Markdown in UTF-8")
+        })?;
         let document = Self::parse(text.trim_start_matches('\u{feff}'), path);
-        ensure!(!document.sections.is_empty(), "the document {name} has no heading; begin each section with a line such as `## Backup`");
+        ensure!(
+            !document.sections.is_empty(),
+            "the document {name} has no heading; begin each section with a line such as `## Backup`"
+        );
         Ok(document)
     }
 
     fn parse(text: &str, path: &Path) -> Self {
-        let (headings, mut place, mut counted) = (headings(text), Place { line: 1, ..Place::of_file(path) }, 0);
-        let start = |index: usize| headings.get(index).map_or(text.len(), |(.., range)| range.start);
-        let mut document = Self { path: path.into(), preamble: text[..start(0)].into(), sections: Vec::new(), by_key: HashMap::new() };
+        let (headings, mut place, mut counted) =
+            (headings(text), Place { line: 1, ..Place::of_file(path) }, 0);
+        let start =
+            |index: usize| headings.get(index).map_or(text.len(), |(.., range)| range.start);
+        let mut document = Self {
+            path: path.into(),
+            preamble: text[..start(0)].into(),
+            sections: Vec::new(),
+            by_key: HashMap::new(),
+        };
         for (index, (heading, level, range)) in headings.iter().cloned().enumerate() {
             place.line += text[counted..range.start].matches('\n').count() as u64;
             counted = range.start;
-            let parent = document.lineage(index.checked_sub(1)).find(|above| document.sections[*above].level < level);
+            let parent = document
+                .lineage(index.checked_sub(1))
+                .find(|above| document.sections[*above].level < level);
             let body = text[range.end..start(index + 1)].to_owned();
             document.by_key.entry(key(&heading)).or_default().push(index);
-            document.sections.push(Section { heading, level, place: place.clone(), parent, body, guarantees: Vec::new() });
+            document.sections.push(Section {
+                heading,
+                level,
+                place: place.clone(),
+                parent,
+                body,
+                guarantees: Vec::new(),
+            });
         }
         document
     }
@@ -77,8 +101,11 @@ impl Markdown {
 
     /// The section or its nearest parent, if a guarantee cites it. The title of the whole document covers only its own text.
     pub(crate) fn covering(&self, index: usize) -> Option<&Section> {
-        let spans_all = |above: usize| above == 0 && self.lineage(self.sections.len().checked_sub(1)).any(|top| top == 0);
-        let candidates = self.lineage(Some(index)).filter(|above| *above == index || !spans_all(*above));
+        let spans_all = |above: usize| {
+            above == 0 && self.lineage(self.sections.len().checked_sub(1)).any(|top| top == 0)
+        };
+        let candidates =
+            self.lineage(Some(index)).filter(|above| *above == index || !spans_all(*above));
         candidates.map(|index| &self.sections[index]).find(|section| !section.guarantees.is_empty())
     }
 
@@ -89,7 +116,8 @@ impl Markdown {
 
     /// Whether this is the end of its path or a part of its first heading.
     pub(crate) fn has_title(&self, title: &str) -> bool {
-        self.path.ends_with(title) || self.sections.first().is_some_and(|first| key(&first.heading).contains(&key(title)))
+        self.path.ends_with(title)
+            || self.sections.first().is_some_and(|first| key(&first.heading).contains(&key(title)))
     }
 
     /// The sections that `Backup` or `Operations > Backup` can mean. Exact headings win over similar ones.
@@ -99,9 +127,16 @@ impl Markdown {
         if let Some((parent, own)) = cited.rsplit_once(" > ").filter(|_| found.is_empty()) {
             let parents = self.find(parent);
             (found, heading) = (named(own), own);
-            found.retain(|index| self.lineage(self.sections[*index].parent).any(|above| parents.binary_search(&above).is_ok()));
+            found.retain(|index| {
+                self.lineage(self.sections[*index].parent)
+                    .any(|above| parents.binary_search(&above).is_ok())
+            });
         }
-        let exact: Vec<usize> = found.iter().copied().filter(|index| self.sections[*index].heading == heading).collect();
+        let exact: Vec<usize> = found
+            .iter()
+            .copied()
+            .filter(|index| self.sections[*index].heading == heading)
+            .collect();
         if exact.is_empty() { found } else { exact }
     }
 }
@@ -131,7 +166,11 @@ fn headings(text: &str) -> Vec<(String, HeadingLevel, Range<usize>)> {
 /// A heading without its number, case, punctuation and emoji.
 fn key(heading: &str) -> String {
     let words = heading.trim_start_matches(|letter: char| !letter.is_alphabetic());
-    if words.is_empty() { heading.to_owned() } else { words.to_lowercase().replace(|letter: char| !letter.is_alphanumeric(), "") }
+    if words.is_empty() {
+        heading.to_owned()
+    } else {
+        words.to_lowercase().replace(|letter: char| !letter.is_alphanumeric(), "")
+    }
 }
 
 #[cfg(test)]
@@ -145,11 +184,21 @@ mod tests {
     #[case::exact("1. Backup", &[13])]
     #[case::in_code("Comment", &[])]
     #[case::front_matter("title: x", &[])]
-    fn a_heading_is_found_at_its_line(#[case] cited: &str, #[case] lines: &[u64], #[values("\n", "\r\n")] end: &str) {
-        let text =
-            "---\ntitle: x\n---\n# Till\n## 2. ✅ Daily `Work`\n### Backup\n```\n# Comment\n```\nAudit\n---\n### Backup\n## 1. Backup";
+    fn a_heading_is_found_at_its_line(
+        #[case] cited: &str,
+        #[case] lines: &[u64],
+        #[values("\n", "\r\n")] end: &str,
+    ) {
+        let text = "---\ntitle: x\n---\n# Till\n## 2. ✅ Daily `Work`\n### Backup\n```\n# Comment\n```\nAudit\n---\n### Backup\n## 1. Backup";
         let document = Markdown::parse(&text.replace('\n', end), Path::new("a.md"));
-        assert_eq!(document.find(cited).into_iter().map(|index| document.sections[index].place.line).collect::<Vec<_>>(), lines);
+        assert_eq!(
+            document
+                .find(cited)
+                .into_iter()
+                .map(|index| document.sections[index].place.line)
+                .collect::<Vec<_>>(),
+            lines
+        );
     }
 
     #[rstest::rstest]

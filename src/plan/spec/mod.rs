@@ -141,7 +141,10 @@ impl Written {
         let text = files::read_text(path, root)?;
         let Ok(feature) = parse(&text) else {
             let (line, problem) = syntax::first_mistake(&text);
-            return Err(SpecError::Form { place: Place { line: line as u64, ..Place::of_file(path) }, problem });
+            return Err(SpecError::Form {
+                place: Place { line: line as u64, ..Place::of_file(path) },
+                problem,
+            });
         };
         Ok(Self { file: Arc::new(path.to_path_buf()), feature })
     }
@@ -149,10 +152,16 @@ impl Written {
     fn require_no_lost_step(&self, own: &[Definition], root: &Root) -> Result<(), SpecError> {
         let Some(lost) = intent::lost_line(&self.feature, own) else { return Ok(()) };
         let text = files::read_text(&self.file, root)?;
-        let offset = text.lines().skip(lost.below).position(|line| line.split_whitespace().eq(lost.text.split_whitespace()));
+        let offset = text
+            .lines()
+            .skip(lost.below)
+            .position(|line| line.split_whitespace().eq(lost.text.split_whitespace()));
         let line = lost.below + offset.map_or(0, |offset| offset + 1);
         let problem = format!("{} {}", syntax::quoted(lost.text), lost.problem);
-        Err(SpecError::LostStep { place: place_in(&self.file, gherkin::LineCol { line, col: 0 }), problem })
+        Err(SpecError::LostStep {
+            place: place_in(&self.file, gherkin::LineCol { line, col: 0 }),
+            problem,
+        })
     }
 }
 
@@ -171,7 +180,8 @@ impl Document {
 
     /// Reads the files of one system. Each may use the definitions of all.
     fn read_together(paths: &[PathBuf], root: &Root) -> Result<Vec<Self>, SpecError> {
-        let files: Vec<Written> = paths.iter().map(|path| Written::read(path, root)).collect::<Result<_, _>>()?;
+        let files: Vec<Written> =
+            paths.iter().map(|path| Written::read(path, root)).collect::<Result<_, _>>()?;
         let own = files.iter().map(Definition::all_in).collect::<Result<Vec<_>, _>>()?.concat();
         files.iter().try_for_each(|written| written.require_no_lost_step(&own, root))?;
         // A definition must also work if no scenario uses it yet.
@@ -181,35 +191,59 @@ impl Document {
         files.into_iter().map(|written| Self::of(written, &own)).collect()
     }
 
-    fn of(Written { file, feature: written }: Written, own: &[Definition]) -> Result<Self, SpecError> {
+    fn of(
+        Written { file, feature: written }: Written,
+        own: &[Definition],
+    ) -> Result<Self, SpecError> {
         let place = |at: gherkin::LineCol| place_in(&file, at);
         // On a scenario that proves its Rule, `@step` is a tag like any other.
         let is_misplaced = |(rule, scenario): &(&gherkin::Rule, &gherkin::Scenario)| {
             let has_parameter = scenario.examples.is_empty() && scenario.name.contains('<');
             is_definition(scenario) && (has_parameter || rule.tags.iter().any(|tag| tag == DRAFT))
         };
-        let mut scenarios = written.rules.iter().flat_map(|rule| rule.scenarios.iter().map(move |scenario| (rule, scenario)));
+        let mut scenarios = written
+            .rules
+            .iter()
+            .flat_map(|rule| rule.scenarios.iter().map(move |scenario| (rule, scenario)));
         if let Some((_, late)) = scenarios.find(is_misplaced) {
-            let problem = format!("the step `{}` is defined inside a Rule; move it above the first Rule of the file", late.name);
+            let problem = format!(
+                "the step `{}` is defined inside a Rule; move it above the first Rule of the file",
+                late.name
+            );
             return Err(SpecError::Form { place: place(late.position), problem });
         }
-        if let Some(hollow) =
-            written.rules.iter().flat_map(|rule| &rule.scenarios).chain(&written.scenarios).find(|outline| is_hollow(outline))
+        if let Some(hollow) = written
+            .rules
+            .iter()
+            .flat_map(|rule| &rule.scenarios)
+            .chain(&written.scenarios)
+            .find(|outline| is_hollow(outline))
         {
-            let problem = format!("the outline {:?} has no row of examples, so that it would never be tried", hollow.name);
+            let problem = format!(
+                "the outline {:?} has no row of examples, so that it would never be tried",
+                hollow.name
+            );
             return Err(SpecError::Form { place: place(hollow.position), problem });
         }
-        let mut feature =
-            written.expand_examples().map_err(|cause| SpecError::Outline { path: file.to_path_buf(), cause: Box::new(cause) })?;
+        let mut feature = written.expand_examples().map_err(|cause| SpecError::Outline {
+            path: file.to_path_buf(),
+            cause: Box::new(cause),
+        })?;
         feature.rules.iter_mut().for_each(number_rows);
-        Self::of_expanded(file, &feature, own).map_err(|error| passwords::hide_in_error(error, &feature))
+        Self::of_expanded(file, &feature, own)
+            .map_err(|error| passwords::hide_in_error(error, &feature))
     }
 
     /// The document of a feature whose outlines are expanded.
-    fn of_expanded(file: Arc<PathBuf>, feature: &gherkin::Feature, own: &[Definition]) -> Result<Self, SpecError> {
+    fn of_expanded(
+        file: Arc<PathBuf>,
+        feature: &gherkin::Feature,
+        own: &[Definition],
+    ) -> Result<Self, SpecError> {
         let place = |at: gherkin::LineCol| place_in(&file, at);
         if let Some(stray) = feature.scenarios.iter().find(|scenario| !is_definition(scenario)) {
-            let remedy = "put it under the guarantee that it proves, or tag it @step if it defines a step";
+            let remedy =
+                "put it under the guarantee that it proves, or tag it @step if it defines a step";
             let problem = format!("the scenario {:?} stands outside a Rule; {remedy}", stray.name);
             return Err(SpecError::Form { place: place(stray.position), problem });
         }
@@ -217,7 +251,11 @@ impl Document {
         for rule in &feature.rules {
             let ids = ids_of(rule, &feature.rules);
             let [id] = ids[..] else {
-                let problem = format!("the Rule {:?} needs exactly one id as its tag, such as @SHOP-1; it has {}", rule.name, ids.len());
+                let problem = format!(
+                    "the Rule {:?} needs exactly one id as its tag, such as @SHOP-1; it has {}",
+                    rule.name,
+                    ids.len()
+                );
                 return Err(SpecError::Form { place: place(rule.position), problem });
             };
             if guarantees.iter().any(|guarantee| guarantee.id == *id) {
@@ -225,14 +263,20 @@ impl Document {
                 return Err(SpecError::Form { place: place(rule.position), problem });
             }
             if rule.scenarios.is_empty() && !rule.tags.iter().any(|tag| tag == DRAFT) {
-                let problem = format!("{id} has no scenario; add one that proves it, or tag the Rule @{DRAFT}");
+                let problem = format!(
+                    "{id} has no scenario; add one that proves it, or tag the Rule @{DRAFT}"
+                );
                 return Err(SpecError::Form { place: place(rule.position), problem });
             }
-            let background: Vec<gherkin::Step> =
-                [&feature.background, &rule.background].into_iter().flatten().flat_map(|background| background.steps.clone()).collect();
+            let background: Vec<gherkin::Step> = [&feature.background, &rule.background]
+                .into_iter()
+                .flatten()
+                .flat_map(|background| background.steps.clone())
+                .collect();
             for (at, scenario) in rule.scenarios.iter().enumerate() {
                 if rule.scenarios[..at].iter().any(|earlier| earlier.name == scenario.name) {
-                    let problem = format!("{id} has two scenarios named {:?}; rename one", scenario.name);
+                    let problem =
+                        format!("{id} has two scenarios named {:?}; rename one", scenario.name);
                     return Err(SpecError::Form { place: place(scenario.position), problem });
                 }
             }
@@ -241,17 +285,23 @@ impl Document {
             for scenario in &rule.scenarios {
                 let mut steps = expand(&background, &file, own)?;
                 let own_steps = expand(&scenario.steps, &file, own)?;
-                if !own_steps
-                    .with_roles()
-                    .any(|(step, role)| role == gherkin::StepType::Then && !Property::BeginsRecommendations.is_of(step))
-                {
-                    let problem =
-                        format!("the scenario {:?} has no Then that checks something: whatever happens, it would pass", scenario.name);
+                if !own_steps.with_roles().any(|(step, role)| {
+                    role == gherkin::StepType::Then && !Property::BeginsRecommendations.is_of(step)
+                }) {
+                    let problem = format!(
+                        "the scenario {:?} has no Then that checks something: whatever happens, it would pass",
+                        scenario.name
+                    );
                     return Err(SpecError::Form { place: place(scenario.position), problem });
                 }
                 steps.insert(steps.len(), own_steps);
                 let tags = [&tags[..], &scenario.tags].concat();
-                scenarios.push(Arc::new(Scenario { name: scenario.name.clone(), place: place(scenario.position), steps, tags }));
+                scenarios.push(Arc::new(Scenario {
+                    name: scenario.name.clone(),
+                    place: place(scenario.position),
+                    steps,
+                    tags,
+                }));
             }
             if scenarios.is_empty() {
                 scenarios.push(Arc::new(Scenario {
@@ -283,7 +333,10 @@ impl Document {
     }
 
     /// The same, with a remark on each thing that was skipped.
-    pub(crate) fn read_all_with_remarks(path: &Path, root: &Root) -> Result<(Vec<Self>, Vec<String>), SpecError> {
+    pub(crate) fn read_all_with_remarks(
+        path: &Path,
+        root: &Root,
+    ) -> Result<(Vec<Self>, Vec<String>), SpecError> {
         if path.under(root).is_file() {
             return Ok((Self::read_together(&[path.to_owned()], root)?, Vec::new()));
         }
@@ -306,7 +359,10 @@ impl Document {
 fn ids_of<'r>(rule: &'r gherkin::Rule, all: &[gherkin::Rule]) -> Vec<&'r String> {
     let are_related = |one: &str, other: &str| one.split('-').next() == other.split('-').next();
     let uses = |id: &&String| {
-        all.iter().filter_map(|rule| rule.tags.iter().find(|tag| is_id(tag) && are_related(tag, id))).collect::<BTreeSet<_>>().len()
+        all.iter()
+            .filter_map(|rule| rule.tags.iter().find(|tag| is_id(tag) && are_related(tag, id)))
+            .collect::<BTreeSet<_>>()
+            .len()
     };
     let ids = rule.tags.iter().filter(|tag| is_id(tag));
     let usual = ids.clone().rev().max_by_key(uses);
@@ -326,7 +382,9 @@ fn number_rows(rule: &mut gherkin::Rule) {
 
 /// Whether an outline has examples and none of them has a row.
 fn is_hollow(outline: &gherkin::Scenario) -> bool {
-    let rows = |examples: &gherkin::Examples| examples.table.as_ref().map_or(0, |table| table.rows.len().saturating_sub(1));
+    let rows = |examples: &gherkin::Examples| {
+        examples.table.as_ref().map_or(0, |table| table.rows.len().saturating_sub(1))
+    };
     !outline.examples.is_empty() && outline.examples.iter().all(|examples| rows(examples) == 0)
 }
 
@@ -346,7 +404,8 @@ mod tests {
     use std::io::Write as _;
 
     fn read(text: &str) -> Result<Document, SpecError> {
-        let mut file = tempfile::Builder::new().suffix(".feature").tempfile().expect("a temporary file");
+        let mut file =
+            tempfile::Builder::new().suffix(".feature").tempfile().expect("a temporary file");
         file.write_all(text.as_bytes()).expect("writable");
         Document::read(file.path())
     }
@@ -367,50 +426,123 @@ mod tests {
             "Feature: F\n  @A-1\n  Rule: R\n    why\n\n    Scenario Outline: s <how>\n      Then it is <how>\n\n      Examples:\n        | how |\n        | a |\n        | b |\n",
         )
         .expect("a feature");
-        let names: Vec<&str> = document.guarantees[0].scenarios.iter().map(|scenario| scenario.name.as_str()).collect();
+        let names: Vec<&str> = document.guarantees[0]
+            .scenarios
+            .iter()
+            .map(|scenario| scenario.name.as_str())
+            .collect();
         assert_eq!(names, ["s a", "s b"]);
         assert_eq!(document.guarantees[0].scenarios[1].steps[0].value, "it is b");
         assert_eq!(document.guarantees[0].reasoning, "why");
     }
 
     fn with_definitions(definitions: &str, steps: &str) -> Result<Document, SpecError> {
-        read(&format!("Feature: F\n{}\n@A-1\nRule: R\nScenario: s\n{steps}", definitions.replace("Scenario", "@step\nScenario")))
+        read(&format!(
+            "Feature: F\n{}\n@A-1\nRule: R\nScenario: s\n{steps}",
+            definitions.replace("Scenario", "@step\nScenario")
+        ))
     }
 
     #[test]
     fn a_use_becomes_plain_steps_that_know_their_lines_and_their_role() {
         use gherkin::StepType::{Given, Then, When};
         let definitions = "Scenario: a <x>\nWhen the Redis pod is killed\nThen b \"<x>\"\nScenario: b \"<y>\"\nThen it is <y>";
-        let document = with_definitions(definitions, "Given a 1\nWhen a 2\nThen a 3\nAnd plain").expect("a feature");
+        let document = with_definitions(definitions, "Given a 1\nWhen a 2\nThen a 3\nAnd plain")
+            .expect("a feature");
         let scenario = &document.guarantees[0].scenarios[0];
-        let seen: Vec<_> = scenario.steps.with_roles().map(|(step, role)| (step.value.as_str(), step.ty, role)).collect();
+        let seen: Vec<_> = scenario
+            .steps
+            .with_roles()
+            .map(|(step, role)| (step.value.as_str(), step.ty, role))
+            .collect();
         let kill = |role| ("Redis is killed", When, role);
-        let uses = [kill(Given), ("it is 1", Then, Given), kill(When), ("it is 2", Then, When), kill(When), ("it is 3", Then, Then)];
+        let uses = [
+            kill(Given),
+            ("it is 1", Then, Given),
+            kill(When),
+            ("it is 2", Then, When),
+            kill(When),
+            ("it is 3", Then, Then),
+        ];
         assert_eq!(seen, [&uses[..], &[("plain", Then, Then)]].concat());
-        let lines = |index: usize| scenario.lines(index).iter().map(|line| line.place.line).collect::<Vec<_>>();
+        let lines = |index: usize| {
+            scenario.lines(index).iter().map(|line| line.place.line).collect::<Vec<_>>()
+        };
         assert_eq!([0, 3, 6].map(lines), [vec![12, 4], vec![13, 5, 8], vec![15]]);
-        assert_eq!((0..7).filter(|index| scenario.continues(*index)).collect::<Vec<_>>(), [1, 3, 5]);
+        assert_eq!(
+            (0..7).filter(|index| scenario.continues(*index)).collect::<Vec<_>>(),
+            [1, 3, 5]
+        );
     }
 
     #[rstest::rstest]
     #[case::itself("Scenario: a\nThen a", "Then x", ":4:1: the step `a` calls itself;")]
-    #[case::through_another("Scenario: a\nThen b\nScenario: b\nThen a", "Then x", ":7:1: the step `a` calls itself through `b`")]
-    #[case::for_one_value("Scenario: a <x>\nThen <x> b", "Then a a", ":4:1: the step `a <x>` calls itself")]
-    #[case::twice("Scenario: a\nThen x\nScenario: a\nThen y", "Then x", ":6:1: the step `a` hides `a`")]
-    #[case::for_one_use("Scenario: a <x>\nThen x<x>\nScenario: <y> b\nThen y<y>", "Then a b", ":6:1: the step `<y> b` hides `a <x>`")]
+    #[case::through_another(
+        "Scenario: a\nThen b\nScenario: b\nThen a",
+        "Then x",
+        ":7:1: the step `a` calls itself through `b`"
+    )]
+    #[case::for_one_value(
+        "Scenario: a <x>\nThen <x> b",
+        "Then a a",
+        ":4:1: the step `a <x>` calls itself"
+    )]
+    #[case::twice(
+        "Scenario: a\nThen x\nScenario: a\nThen y",
+        "Then x",
+        ":6:1: the step `a` hides `a`"
+    )]
+    #[case::for_one_use(
+        "Scenario: a <x>\nThen x<x>\nScenario: <y> b\nThen y<y>",
+        "Then a b",
+        ":6:1: the step `<y> b` hides `a <x>`"
+    )]
     #[case::empty("Scenario: a", "Then a", ":3:1: the step `a` is empty")]
     #[case::no_words("Scenario: <a>\nThen x <a>", "Then a", ":3:1: the step `<a>` has no words")]
-    #[case::unknown_parameter("Scenario: a\nThen x\n| <b> |", "Then a", ":4:1: the step `a` has no parameter <b>")]
-    #[case::ignored_parameter("Scenario: a <b>\nThen x", "Then a 1", ":3:1: the step `a <b>` ignores")]
-    #[case::repeated_parameter("Scenario: a <b> <b>\nThen x<b>", "Then x", ":3:1: the step `a <b> <b>` has two")]
+    #[case::unknown_parameter(
+        "Scenario: a\nThen x\n| <b> |",
+        "Then a",
+        ":4:1: the step `a` has no parameter <b>"
+    )]
+    #[case::ignored_parameter(
+        "Scenario: a <b>\nThen x",
+        "Then a 1",
+        ":3:1: the step `a <b>` ignores"
+    )]
+    #[case::repeated_parameter(
+        "Scenario: a <b> <b>\nThen x<b>",
+        "Then x",
+        ":3:1: the step `a <b> <b>` has two"
+    )]
     #[case::a_tag("@long Scenario: a\nThen x", "Then a", ":3:1: the step `a` has the tag @long")]
-    #[case::examples("Scenario Outline: a <b>\nThen x<b>\nExamples:\n| b |\n| 1 |", "Then x", ":3:1: the step `a <b>` has Examples")]
-    #[case::a_table("Scenario: a\nThen x", "Then a\n| b |", ":8:1: the step `a` takes no doc string")]
-    #[case::in_a_rule("", "Then a\n@step\nScenario: a <b>\nThen x<b>", ":8:1: the step `a <b>` is defined inside a Rule")]
+    #[case::examples(
+        "Scenario Outline: a <b>\nThen x<b>\nExamples:\n| b |\n| 1 |",
+        "Then x",
+        ":3:1: the step `a <b>` has Examples"
+    )]
+    #[case::a_table(
+        "Scenario: a\nThen x",
+        "Then a\n| b |",
+        ":8:1: the step `a` takes no doc string"
+    )]
+    #[case::in_a_rule(
+        "",
+        "Then a\n@step\nScenario: a <b>\nThen x<b>",
+        ":8:1: the step `a <b>` is defined inside a Rule"
+    )]
     #[case::checks_nothing("Scenario: a\nWhen x", "Then a", ":7:1: the scenario \"s\" has no Then")]
-    #[case::checks_only_its_setup("Scenario: a\nThen x", "Given a\nWhen a", ":7:1: the scenario \"s\" has no Then")]
-    fn a_wrong_definition_is_named_with_its_line(#[case] definitions: &str, #[case] steps: &str, #[case] expected: &str) {
-        let error = with_definitions(definitions, steps).expect_err("the form is wrong").to_string();
+    #[case::checks_only_its_setup(
+        "Scenario: a\nThen x",
+        "Given a\nWhen a",
+        ":7:1: the scenario \"s\" has no Then"
+    )]
+    fn a_wrong_definition_is_named_with_its_line(
+        #[case] definitions: &str,
+        #[case] steps: &str,
+        #[case] expected: &str,
+    ) {
+        let error =
+            with_definitions(definitions, steps).expect_err("the form is wrong").to_string();
         assert!(error.contains(expected), "{error}");
     }
 
@@ -419,8 +551,15 @@ mod tests {
     #[case::bytes(12, "Then NEXT <x><x><x><x><x><x><x><x>")]
     #[case::levels(40, "Then NEXT <x>")]
     fn an_expansion_is_bounded(#[case] levels: usize, #[case] steps: &str) {
-        let level = |number: usize| format!("Scenario: level{number} <x>\n{}\n", steps.replace("NEXT", &format!("level{}", number + 1)));
-        let error = with_definitions(&(0..levels).map(level).collect::<String>(), "Then x").expect_err("too much").to_string();
+        let level = |number: usize| {
+            format!(
+                "Scenario: level{number} <x>\n{}\n",
+                steps.replace("NEXT", &format!("level{}", number + 1))
+            )
+        };
+        let error = with_definitions(&(0..levels).map(level).collect::<String>(), "Then x")
+            .expect_err("too much")
+            .to_string();
         assert!(error.contains(":3:1: `level0 1` expands to more than"), "{error}");
     }
 
@@ -429,8 +568,14 @@ mod tests {
     #[case("Feature: F\n  Rule: R\n    Scenario: s\n      Given x\n", "exactly one id")]
     #[case("Feature: F\n  @A-1 @A-2\n  Rule: R\n    Scenario: s\n      Given x\n", "it has 2")]
     #[case("Feature: F\n  @A-1\n  Rule: R\n", "no scenario")]
-    #[case("Feature: F\n  @A-1\n  Rule: R\n    Scenario: s\n      Given x\n    Scenario: s\n      Given y\n", "two scenarios")]
-    #[case("Feature: F\n  @A-1\n  Rule: R\n    Scenario: s\n      Given x\n      And y\n", "no Then")]
+    #[case(
+        "Feature: F\n  @A-1\n  Rule: R\n    Scenario: s\n      Given x\n    Scenario: s\n      Given y\n",
+        "two scenarios"
+    )]
+    #[case(
+        "Feature: F\n  @A-1\n  Rule: R\n    Scenario: s\n      Given x\n      And y\n",
+        "no Then"
+    )]
     #[case("Feature: F\n  @A-1\n  Rule: R\n    Scenario: s\n", "no Then")]
     #[case(
         "Feature: F\n  @A-1\n  Rule: R\n    Scenario: s\n      Then x\n    Scenario Outline: o <how>\n      Then <how>\n\n      Examples:\n        | how |\n",

@@ -130,8 +130,15 @@ static WORDINGS: LazyLock<BTreeMap<Property, Vec<&Wording>>> = LazyLock::new(wor
 fn wordings_by_property() -> BTreeMap<Property, Vec<&'static Wording>> {
     let mut all = BTreeMap::<_, Vec<_>>::new();
     for declaration in inventory::iter::<Declaration> {
-        let wordings: Vec<_> = inventory::iter::<Wording>.into_iter().filter(|wording| wording.function == declaration.function).collect();
-        assert!(!wordings.is_empty(), "{} declares properties and is no step", declaration.function);
+        let wordings: Vec<_> = inventory::iter::<Wording>
+            .into_iter()
+            .filter(|wording| wording.function == declaration.function)
+            .collect();
+        assert!(
+            !wordings.is_empty(),
+            "{} declares properties and is no step",
+            declaration.function
+        );
         for property in declaration.properties {
             all.entry(*property).or_default().extend(wordings.iter().copied());
         }
@@ -141,7 +148,9 @@ fn wordings_by_property() -> BTreeMap<Property, Vec<&'static Wording>> {
 
 /// Whether a built-in function has this step's keyword and text.
 pub(crate) fn has_function(step: &Step) -> bool {
-    inventory::iter::<Wording>.into_iter().any(|wording| wording.keyword == step.ty && wording.pattern.is_match(&step.value))
+    inventory::iter::<Wording>
+        .into_iter()
+        .any(|wording| wording.keyword == step.ty && wording.pattern.is_match(&step.value))
 }
 
 impl Property {
@@ -165,7 +174,9 @@ impl Property {
         let mut named = Vec::new();
         for &property in WORDINGS.keys() {
             if let Self::Names(number, kind) = property {
-                named.extend(property.arguments(step).map(|arguments| (kind, arguments[number - 1])));
+                named.extend(
+                    property.arguments(step).map(|arguments| (kind, arguments[number - 1])),
+                );
             }
         }
         named
@@ -174,7 +185,9 @@ impl Property {
     /// The check that the step [`Self::Implies`].
     pub(crate) fn implied_by(step: &Step) -> Option<String> {
         WORDINGS.keys().find_map(|&property| match property {
-            Self::Implies(check) if property.is_of(step) => Some(check.replace("{}", property.first_argument(step).unwrap_or_default())),
+            Self::Implies(check) if property.is_of(step) => {
+                Some(check.replace("{}", property.first_argument(step).unwrap_or_default()))
+            }
             _ => None,
         })
     }
@@ -187,7 +200,11 @@ impl Property {
     }
 
     fn wording(self, step: &Step) -> Option<&'static Wording> {
-        WORDINGS.get(&self)?.iter().copied().find(|wording| wording.keyword == step.ty && wording.pattern.is_match(&step.value))
+        WORDINGS
+            .get(&self)?
+            .iter()
+            .copied()
+            .find(|wording| wording.keyword == step.ty && wording.pattern.is_match(&step.value))
     }
 }
 
@@ -203,7 +220,10 @@ mod tests {
     #[case("the node of the master is lost", true)]
     #[case::words_in_an_argument("\"ECHO the node of Redis is lost\" is sent to Redis", false)]
     #[case::undefined("the node of the shop burns", false)]
-    fn a_property_belongs_to_the_function_and_not_to_words(#[case] text: &str, #[case] expected: bool) {
+    fn a_property_belongs_to_the_function_and_not_to_words(
+        #[case] text: &str,
+        #[case] expected: bool,
+    ) {
         assert_eq!(Property::DisturbsCluster.is_of(&when(text)), expected);
     }
 
@@ -211,7 +231,10 @@ mod tests {
     #[case("the Job \"backup\" is run", Some("backup"))]
     #[case("the CronJob 'backup' is run 2 times", Some("backup"))]
     #[case("the workload \"backup\" is killed", None)]
-    fn each_wording_of_a_function_gives_its_argument(#[case] text: &str, #[case] expected: Option<&str>) {
+    fn each_wording_of_a_function_gives_its_argument(
+        #[case] text: &str,
+        #[case] expected: Option<&str>,
+    ) {
         assert_eq!(Property::RunsJob.first_argument(&when(text)), expected);
     }
 }

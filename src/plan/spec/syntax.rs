@@ -3,7 +3,8 @@
 use cucumber::gherkin::{Feature, GherkinEnv, ParseError};
 
 pub(super) const STEP_KEYWORDS: [&str; 5] = ["Given", "When", "Then", "And", "But"];
-const HEADINGS: [&str; 7] = ["Feature", "Rule", "Background", "Scenario Outline", "Scenario", "Examples", "Example"];
+const HEADINGS: [&str; 7] =
+    ["Feature", "Rule", "Background", "Scenario Outline", "Scenario", "Examples", "Example"];
 
 /// A line of a feature.
 struct Line<'t> {
@@ -20,7 +21,9 @@ fn lines(text: &str) -> Vec<Line<'_>> {
         let is_in_doc_string = fence.is_some();
         fence = match fence {
             Some(open) => Some(open).filter(|open| !text.contains(open)),
-            None => ["\"\"\"", "```"].into_iter().find(|fence| text.trim_start().starts_with(fence) && text.matches(fence).count() == 1),
+            None => ["\"\"\"", "```"].into_iter().find(|fence| {
+                text.trim_start().starts_with(fence) && text.matches(fence).count() == 1
+            }),
         };
         all.push(Line { text, is_open: fence.is_some(), is_in_doc_string });
     }
@@ -28,7 +31,9 @@ fn lines(text: &str) -> Vec<Line<'_>> {
 }
 
 pub(super) fn parse(text: &str) -> Result<Feature, ParseError> {
-    let plain = lines(text).into_iter().map(|line| if line.is_in_doc_string { line.text.to_owned() } else { with_plain_spaces(line.text) });
+    let plain = lines(text).into_iter().map(|line| {
+        if line.is_in_doc_string { line.text.to_owned() } else { with_plain_spaces(line.text) }
+    });
     Feature::parse(plain.collect::<Vec<_>>().join("\n"), GherkinEnv::default())
 }
 
@@ -37,7 +42,11 @@ fn with_plain_spaces(line: &str) -> String {
     let text = line.trim_start();
     let indentation = line[..line.len() - text.len()].replace(|space| space != '\t', " ");
     match text.split_once(char::is_whitespace) {
-        Some((first, rest)) if first == "*" || STEP_KEYWORDS.contains(&first) || HEADINGS.contains(&first.trim_end_matches(':')) => {
+        Some((first, rest))
+            if first == "*"
+                || STEP_KEYWORDS.contains(&first)
+                || HEADINGS.contains(&first.trim_end_matches(':')) =>
+        {
             format!("{indentation}{first} {}", rest.trim_start())
         }
         _ => indentation + text,
@@ -47,9 +56,14 @@ fn with_plain_spaces(line: &str) -> String {
 /// The number of the first line that cannot be parsed, and what is wrong with it. The parser's own position may be lines further on.
 pub(super) fn first_mistake(text: &str) -> (usize, String) {
     let lines = lines(text);
-    let can_end = |index: &usize| !lines[*index].is_open && lines[*index].text.trim().starts_with(|first| first != '@' && first != '#');
+    let can_end = |index: &usize| {
+        !lines[*index].is_open
+            && lines[*index].text.trim().starts_with(|first| first != '@' && first != '#')
+    };
     let ends: Vec<usize> = (0..lines.len()).filter(can_end).collect();
-    let valid = ends.partition_point(|end| parse(&text.lines().take(end + 1).collect::<Vec<_>>().join("\n")).is_ok());
+    let valid = ends.partition_point(|end| {
+        parse(&text.lines().take(end + 1).collect::<Vec<_>>().join("\n")).is_ok()
+    });
     let after = valid.checked_sub(1).map_or(0, |last| ends[last] + 1);
     let is_suspect = |index: &usize| !is_tags_or_comment(lines[*index].text);
     let last = || lines.iter().rposition(|line| line.text.trim().starts_with('@'));
@@ -64,26 +78,43 @@ pub(super) fn first_mistake(text: &str) -> (usize, String) {
 
 /// A line for a message, up to its first value. That may be a password, and none is known yet.
 pub(super) fn quoted(line: &str) -> String {
-    let shown: String = line.split_inclusive(['"', '“', '\'', '|', '=']).next().unwrap_or_default().chars().take(60).collect();
+    let shown: String = line
+        .split_inclusive(['"', '“', '\'', '|', '='])
+        .next()
+        .unwrap_or_default()
+        .chars()
+        .take(60)
+        .collect();
     format!("`{shown}{}`", if shown == line { "" } else { "…" })
 }
 
 fn is_tags_or_comment(line: &str) -> bool {
-    line.split_whitespace().take_while(|word| !word.starts_with('#')).all(|word| word.starts_with('@'))
+    line.split_whitespace()
+        .take_while(|word| !word.starts_with('#'))
+        .all(|word| word.starts_with('@'))
 }
 
 /// The keyword of a step that this word is, or is one letter away from.
 pub(super) fn nearest_keyword(word: &str) -> Option<&'static str> {
     let word = word.trim_end_matches([':', ',']).to_lowercase();
-    let distances = STEP_KEYWORDS.into_iter().map(|keyword| (strsim::osa_distance(&keyword.to_lowercase(), &word), keyword));
-    distances.min().filter(|(distance, _)| *distance <= 1 && word != "the").map(|(_, keyword)| keyword)
+    let distances = STEP_KEYWORDS
+        .into_iter()
+        .map(|keyword| (strsim::osa_distance(&keyword.to_lowercase(), &word), keyword));
+    distances
+        .min()
+        .filter(|(distance, _)| *distance <= 1 && word != "the")
+        .map(|(_, keyword)| keyword)
 }
 
 fn remedy(line: &str, is_first: bool) -> String {
     let first = line.split_whitespace().next().unwrap_or_default();
-    let heading = HEADINGS.into_iter().find(|heading| line.to_lowercase().starts_with(&heading.to_lowercase()));
+    let heading = HEADINGS
+        .into_iter()
+        .find(|heading| line.to_lowercase().starts_with(&heading.to_lowercase()));
     let remedy = match (heading, nearest_keyword(first)) {
-        _ if line.starts_with('@') => "is no line of tags above a Feature, Rule or Scenario; begin each tag with @, or remove the line",
+        _ if line.starts_with('@') => {
+            "is no line of tags above a Feature, Rule or Scenario; begin each tag with @, or remove the line"
+        }
         _ if is_first => {
             "cannot begin a feature; write `Feature:` and a name, below a `# language:` line only if Gherkin knows that language"
         }
@@ -93,13 +124,21 @@ fn remedy(line: &str, is_first: bool) -> String {
         _ if line.starts_with("\"\"\"") || line.starts_with("```") => {
             "begins a text that is not closed, or that follows no step; close it on a line of its own"
         }
-        (Some(heading), _) if !line.starts_with(&format!("{heading}:")) => return format!("is no heading; write `{heading}:`"),
+        (Some(heading), _) if !line.starts_with(&format!("{heading}:")) => {
+            return format!("is no heading; write `{heading}:`");
+        }
         (Some(_), _) => {
             "cannot stand here; a file has one Feature, a Background comes before the scenarios, and Examples follow their steps"
         }
-        (_, Some(keyword)) if keyword != first => return format!("is no step; write `{keyword}` in place of `{first}`"),
-        (_, Some(_)) => "cannot stand here; a step has a text and no tag, and comes before the Examples of its scenario",
-        _ => "is no step; begin it with Given, When, Then or And, join it to the line above, or make it a comment with #",
+        (_, Some(keyword)) if keyword != first => {
+            return format!("is no step; write `{keyword}` in place of `{first}`");
+        }
+        (_, Some(_)) => {
+            "cannot stand here; a step has a text and no tag, and comes before the Examples of its scenario"
+        }
+        _ => {
+            "is no step; begin it with Given, When, Then or And, join it to the line above, or make it a comment with #"
+        }
     };
     remedy.to_owned()
 }
@@ -120,10 +159,17 @@ mod tests {
     #[case("Background:\nGiven b", 6, "cannot stand here")]
     #[case("@A-2 slow\nRule: S", 6, "begin each tag with @")]
     #[case("@slow", 6, "remove the line")]
-    fn a_mistake_has_its_line_and_a_remedy(#[case] rest: &str, #[case] line: usize, #[case] expected: &str) {
+    fn a_mistake_has_its_line_and_a_remedy(
+        #[case] rest: &str,
+        #[case] line: usize,
+        #[case] expected: &str,
+    ) {
         let text = format!("{START}{rest}\n");
         let found = first_mistake(&text);
-        assert!(parse(&text).is_err() && found.0 == line && found.1.contains(expected), "{found:?}");
+        assert!(
+            parse(&text).is_err() && found.0 == line && found.1.contains(expected),
+            "{found:?}"
+        );
     }
 
     proptest::proptest! {

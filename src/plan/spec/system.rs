@@ -44,17 +44,30 @@ impl System {
     ///
     /// # Errors
     /// [`SystemError`] when there is no such system or path, or its features cannot be read.
-    pub(crate) fn among(built_ins: BuiltIns, name: &str, home: &Path, manifests: Option<&Path>, root: &Root) -> Result<Self, SystemError> {
+    pub(crate) fn among(
+        built_ins: BuiltIns,
+        name: &str,
+        home: &Path,
+        manifests: Option<&Path>,
+        root: &Root,
+    ) -> Result<Self, SystemError> {
         if let Some(built_in) = built_ins.find(name) {
-            let tree = tree_at(&manifests.map_or_else(|| home.join("k8s").join(name), Path::to_path_buf), root);
-            let mut documents = Document::read_all_with_remarks(&home.join("features").join(name), root)?.0;
+            let tree = tree_at(
+                &manifests.map_or_else(|| home.join("k8s").join(name), Path::to_path_buf),
+                root,
+            );
+            let mut documents =
+                Document::read_all_with_remarks(&home.join("features").join(name), root)?.0;
             Conditions::of(&tree, &home.join("k8s").join(name), root)?.select(&mut documents);
             let manifests = built_in.applied_part(&tree, root);
             return Ok(Self { name: name.into(), documents, tree, manifests });
         }
         let path = Path::new(name);
         if matches!(path.under(root).try_exists(), Ok(false)) && !name.contains('/') {
-            return Err(SystemError::Unknown { name: name.into(), known: built_ins.names().map(Into::into).collect() });
+            return Err(SystemError::Unknown {
+                name: name.into(),
+                known: built_ins.names().map(Into::into).collect(),
+            });
         }
         let documents = Document::read_all_with_remarks(&home.join("features/generic"), root)?.0;
         Ok(Self { name: name.into(), documents, tree: path.into(), manifests: path.into() })
@@ -72,7 +85,9 @@ impl BuiltIn {
 
 /// At the top of a repository, the template and the other overlays are not meant to be applied.
 fn tree_at(path: &Path, root: &Root) -> PathBuf {
-    let is_repository = ["template/k8s", "k8s/overlays/dev"].iter().any(|folder| path.join(folder).under(root).is_dir())
+    let is_repository = ["template/k8s", "k8s/overlays/dev"]
+        .iter()
+        .any(|folder| path.join(folder).under(root).is_dir())
         && path.join("k8s").under(root).is_dir()
         && kustomization_in(path, root).is_none();
     if is_repository { path.join("k8s") } else { path.to_owned() }

@@ -45,7 +45,10 @@ mod tests {
     #[case("not @long", false)]
     #[case("@other or (@long and not @slow)", true)]
     #[case("@MCP-P5 and @long", true)]
-    fn an_expression_takes_the_tags_that_it_describes(#[case] expression: &str, #[case] expected: bool) {
+    fn an_expression_takes_the_tags_that_it_describes(
+        #[case] expression: &str,
+        #[case] expected: bool,
+    ) {
         let tags: Tags = expression.parse().expect("an expression");
         assert_eq!(tags.take(&["long".into(), "MCP-P5".into()]), expected);
     }

@@ -34,7 +34,8 @@ const CHANGED: &str = "What changed for Redis";
 
 const RULES: &str = "What changed in the Rules";
 
-const TO_ACCEPT: &str = "If this is intended, add to the config file (redis-conformance.yaml) in the same change:";
+const TO_ACCEPT: &str =
+    "If this is intended, add to the config file (redis-conformance.yaml) in the same change:";
 
 /// GitHub refuses a comment of more than 65,536 characters.
 const LONGEST_COMMENT: usize = 60_000;
@@ -76,7 +77,9 @@ pub(super) fn is_green(changes: &Changes) -> bool {
         Some(Found::Standing(standing)) => standing != Standing::Holds,
         _ => false,
     };
-    !changes.is_partial && changes.edited_rules().is_empty() && !changes.changes.iter().any(needs_a_look)
+    !changes.is_partial
+        && changes.edited_rules().is_empty()
+        && !changes.changes.iter().any(needs_a_look)
 }
 
 fn paint(turn: Turn) -> Paint {
@@ -91,19 +94,31 @@ fn paint(turn: Turn) -> Paint {
 /// The indices of the findings that reports for people show. Those of scenarios are left out where they repeat a cause.
 fn shown_findings(compared: &Compared) -> Vec<usize> {
     let changes = &compared.changes;
-    let in_tables: BTreeSet<usize> = changes.changes.iter().flat_map(|change| change.findings.iter().copied()).collect();
-    let line = |finding: &Finding| finding.place.as_ref().map(|place| (place.file.clone(), place.line));
+    let in_tables: BTreeSet<usize> =
+        changes.changes.iter().flat_map(|change| change.findings.iter().copied()).collect();
+    let line =
+        |finding: &Finding| finding.place.as_ref().map(|place| (place.file.clone(), place.line));
 
     let mut shown: Vec<usize> = Vec::new();
     for index in changes.findings_to_show(compared.strict) {
         let Reported { finding, system, .. } = &changes.findings[index];
-        let mut guarantees = changes.changes.iter().filter(|change| change.system == *system && change.is_of_guarantee()).peekable();
-        let is_of_scenario = guarantees.peek().is_some() && !in_tables.contains(&index) && finding.accepted.is_none();
+        let mut guarantees = changes
+            .changes
+            .iter()
+            .filter(|change| change.system == *system && change.is_of_guarantee())
+            .peekable();
+        let is_of_scenario = guarantees.peek().is_some()
+            && !in_tables.contains(&index)
+            && finding.accepted.is_none();
         let mut earlier = shown.iter().map(|index| &changes.findings[*index].finding);
         let is_repeated = if guarantees.any(|change| change.subject == finding.id) {
             breaks_many(changes, system) && earlier.any(|other| other.severity == Severity::Error)
         } else {
-            earlier.any(|other| other.id == finding.id && other.subject == finding.subject && line(other) == line(finding))
+            earlier.any(|other| {
+                other.id == finding.id
+                    && other.subject == finding.subject
+                    && line(other) == line(finding)
+            })
         };
         if !(is_of_scenario && is_repeated) {
             shown.push(index);
@@ -120,19 +135,29 @@ pub(super) fn numbered_findings(compared: &Compared) -> Vec<Reported> {
 /// The line that counts the findings which the base has too; `None` if all are shown.
 fn old_findings(Compared { changes, strict, .. }: &Compared) -> Option<String> {
     let shown = changes.findings_to_show(*strict);
-    let old = changes.findings.iter().enumerate().filter(|(index, _)| shown.binary_search(index).is_err());
+    let old = changes
+        .findings
+        .iter()
+        .enumerate()
+        .filter(|(index, _)| shown.binary_search(index).is_err());
     let ids: Vec<&str> = old.map(|(_, reported)| reported.finding.id.as_str()).collect();
     let (count, ids) = (ids.len(), ids.into_iter().collect::<BTreeSet<_>>());
-    let named: Vec<&str> = ids.iter().copied().take(MOST_IDS).chain((ids.len() > MOST_IDS).then_some("…")).collect();
-    (count > 0)
-        .then(|| format!("As before the change: {} ({}). The JSON report has the details.", plural(count, "finding"), named.join(", ")))
+    let named: Vec<&str> =
+        ids.iter().copied().take(MOST_IDS).chain((ids.len() > MOST_IDS).then_some("…")).collect();
+    (count > 0).then(|| {
+        format!(
+            "As before the change: {} ({}). The JSON report has the details.",
+            plural(count, "finding"),
+            named.join(", ")
+        )
+    })
 }
 
 /// The entries of `accept` that let the change pass.
 fn accept_entries(compared: &Compared) -> Vec<String> {
     let scalar = |text: &str| {
-        let is_plain =
-            text.starts_with(char::is_alphabetic) && text.chars().all(|letter| letter.is_alphanumeric() || "-_./".contains(letter));
+        let is_plain = text.starts_with(char::is_alphabetic)
+            && text.chars().all(|letter| letter.is_alphanumeric() || "-_./".contains(letter));
         if is_plain { text.to_owned() } else { fenced(&json!(text).to_string()) }
     };
 
@@ -142,7 +167,11 @@ fn accept_entries(compared: &Compared) -> Vec<String> {
         let mut fields = vec![format!("finding: {}", scalar(id))];
         fields.extend(path.map(|path| format!("path: {}", scalar(path))));
         fields.push("reason: say why this is safe".into());
-        entries.push(if all.len() > MOST_BLOCKS { format!("{{{}}}", fields.join(", ")) } else { fields.join("\n    ") });
+        entries.push(if all.len() > MOST_BLOCKS {
+            format!("{{{}}}", fields.join(", "))
+        } else {
+            fields.join("\n    ")
+        });
     }
     entries
 }
@@ -179,8 +208,13 @@ pub(super) fn headlines(compared: &Compared) -> Vec<String> {
     let findings = &compared.changes.findings;
     let shown = shown_findings(compared);
     let numbers = shared::numbers(&findings_at(&compared.changes, &shown));
-    let number = |index: usize| shown.binary_search(&index).ok().and_then(|position| numbers.get(&position));
-    findings.iter().enumerate().map(|(index, reported)| shared::headline(reported, number(index))).collect()
+    let number =
+        |index: usize| shown.binary_search(&index).ok().and_then(|position| numbers.get(&position));
+    findings
+        .iter()
+        .enumerate()
+        .map(|(index, reported)| shared::headline(reported, number(index)))
+        .collect()
 }
 
 /// For the terminal: what differs, and the verdict as the last line.
@@ -209,7 +243,13 @@ fn text_with(compared: &Compared, detail: Detail, style: &Style) -> String {
     }
     for table in Table::all(changes, &shown, &numbers, detail) {
         let _ = writeln!(out, "\n{}", style.paint(Paint::Strong, harmless(&table.title())));
-        let width = table.rows.iter().map(|row| row.what.chars().count()).filter(|width| *width <= WIDEST).max().unwrap_or(0);
+        let width = table
+            .rows
+            .iter()
+            .map(|row| row.what.chars().count())
+            .filter(|width| *width <= WIDEST)
+            .max()
+            .unwrap_or(0);
         for row in table.rows {
             let why = match row.why.as_str() {
                 "" => String::new(),
@@ -219,7 +259,12 @@ fn text_with(compared: &Compared, detail: Detail, style: &Style) -> String {
             let words = harmless(&format!("{}{why}", row.words)).replace('\n', "\n    ");
             // What is long has a line of its own.
             let gap = if row.what.chars().count() > width { "\n    " } else { "  " };
-            let _ = writeln!(out, "  {:width$}{gap}{}", harmless(&row.what), style.paint(paint(row.turn), words));
+            let _ = writeln!(
+                out,
+                "  {:width$}{gap}{}",
+                harmless(&row.what),
+                style.paint(paint(row.turn), words)
+            );
         }
         for line in table.unchanged {
             let _ = writeln!(out, "  {}", style.paint(Paint::Quiet, harmless(&line)));
@@ -229,10 +274,15 @@ fn text_with(compared: &Compared, detail: Detail, style: &Style) -> String {
     if detail == Detail::Verbose {
         out.push_str(&left_out::text(changes, &shown, style));
     } else {
-        out.extend(old_findings(compared).map(|line| format!("\n{}\n", style.paint(Paint::Quiet, harmless(&line)))));
+        out.extend(
+            old_findings(compared)
+                .map(|line| format!("\n{}\n", style.paint(Paint::Quiet, harmless(&line)))),
+        );
     }
     out.extend(overview::coverage(changes).iter().map(|line| format!("\n{}\n", harmless(line))));
-    let has_finding = |reason: &String| changes.findings.iter().any(|reported| reason.ends_with(&reported.finding.text));
+    let has_finding = |reason: &String| {
+        changes.findings.iter().any(|reported| reason.ends_with(&reported.finding.text))
+    };
     for reason in changes.undecided.iter().filter(|reason| !has_finding(reason)) {
         let _ = writeln!(out, "\n{} {}", style.paint(Paint::Odd, "not tested:"), harmless(reason));
     }
@@ -245,8 +295,14 @@ fn text_with(compared: &Compared, detail: Detail, style: &Style) -> String {
     out.push_str(&accept_text(compared, detail));
     let ending = changes.exit(compared.strict);
     let paint = super::terminal::paint_of(ending.exit, is_green(changes));
-    let _ = writeln!(out, "\n{} compared with {}", harmless(&compared.head), harmless(&compared.base));
-    let _ = writeln!(out, "{}", Ending { reason: harmless(&ending.reason), ..ending }.line(|words| style.paint(paint, words)));
+    let _ =
+        writeln!(out, "\n{} compared with {}", harmless(&compared.head), harmless(&compared.base));
+    let _ = writeln!(
+        out,
+        "{}",
+        Ending { reason: harmless(&ending.reason), ..ending }
+            .line(|words| style.paint(paint, words))
+    );
     inert(&out)
 }
 
@@ -286,16 +342,31 @@ pub(super) fn markdown(compared: &Compared, _: &Style) -> String {
     }
     for Reported { finding, .. } in &changes.findings {
         if let Some(reason) = &finding.accepted {
-            let _ = writeln!(out, "\n**Accepted** for {}: {}, because: {}", plain(&finding.subject), plain(&finding.id), plain(reason));
+            let _ = writeln!(
+                out,
+                "\n**Accepted** for {}: {}, because: {}",
+                plain(&finding.subject),
+                plain(&finding.id),
+                plain(reason)
+            );
         }
     }
     let shown = shown_findings(compared);
     let findings = findings_at(changes, &shown);
     let numbers = shared::numbers(&findings);
-    out.push_str(&markdown_table(&Table::all(changes, &shown, &numbers, Detail::Usual), &findings, &numbers));
+    out.push_str(&markdown_table(
+        &Table::all(changes, &shown, &numbers, Detail::Usual),
+        &findings,
+        &numbers,
+    ));
     if !shown.is_empty() {
         out.push_str("\n<details><summary>Findings and fixes</summary>\n\n");
-        out.extend(shared::group(&findings).iter().zip(1..).map(|(fault, number)| markdown_finding(fault, number)));
+        out.extend(
+            shared::group(&findings)
+                .iter()
+                .zip(1..)
+                .map(|(fault, number)| markdown_finding(fault, number)),
+        );
         out.push_str("\n</details>\n");
     }
     out.extend(old_findings(compared).map(|line| format!("\n{}\n", plain(&line))));
@@ -306,7 +377,11 @@ pub(super) fn markdown(compared: &Compared, _: &Style) -> String {
     }
     let same = all_same.count() - untested;
     if same > 0 {
-        let _ = writeln!(out, "\nAs good as before: {same} {}.", if same == 1 { "other result" } else { "other results" });
+        let _ = writeln!(
+            out,
+            "\nAs good as before: {same} {}.",
+            if same == 1 { "other result" } else { "other results" }
+        );
     }
     out.extend(overview::coverage(changes).iter().map(|line| format!("\n{}\n", plain(line))));
     for reason in &changes.undecided {
@@ -351,16 +426,31 @@ fn markdown_table(tables: &[Table], findings: &[Reported], numbers: &Numbers) ->
             let _ = writeln!(out, "| {name} | {} | {words} | {} |", plain(&row.what), plain(&why));
         }
     }
-    if out.is_empty() { out } else { format!("\n| Redis or document | | before → after | why |\n|---|---|---|---|\n{out}") }
+    if out.is_empty() {
+        out
+    } else {
+        format!("\n| Redis or document | | before → after | why |\n|---|---|---|---|\n{out}")
+    }
 }
 
 /// A finding has its title and location in its first row, and only its number once it is `named`.
-fn reason_with_titles(row: &Row, findings: &[Reported], numbers: &Numbers, named: &mut BTreeSet<usize>) -> String {
-    let by_number: BTreeMap<usize, &Reported> = row.findings.iter().map(|position| (numbers[position], &findings[*position])).collect();
+fn reason_with_titles(
+    row: &Row,
+    findings: &[Reported],
+    numbers: &Numbers,
+    named: &mut BTreeSet<usize>,
+) -> String {
+    let by_number: BTreeMap<usize, &Reported> =
+        row.findings.iter().map(|position| (numbers[position], &findings[*position])).collect();
     let mut parts = Vec::new();
     for (number, reported) in by_number {
         if named.insert(number) {
-            let place = reported.finding.place.as_ref().map(|place| format!(" ({place})")).unwrap_or_default();
+            let place = reported
+                .finding
+                .place
+                .as_ref()
+                .map(|place| format!(" ({place})"))
+                .unwrap_or_default();
             parts.push(shared::headline(reported, Some(&number)) + &place);
         } else {
             parts.push(diagnostic::references([number]));
@@ -372,7 +462,11 @@ fn reason_with_titles(row: &Row, findings: &[Reported], numbers: &Numbers, named
 fn markdown_finding(fault: &Shared<'_>, number: usize) -> String {
     let mut finding = fault.first.finding.clone();
     let values = finding.fix.as_mut().and_then(|fix| fix.values.take());
-    let mut out = format!("* **{}**<br>{}", plain(&shared::headline(fault.first, Some(&number))), plain(&finding.to_string()));
+    let mut out = format!(
+        "* **{}**<br>{}",
+        plain(&shared::headline(fault.first, Some(&number))),
+        plain(&finding.to_string())
+    );
 
     let others = fault.other_locations();
     if !others.is_empty() {
@@ -390,7 +484,11 @@ fn markdown_finding(fault: &Shared<'_>, number: usize) -> String {
 pub(super) fn json(compared: &Compared, _: &Style) -> String {
     let changes = &compared.changes;
     let Changes { changed, remarks, .. } = changes;
-    let shared_runs: Vec<_> = changes.shared.iter().map(|(system, others)| json!({ "system": system, "shared_by": others })).collect();
+    let shared_runs: Vec<_> = changes
+        .shared
+        .iter()
+        .map(|(system, others)| json!({ "system": system, "shared_by": others }))
+        .collect();
     let report = json!({
         "schema": SCHEMA,
         "tool": tool(crate::base::build::VERSION),
@@ -416,15 +514,20 @@ fn plain(text: &str) -> String {
     for letter in harmless(text).chars() {
         match letter {
             '\n' | '\t' => safe.push(' '),
-            '|' | '*' | '_' | '`' | '<' | '>' | '\\' | '[' | ']' | '~' | '&' | '!' => safe.extend(['\\', letter]),
+            '|' | '*' | '_' | '`' | '<' | '>' | '\\' | '[' | ']' | '~' | '&' | '!' => {
+                safe.extend(['\\', letter])
+            }
             // A word joiner: nothing is seen of it.
             '@' | '#' => safe.extend([letter, '\u{2060}']),
             letter => safe.push(letter),
         }
     }
-    let is_link = |at: usize| safe.get(at.saturating_sub(3)..at).is_some_and(|before| before.eq_ignore_ascii_case("www"));
-    let broken =
-        safe.char_indices().flat_map(|(at, letter)| (letter == '.' && is_link(at)).then_some('\u{2060}').into_iter().chain([letter]));
+    let is_link = |at: usize| {
+        safe.get(at.saturating_sub(3)..at).is_some_and(|before| before.eq_ignore_ascii_case("www"))
+    };
+    let broken = safe.char_indices().flat_map(|(at, letter)| {
+        (letter == '.' && is_link(at)).then_some('\u{2060}').into_iter().chain([letter])
+    });
     broken.collect::<String>().replace("://", ":\u{2060}//")
 }
 
@@ -504,16 +607,31 @@ violated (exit 1): worse than before: StatefulSet shop/redis
     #[test]
     fn what_was_bad_before_is_counted_unless_it_fails() {
         let verdict = |more: Option<&str>| {
-            let lost = Survival::sample(Event::PodDeleted, Fate::Loses, None).with("no-volume", Severity::Warning, "It has no volume.");
-            Verdict::of_events([more.into_iter().fold(lost, |survival, id| survival.with(id, Severity::Warning, "It has no limit."))])
+            let lost = Survival::sample(Event::PodDeleted, Fate::Loses, None).with(
+                "no-volume",
+                Severity::Warning,
+                "It has no volume.",
+            );
+            Verdict::of_events([more.into_iter().fold(lost, |survival, id| {
+                survival.with(id, Severity::Warning, "It has no limit.")
+            })])
         };
         let mut compared = Compared::default();
         compared.changes.add("k8s", &verdict(None), &verdict(Some("no-limit")));
         for report in [text, markdown].map(|format| format(&compared, &Style::PLAIN)) {
-            assert!(report.contains("As before the change: 1 finding (no-volume).") && report.contains("It has no limit."), "{report}");
+            assert!(
+                report.contains("As before the change: 1 finding (no-volume).")
+                    && report.contains("It has no limit."),
+                "{report}"
+            );
         }
         let report = text(&compared, &Style::PLAIN);
-        assert!(!report.contains("It has no volume.") && report.contains("[1] warning[no-limit]") && !report.contains("[2]"), "{report}");
+        assert!(
+            !report.contains("It has no volume.")
+                && report.contains("[1] warning[no-limit]")
+                && !report.contains("[2]"),
+            "{report}"
+        );
         assert!(json(&compared, &Style::PLAIN).contains("It has no volume."));
         compared.strict = true;
         assert!(text(&compared, &Style::PLAIN).contains("It has no volume."));
@@ -522,15 +640,21 @@ violated (exit 1): worse than before: StatefulSet shop/redis
     #[test]
     fn the_whole_report_has_the_reason_of_each_broken_guarantee() {
         let verdict = |outcome: fn(usize) -> Outcome| {
-            let scenarios = (1..=5).map(|number| ScenarioResult::sample(&format!("A-{number}"), outcome(number)));
+            let scenarios = (1..=5)
+                .map(|number| ScenarioResult::sample(&format!("A-{number}"), outcome(number)));
             Verdict { scenarios: scenarios.collect(), ..Verdict::default() }
         };
-        let after = verdict(|number| Outcome::Failed { step: format!("Then x{number}"), message: format!("cup {number} is empty") });
+        let after = verdict(|number| Outcome::Failed {
+            step: format!("Then x{number}"),
+            message: format!("cup {number} is empty"),
+        });
         let mut compared = Compared::default();
         compared.changes.add("shop", &verdict(|_| Outcome::Passed), &after);
 
         let whole = whole_text(&compared);
-        assert!(text(&compared, &Style::PLAIN).contains("report.txt in the evidence folder says why"));
+        assert!(
+            text(&compared, &Style::PLAIN).contains("report.txt in the evidence folder says why")
+        );
         assert!(whole.contains("cup 5 is empty") && !whole.contains("report.txt"), "{whole}");
     }
 
@@ -538,25 +662,51 @@ violated (exit 1): worse than before: StatefulSet shop/redis
     fn systems_that_list_tests_see_a_failure_for_each_event_that_got_worse() {
         let text = crate::report::junit::change(&compared(), &Style::PLAIN);
         assert!(text.contains(r#"tests="3" skipped="0" errors="0" failures="2""#), "{text}");
-        assert!(text.contains(r#"<testcase classname="k8s" name="StatefulSet shop/redis: pod deleted">"#), "{text}");
-        assert!(text.contains(r#"<failure type="worse" message="keeps all writes → LOSES writes">"#), "{text}");
+        assert!(
+            text.contains(
+                r#"<testcase classname="k8s" name="StatefulSet shop/redis: pod deleted">"#
+            ),
+            "{text}"
+        );
+        assert!(
+            text.contains(r#"<failure type="worse" message="keeps all writes → LOSES writes">"#),
+            "{text}"
+        );
     }
 
     #[test]
     fn junit_counts_errors() {
         let mut compared = compared();
-        assert_eq!(crate::report::junit::change(&compared, &Style::PLAIN).matches(r#" errors="0""#).count(), 2);
-        compared.changes.error = Some(crate::verdicts::Ending { exit: Exit::Unusable, reason: "no such commit".into() });
+        assert_eq!(
+            crate::report::junit::change(&compared, &Style::PLAIN)
+                .matches(r#" errors="0""#)
+                .count(),
+            2
+        );
+        compared.changes.error =
+            Some(crate::verdicts::Ending { exit: Exit::Unusable, reason: "no such commit".into() });
         let text = crate::report::junit::change(&compared, &Style::PLAIN);
-        assert!(text.contains(r#" errors="1""#) && text.contains(r#"<error message="no such commit"/>"#), "{text}");
+        assert!(
+            text.contains(r#" errors="1""#)
+                && text.contains(r#"<error message="no such commit"/>"#),
+            "{text}"
+        );
     }
 
     #[test]
     fn a_comment_fits_the_limit_of_github() {
         let mut compared = compared();
-        compared.changes.undecided = (0..300).map(|chart| format!("chart-{chart} cannot be read: {}", "é".repeat(300))).collect();
+        compared.changes.undecided = (0..300)
+            .map(|chart| format!("chart-{chart} cannot be read: {}", "é".repeat(300)))
+            .collect();
         let text = markdown(&compared, &Style::PLAIN);
-        assert!(text.len() < 65_536 && text.contains("cut short") && text.ends_with("gate --base main\n```\n"), "{}", text.len());
+        assert!(
+            text.len() < 65_536
+                && text.contains("cut short")
+                && text.ends_with("gate --base main\n```\n"),
+            "{}",
+            text.len()
+        );
     }
 
     #[test]
@@ -564,7 +714,10 @@ violated (exit 1): worse than before: StatefulSet shop/redis
         let mut compared = compared();
         compared.changes.remarks = vec!["::warning::www.example.org ##[error]x".into()];
         let (log, comment) = (text(&compared, &Style::PLAIN), markdown(&compared, &Style::PLAIN));
-        assert!(!log.contains("##[") && !log.lines().any(|line| line.trim_start().starts_with("::")), "{log}");
+        assert!(
+            !log.contains("##[") && !log.lines().any(|line| line.trim_start().starts_with("::")),
+            "{log}"
+        );
         assert!(!comment.contains("www."), "{comment}");
     }
 
@@ -576,6 +729,9 @@ violated (exit 1): worse than before: StatefulSet shop/redis
             "{text}"
         );
         assert!(text.contains("| StatefulSet shop/redis in k8s | pod deleted | **keeps all writes → LOSES writes** |"), "{text}");
-        assert!(text.contains("* \\<b\\>@\u{2060}all\\</b\\> \\| \\[x\\](http:\u{2060}//a)\n"), "{text}");
+        assert!(
+            text.contains("* \\<b\\>@\u{2060}all\\</b\\> \\| \\[x\\](http:\u{2060}//a)\n"),
+            "{text}"
+        );
     }
 }

@@ -14,10 +14,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// Names the first guarantee that the change breaks, or else its harm. What was as bad before is left to the table.
 pub(super) fn heading(changes: &Changes, ending: &Ending) -> String {
-    let (guarantees, events): (Vec<&Change>, Vec<&Change>) = changes.turned(&[Turn::Worse]).partition(|change| change.is_of_guarantee());
+    let (guarantees, events): (Vec<&Change>, Vec<&Change>) =
+        changes.turned(&[Turn::Worse]).partition(|change| change.is_of_guarantee());
     let tried = guarantees.iter().find(|change| !changes.is_blocked(change));
     let worse = if let Some(first) = tried.or(guarantees.first()) {
-        what(changes, first) + &more(guarantees.len() - 1, &plural(guarantees.len() - 1, "more guarantee"))
+        what(changes, first)
+            + &more(guarantees.len() - 1, &plural(guarantees.len() - 1, "more guarantee"))
     } else if let Some(first) = events.iter().min_by_key(|change| !change.fate_got_worse()) {
         let others = events.iter().map(|change| &change.subject).collect::<BTreeSet<_>>().len() - 1;
         harm(changes, first) + &more(others, &format!("{others} more Redis"))
@@ -27,7 +29,11 @@ pub(super) fn heading(changes: &Changes, ending: &Ending) -> String {
         return ending.reason.lines().next().unwrap_or_default().to_owned();
     };
 
-    if changes.error.is_some() { format!("unfinished, and worse so far: {worse}") } else { format!("worse than before: {worse}") }
+    if changes.error.is_some() {
+        format!("unfinished, and worse so far: {worse}")
+    } else {
+        format!("worse than before: {worse}")
+    }
 }
 
 fn more(count: usize, words: &str) -> String {
@@ -36,7 +42,9 @@ fn more(count: usize, words: &str) -> String {
 
 fn has_only_old_faults(changes: &Changes) -> bool {
     let has = |turns: &[Turn]| changes.turned(turns).next().is_some();
-    has(&[Turn::AsBad]) && !has(&[Turn::NewAndBad, Turn::Accepted]) && changes.edited_rules().is_empty()
+    has(&[Turn::AsBad])
+        && !has(&[Turn::NewAndBad, Turn::Accepted])
+        && changes.edited_rules().is_empty()
 }
 
 fn harm(changes: &Changes, change: &Change) -> String {
@@ -46,7 +54,11 @@ fn harm(changes: &Changes, change: &Change) -> String {
         return format!("{redis} loses writes ({event})");
     }
 
-    let new = change.findings.iter().filter(|index| !changes.is_old(**index)).map(|index| &changes.findings[*index].finding);
+    let new = change
+        .findings
+        .iter()
+        .filter(|index| !changes.is_old(**index))
+        .map(|index| &changes.findings[*index].finding);
     match new.min_by_key(|finding| finding.severity != Severity::Error) {
         Some(finding) => format!("{redis}: {}", finding.title()),
         None => format!("{redis}: {} ({event})", turned(changes, change)),
@@ -57,19 +69,30 @@ fn harm(changes: &Changes, change: &Change) -> String {
 pub(super) fn coverage(changes: &Changes) -> Vec<String> {
     let mut lines = Vec::new();
     for (leader, followers) in &changes.shared {
-        lines.push(format!("The same Redis as in {leader}, so they share its run: {}.", folder_list(followers)));
+        lines.push(format!(
+            "The same Redis as in {leader}, so they share its run: {}.",
+            folder_list(followers)
+        ));
     }
 
     let mut left = Vec::new();
     let mut by_events = BTreeMap::<_, Vec<&String>>::new();
     for not_run in &changes.not_run {
         if not_run.events.is_empty() {
-            left.push(format!("some or all scenarios of {} in {}", not_run.guarantees.join(", "), not_run.system));
+            left.push(format!(
+                "some or all scenarios of {} in {}",
+                not_run.guarantees.join(", "),
+                not_run.system
+            ));
         } else {
             by_events.entry(not_run.events.join(", ")).or_default().push(&not_run.system);
         }
     }
-    left.extend(by_events.into_iter().map(|(events, systems)| format!("the events ({events}) in {}", folder_list(systems))));
+    left.extend(
+        by_events
+            .into_iter()
+            .map(|(events, systems)| format!("the events ({events}) in {}", folder_list(systems))),
+    );
     if !left.is_empty() {
         let why = if changes.error.is_some() { "the gate ended early" } else { "of --fail-fast" };
         lines.push(format!("Not run, because {why}: {}.", left.join("; ")));

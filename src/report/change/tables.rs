@@ -48,13 +48,25 @@ pub(super) struct Row {
 
 impl Table {
     /// `shown` has the indices of the findings that the report shows, and `numbers` their numbers.
-    pub(super) fn all(changes: &Changes, shown: &[usize], numbers: &Numbers, detail: Detail) -> Vec<Self> {
+    pub(super) fn all(
+        changes: &Changes,
+        shown: &[usize],
+        numbers: &Numbers,
+        detail: Detail,
+    ) -> Vec<Self> {
         let mut tables: Vec<Self> = Vec::new();
         for (owner, own) in by_owner(changes) {
-            let (same, differing): (Vec<&Change>, Vec<&Change>) = own.into_iter().partition(|change| is_unchanged(changes, change));
+            let (same, differing): (Vec<&Change>, Vec<&Change>) =
+                own.into_iter().partition(|change| is_unchanged(changes, change));
             let mut rows = Vec::new();
             for change in &differing {
-                add_row(&mut rows, Row::of(changes, change, shown, numbers), changes, change, detail);
+                add_row(
+                    &mut rows,
+                    Row::of(changes, change, shown, numbers),
+                    changes,
+                    change,
+                    detail,
+                );
             }
             let is_one_result = owner.redis.is_some() && same.is_empty() && differing.len() > 1;
             if is_one_result && let [row] = rows.as_mut_slice() {
@@ -72,7 +84,8 @@ impl Table {
     }
 
     fn reads_like(&self, other: &Self) -> bool {
-        self.unchanged == other.unchanged && self.rows.iter().map(Row::cells).eq(other.rows.iter().map(Row::cells))
+        self.unchanged == other.unchanged
+            && self.rows.iter().map(Row::cells).eq(other.rows.iter().map(Row::cells))
     }
 
     /// `Deployment shop/redis in k8s/{dev, prod}`.
@@ -96,7 +109,10 @@ pub(super) fn folder_list<'n>(names: impl IntoIterator<Item = &'n String>) -> St
     for siblings in paths.chunk_by(|one, next| one.parent() == next.parent()) {
         match siblings[0].parent() {
             Some(folder) if siblings.len() > 2 && folder.file_name().is_some() => {
-                let names: Vec<_> = siblings.iter().map(|path| path.file_name().unwrap_or_default().to_string_lossy()).collect();
+                let names: Vec<_> = siblings
+                    .iter()
+                    .map(|path| path.file_name().unwrap_or_default().to_string_lossy())
+                    .collect();
                 parts.push(format!("{}/{{{}}}", folder.display(), names.join(", ")));
             }
             _ => parts.extend(siblings.iter().map(|path| path.display().to_string())),
@@ -107,7 +123,8 @@ pub(super) fn folder_list<'n>(names: impl IntoIterator<Item = &'n String>) -> St
 
 impl Row {
     fn of(all: &Changes, change: &Change, shown: &[usize], numbers: &Numbers) -> Self {
-        let mut findings: Vec<usize> = change.findings.iter().filter_map(|index| shown.binary_search(index).ok()).collect();
+        let mut findings: Vec<usize> =
+            change.findings.iter().filter_map(|index| shown.binary_search(index).ok()).collect();
         if change.turn == Turn::Unknown && !change.is_loss() {
             findings.clear();
         }
@@ -117,7 +134,13 @@ impl Row {
             Turn::AsBad if !change.findings.is_empty() => String::new(),
             _ => all.worded(&change.system, &change.why.join("; ")),
         };
-        Self { what: what(all, change), words: turned(all, change), why, turn: change.turn, findings }
+        Self {
+            what: what(all, change),
+            words: turned(all, change),
+            why,
+            turn: change.turn,
+            findings,
+        }
     }
 
     fn cells(&self) -> [&String; 3] {
@@ -127,20 +150,29 @@ impl Row {
 
 /// Whether the change breaks too many guarantees of a system to explain each.
 pub(super) fn breaks_many(changes: &Changes, system: &str) -> bool {
-    changes.turned(&[Turn::Worse]).filter(|change| change.system == system && change.is_of_guarantee()).count() > MOST_REASONS
+    changes
+        .turned(&[Turn::Worse])
+        .filter(|change| change.system == system && change.is_of_guarantee())
+        .count()
+        > MOST_REASONS
 }
 
 fn add_row(rows: &mut Vec<Row>, mut row: Row, changes: &Changes, change: &Change, detail: Detail) {
-    let position = |row: &Row| rows.iter().position(|known| known.words == row.words && known.why == row.why);
-    let is_further_reason = position(&row).is_none() && rows.iter().any(|known| known.words == row.words);
-    let is_one_of_many = change.is_of_guarantee() && is_further_reason && breaks_many(changes, &change.system);
+    let position =
+        |row: &Row| rows.iter().position(|known| known.words == row.words && known.why == row.why);
+    let is_further_reason =
+        position(&row).is_none() && rows.iter().any(|known| known.words == row.words);
+    let is_one_of_many =
+        change.is_of_guarantee() && is_further_reason && breaks_many(changes, &change.system);
     if is_one_of_many && detail != Detail::Verbose {
         let why = format!("{WHOLE_REPORT} in the evidence folder says why");
         row = Row { what: change.subject.clone(), why, findings: Vec::new(), ..row };
     }
 
     match position(&row) {
-        Some(index) if change.is_of_guarantee() => rows[index].what += &format!("; {}", change.subject),
+        Some(index) if change.is_of_guarantee() => {
+            rows[index].what += &format!("; {}", change.subject)
+        }
         Some(index) => rows[index].what += &format!(", {}", row.what),
         None => rows.push(row),
     }
@@ -165,32 +197,54 @@ fn by_owner(changes: &Changes) -> Vec<(Owner, Vec<&Change>)> {
 
 /// An event, or the id and the sentence of a guarantee.
 pub(super) fn what(all: &Changes, change: &Change) -> String {
-    if change.is_of_guarantee() { format!("{} {}", change.subject, change.what) } else { all.worded(&change.system, &change.what) }
+    if change.is_of_guarantee() {
+        format!("{} {}", change.subject, change.what)
+    } else {
+        all.worded(&change.system, &change.what)
+    }
 }
 
 /// `keeps all writes → LOSES writes`, or what it is beside its base.
 pub(in crate::report) fn turned(all: &Changes, change: &Change) -> String {
-    let is_failover = Event::from_words(&change.what).is_some_and(|event| event.traits().master.is_some());
+    let is_failover =
+        Event::from_words(&change.what).is_some_and(|event| event.traits().master.is_some());
     let label = |found: Option<Found>| match found {
-        Some(Found::Fate(Fate::Waits)) if is_failover => "waits for its master, then keeps all writes".into(),
+        Some(Found::Fate(Fate::Waits)) if is_failover => {
+            "waits for its master, then keeps all writes".into()
+        }
         Some(found) => found.to_string(),
         None => String::new(),
     };
-    let (before, after) = (label(change.before), if all.is_blocked(change) { "BLOCKED".into() } else { label(change.after) });
+    let (before, after) = (
+        label(change.before),
+        if all.is_blocked(change) { "BLOCKED".into() } else { label(change.after) },
+    );
     match change.turn {
         Turn::Unknown if change.is_loss() => "UNDECIDED".into(),
         Turn::Accepted if change.is_loss() => "ACCEPTED".into(),
         Turn::Gone if change.is_of_guarantee() => "NO LONGER TESTED".into(),
-        Turn::Accepted if change.is_of_guarantee() && change.after.is_none() => "ACCEPTED; no longer tested".into(),
-        Turn::Worse if change.is_of_guarantee() && change.before.is_none() => format!("{after} (new)"),
-        Turn::Worse if change.is_of_guarantee() && !change.fate_got_worse() => format!("{after} in a new way"),
+        Turn::Accepted if change.is_of_guarantee() && change.after.is_none() => {
+            "ACCEPTED; no longer tested".into()
+        }
+        Turn::Worse if change.is_of_guarantee() && change.before.is_none() => {
+            format!("{after} (new)")
+        }
+        Turn::Worse if change.is_of_guarantee() && !change.fate_got_worse() => {
+            format!("{after} in a new way")
+        }
         Turn::Worse if change.after.is_none() => "no replica can take over any more".into(),
         Turn::Worse if change.after == Some(Found::Fate(Fate::NotTried)) => "NEW ERROR".into(),
         Turn::Accepted if change.after.is_none() => "ACCEPTED; no longer in the manifests".into(),
         Turn::AsBad if change.fate_got_worse() => format!("{after}, depending on timing"),
         Turn::Accepted => format!("ACCEPTED; {after}"),
-        Turn::Unknown if change.after == Some(Found::Fate(Fate::NeverStarts)) => "not tested: NEVER STARTS".into(),
-        Turn::Unknown if before == after && change.after != Some(Found::Fate(Fate::NotTried)) && !change.findings.is_empty() => {
+        Turn::Unknown if change.after == Some(Found::Fate(Fate::NeverStarts)) => {
+            "not tested: NEVER STARTS".into()
+        }
+        Turn::Unknown
+            if before == after
+                && change.after != Some(Found::Fate(Fate::NotTried))
+                && !change.findings.is_empty() =>
+        {
             "not tested".into()
         }
         Turn::Worse if !change.fate_got_worse() => format!("{after}, with a NEW ERROR"),
@@ -209,13 +263,17 @@ pub(in crate::report) fn turned(all: &Changes, change: &Change) -> String {
 
 /// The lines for the results that did not change. Long lists are counted.
 fn unchanged(changes: &Changes, same: &[&Change]) -> Vec<String> {
-    let (untested, good): (Vec<&Change>, Vec<&Change>) = same.iter().copied().partition(|change| is_untested(change));
+    let (untested, good): (Vec<&Change>, Vec<&Change>) =
+        same.iter().copied().partition(|change| is_untested(change));
     let mut lines = Vec::new();
     for (label, all) in [("as good as before", good), ("not tested, as before", untested)] {
         let Some(first) = all.first() else { continue };
         let noun = if first.is_of_guarantee() { "guarantee" } else { "event" };
         let names: Vec<String> = all.iter().map(|change| what(changes, change)).collect();
-        lines.push(format!("{label}: {}", if names.len() > MOST_NAMES { plural(names.len(), noun) } else { names.join(", ") }));
+        lines.push(format!(
+            "{label}: {}",
+            if names.len() > MOST_NAMES { plural(names.len(), noun) } else { names.join(", ") }
+        ));
     }
     lines
 }
@@ -226,5 +284,8 @@ pub(super) fn is_unchanged(changes: &Changes, change: &Change) -> bool {
 }
 
 pub(super) fn is_untested(change: &Change) -> bool {
-    matches!(change.after, Some(Found::Standing(Standing::NotProven | Standing::Undecided | Standing::Broken)))
+    matches!(
+        change.after,
+        Some(Found::Standing(Standing::NotProven | Standing::Undecided | Standing::Broken))
+    )
 }

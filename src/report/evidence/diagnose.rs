@@ -36,7 +36,11 @@ pub async fn diagnose(target: &dyn Target, evidence: &Evidence) {
     evidence.objects("pod.json", pods);
 }
 
-async fn fetch<T>(evidence: &Evidence, what: &str, request: impl Future<Output = Result<T, TargetError>>) -> Option<T> {
+async fn fetch<T>(
+    evidence: &Evidence,
+    what: &str,
+    request: impl Future<Output = Result<T, TargetError>>,
+) -> Option<T> {
     let problem = match tokio::time::timeout(TIMEOUT, request).await {
         Ok(Ok(seen)) => return Some(seen),
         Ok(Err(error)) => format!("{:#}", anyhow::Error::from(error)),
@@ -50,8 +54,14 @@ async fn fetch<T>(evidence: &Evidence, what: &str, request: impl Future<Output =
 fn containers(pod: &Value) -> Vec<ContainerRef> {
     let text = |field: &str| pod["metadata"][field].as_str().unwrap_or_default().to_owned();
     ContainerStatus::all(pod)
-        .filter(|status| !matches!(status.state, ContainerState::Waiting { .. }) || status.restarts > 0)
-        .map(|status| ContainerRef { namespace: text("namespace"), pod: text("name"), container: status.name.into() })
+        .filter(|status| {
+            !matches!(status.state, ContainerState::Waiting { .. }) || status.restarts > 0
+        })
+        .map(|status| ContainerRef {
+            namespace: text("namespace"),
+            pod: text("name"),
+            container: status.name.into(),
+        })
         .collect()
 }
 
@@ -68,8 +78,15 @@ mod tests {
                 {"name": "exporter", "state": {"waiting": {"reason": "ErrImagePull"}}, "restartCount": 0},
             ],
         }});
-        let names: Vec<String> = containers(&pod).into_iter().map(|container| container.container).collect();
+        let names: Vec<String> =
+            containers(&pod).into_iter().map(|container| container.container).collect();
         assert_eq!(names, ["init", "redis"]);
-        assert_eq!((ContainerStatus::of(&pod, "redis").restarts, ContainerStatus::of(&pod, "init").restarts), (2, 0));
+        assert_eq!(
+            (
+                ContainerStatus::of(&pod, "redis").restarts,
+                ContainerStatus::of(&pod, "init").restarts
+            ),
+            (2, 0)
+        );
     }
 }

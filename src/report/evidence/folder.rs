@@ -107,7 +107,10 @@ impl Evidence {
         self.secrets_of(&serde_json::json!({ name: value }));
         if mentions(name, ANY) {
             // `Bearer` is not a part of it.
-            value.split(';').filter_map(|part| part.split_whitespace().next_back()).for_each(|credential| self.secret(credential));
+            value
+                .split(';')
+                .filter_map(|part| part.split_whitespace().next_back())
+                .for_each(|credential| self.secret(credential));
         }
     }
 
@@ -116,7 +119,8 @@ impl Evidence {
     /// # Errors
     /// [`EvidenceError::Lost`] when anything could not be written.
     pub(crate) async fn close(&self, result: &ScenarioResult) -> Result<PathBuf, EvidenceError> {
-        let lost = |cause: std::io::Error| EvidenceError::Lost { path: self.folder.to_path_buf(), cause };
+        let lost =
+            |cause: std::io::Error| EvidenceError::Lost { path: self.folder.to_path_buf(), cause };
         let result = serde_json::to_value(result).map_err(|error| lost(error.into()))?;
         let (done, answer) = oneshot::channel();
         self.send(Message::Finish { result, done });
@@ -139,7 +143,8 @@ mod tests {
     use std::fs;
 
     fn begin(folder: &Path) -> Evidence {
-        Evidence::create(&folder.join("A-1-x-1"), Clock::start(), Redactor::default()).expect("begins")
+        Evidence::create(&folder.join("A-1-x-1"), Clock::start(), Redactor::default())
+            .expect("begins")
     }
 
     #[tokio::test]
@@ -150,15 +155,30 @@ mod tests {
         evidence.timeline("fault", json!({"pod": "redis-0", "password": "hunter22"}));
         evidence.file("logs/redis.log", "AUTH hunter22\n");
         evidence.file("logs/redis.log", "second");
-        let mut result = ScenarioResult::sample("A-1", Outcome::Failed { step: "Then x".into(), message: "hunter22 refused".into() });
+        let mut result = ScenarioResult::sample(
+            "A-1",
+            Outcome::Failed { step: "Then x".into(), message: "hunter22 refused".into() },
+        );
         let folder = evidence.close(&result).await.expect("written");
-        assert_eq!(fs::read_to_string(folder.join("logs/redis.log")).expect("read"), "AUTH [redacted]\n");
+        assert_eq!(
+            fs::read_to_string(folder.join("logs/redis.log")).expect("read"),
+            "AUTH [redacted]\n"
+        );
         assert_eq!(fs::read_to_string(folder.join("logs/redis-2.log")).expect("read"), "second");
-        let line: Value = serde_json::from_str(&fs::read_to_string(folder.join("timeline.jsonl")).expect("read")).expect("JSON");
+        let line: Value =
+            serde_json::from_str(&fs::read_to_string(folder.join("timeline.jsonl")).expect("read"))
+                .expect("JSON");
         assert_eq!(line["detail"]["password"], "[redacted]");
         assert!(line["ms"].is_number() && line["at"].is_string());
-        let index: Value = serde_json::from_slice(&fs::read(folder.join("manifest.json")).expect("read")).expect("JSON");
-        let names: Vec<&str> = index["files"].as_array().expect("files").iter().filter_map(|file| file["name"].as_str()).collect();
+        let index: Value =
+            serde_json::from_slice(&fs::read(folder.join("manifest.json")).expect("read"))
+                .expect("JSON");
+        let names: Vec<&str> = index["files"]
+            .as_array()
+            .expect("files")
+            .iter()
+            .filter_map(|file| file["name"].as_str())
+            .collect();
         assert_eq!(names, ["timeline.jsonl", "logs/redis.log", "logs/redis-2.log", "result.json"]);
         for file in index["files"].as_array().expect("files") {
             use sha2::{Digest as _, Sha256};
@@ -167,7 +187,10 @@ mod tests {
             assert!(!String::from_utf8_lossy(&bytes).contains("hunter22"), "{file}");
         }
         super::super::store::redact(&evidence.redactor, &mut result);
-        assert_eq!(result.outcome, Outcome::Failed { step: "Then x".into(), message: "[redacted] refused".into() });
+        assert_eq!(
+            result.outcome,
+            Outcome::Failed { step: "Then x".into(), message: "[redacted] refused".into() }
+        );
     }
 
     #[tokio::test]
@@ -175,10 +198,13 @@ mod tests {
         let root = tempfile::tempdir().expect("a temporary folder");
         let evidence = begin(root.path());
         evidence.file("big", vec![b'x'; MOST + 5]);
-        let folder = evidence.close(&ScenarioResult::sample("A-1", Outcome::Passed)).await.expect("written");
+        let folder =
+            evidence.close(&ScenarioResult::sample("A-1", Outcome::Passed)).await.expect("written");
         let text = fs::read_to_string(folder.join("big")).expect("read");
         assert!(text.contains("[... 5 bytes cut here ...]"), "the cut is told");
-        let index: Value = serde_json::from_slice(&fs::read(folder.join("manifest.json")).expect("read")).expect("JSON");
+        let index: Value =
+            serde_json::from_slice(&fs::read(folder.join("manifest.json")).expect("read"))
+                .expect("JSON");
         assert_eq!(index["files"][1]["cut_from_bytes"], MOST + 5);
     }
 
@@ -187,7 +213,8 @@ mod tests {
         let root = tempfile::tempdir().expect("a temporary folder");
         let evidence = begin(root.path());
         evidence.file("../../escaped", "x");
-        let folder = evidence.close(&ScenarioResult::sample("A-1", Outcome::Passed)).await.expect("written");
+        let folder =
+            evidence.close(&ScenarioResult::sample("A-1", Outcome::Passed)).await.expect("written");
         assert!(folder.join("escaped").exists());
     }
 
@@ -197,7 +224,10 @@ mod tests {
         let evidence = begin(root.path());
         fs::write(evidence.folder().join("logs"), "a file in the way").expect("written");
         evidence.file("logs/redis.log", "x");
-        let error = evidence.close(&ScenarioResult::sample("A-1", Outcome::Passed)).await.expect_err("lost");
+        let error = evidence
+            .close(&ScenarioResult::sample("A-1", Outcome::Passed))
+            .await
+            .expect_err("lost");
         assert!(error.to_string().contains("logs/redis.log"), "{error}");
     }
 }

@@ -25,7 +25,10 @@ mod tests {
     #[rstest]
     #[case("MCP-P5", "MCP-P5")]
     #[case("../the Redis pod is <killed> — während", "the-Redis-pod-is-killed-w-hrend")]
-    #[case("the pod of a very long name, with more words to follow", "the-pod-of-a-very-long-name-with")]
+    #[case(
+        "the pod of a very long name, with more words to follow",
+        "the-pod-of-a-very-long-name-with"
+    )]
     #[case("…", "")]
     fn names_are_harmless(#[case] text: &str, #[case] name: &str) {
         assert_eq!(slug(text, 32), name);

@@ -53,19 +53,28 @@ fn wide(number: impl Into<u64>) -> u64 {
 }
 
 /// Another folder for evidence, if another user has made `root` and this one cannot write there: `spare`, or else a temporary one.
-pub(crate) fn replacement_for(root: &Path, spare: Option<PathBuf>) -> Result<Option<PathBuf>, EvidenceError> {
-    let try_writing = |folder: &Path| fs::create_dir_all(folder).and_then(|()| tempfile::tempfile_in(folder));
-    let is_of_a_run =
-        root.join(LATEST).is_symlink() || root.ancestors().any(|folder| folder.ends_with(".redis-conformance") && folder.exists());
-    if !is_of_a_run || !try_writing(root).is_err_and(|error| error.kind() == io::ErrorKind::PermissionDenied) {
+pub(crate) fn replacement_for(
+    root: &Path,
+    spare: Option<PathBuf>,
+) -> Result<Option<PathBuf>, EvidenceError> {
+    let try_writing =
+        |folder: &Path| fs::create_dir_all(folder).and_then(|()| tempfile::tempfile_in(folder));
+    let is_of_a_run = root.join(LATEST).is_symlink()
+        || root.ancestors().any(|folder| folder.ends_with(".redis-conformance") && folder.exists());
+    if !is_of_a_run
+        || !try_writing(root).is_err_and(|error| error.kind() == io::ErrorKind::PermissionDenied)
+    {
         return Ok(None);
     }
     if let Some(spare) = spare.filter(|spare| try_writing(spare).is_ok()) {
         return Ok(Some(spare));
     }
     // Within a run, `TMPDIR` is a folder that is removed at its end.
-    let temporary = tempfile::Builder::new().prefix("redis-conformance-evidence-").tempdir_in("/tmp");
-    Ok(Some(temporary.map_err(|cause| EvidenceError::Unwritable { path: root.into(), cause })?.keep()))
+    let temporary =
+        tempfile::Builder::new().prefix("redis-conformance-evidence-").tempdir_in("/tmp");
+    Ok(Some(
+        temporary.map_err(|cause| EvidenceError::Unwritable { path: root.into(), cause })?.keep(),
+    ))
 }
 
 /// Makes the folder of a run that begins now, under a name that no other run in `root` has.
@@ -74,10 +83,13 @@ pub(crate) fn reserve_run(root: &Path, clock: Clock) -> Result<String, EvidenceE
     loop {
         let id = run_id(clock.began(), number);
         let path = root.join(&id);
-        fs::create_dir_all(root).map_err(|cause| EvidenceError::Unwritable { path: path.clone(), cause })?;
+        fs::create_dir_all(root)
+            .map_err(|cause| EvidenceError::Unwritable { path: path.clone(), cause })?;
         match fs::create_dir(&path) {
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => number += 1,
-            made => return made.map(|()| id).map_err(|cause| EvidenceError::Unwritable { path, cause }),
+            made => {
+                return made.map(|()| id).map_err(|cause| EvidenceError::Unwritable { path, cause });
+            }
         }
     }
 }
@@ -98,7 +110,12 @@ impl Store {
         Self::open_for(Contents::Scenarios, root, run_id, clock)
     }
 
-    pub(crate) fn open_for(contents: Contents, root: &Path, run_id: &str, clock: Clock) -> Result<Self, EvidenceError> {
+    pub(crate) fn open_for(
+        contents: Contents,
+        root: &Path,
+        run_id: &str,
+        clock: Clock,
+    ) -> Result<Self, EvidenceError> {
         let folder = root.join(run_id);
         let unwritable = |cause| EvidenceError::Unwritable { path: folder.clone(), cause };
         fs::create_dir_all(&folder).map_err(unwritable)?;
@@ -114,14 +131,24 @@ impl Store {
         }
         let mut lock = File::create(folder.join(LOCK)).map_err(unwritable)?;
         lock.write_all(run_id.as_bytes()).and_then(|()| lock.sync_data()).map_err(unwritable)?;
-        let lock = Flock::lock(lock, FlockArg::LockExclusiveNonblock).map_err(|(_, error)| unwritable(error.into()))?;
+        let lock = Flock::lock(lock, FlockArg::LockExclusiveNonblock)
+            .map_err(|(_, error)| unwritable(error.into()))?;
         let mut warnings = Vec::from_iter(prune(root, run_id).map_err(unwritable)?);
         if contents == Contents::Scenarios
             && let Err(error) = point_to(root, run_id)
         {
-            warnings.push(format!("{} does not lead to this run: {error}; remove it", root.join(LATEST).display()));
+            warnings.push(format!(
+                "{} does not lead to this run: {error}; remove it",
+                root.join(LATEST).display()
+            ));
         }
-        Ok(Self { folder: fs::canonicalize(&folder).map_err(unwritable)?, clock, redactor: Redactor::default(), warnings, _lock: lock })
+        Ok(Self {
+            folder: fs::canonicalize(&folder).map_err(unwritable)?,
+            clock,
+            redactor: Redactor::default(),
+            warnings,
+            _lock: lock,
+        })
     }
 
     /// What could not be done about earlier runs, such as those of another user.
@@ -151,7 +178,12 @@ impl Store {
     ///
     /// # Errors
     /// [`EvidenceError`] when it cannot be made.
-    pub fn scenario(&self, guarantee: &str, scenario: &str, number: usize) -> Result<Evidence, EvidenceError> {
+    pub fn scenario(
+        &self,
+        guarantee: &str,
+        scenario: &str,
+        number: usize,
+    ) -> Result<Evidence, EvidenceError> {
         let id = slug(guarantee, LONGEST_NAME);
         let name = slug(&scenario.to_lowercase(), LONGEST_NAME);
         // A name that begins with the guarantee need not do so twice.
@@ -164,7 +196,10 @@ impl Store {
                 Err(cause) => return Err(EvidenceError::Unwritable { path: folder, cause }),
             }
         }
-        Err(EvidenceError::Unwritable { path: self.folder.clone(), cause: io::Error::other("there are too many scenarios of that name") })
+        Err(EvidenceError::Unwritable {
+            path: self.folder.clone(),
+            cause: io::Error::other("there are too many scenarios of that name"),
+        })
     }
 }
 
@@ -191,7 +226,12 @@ fn prune(root: &Path, present: &str) -> io::Result<Option<String>> {
         if let Err(error) = fs::remove_dir_all(path)
             && error.kind() != io::ErrorKind::NotFound
         {
-            warning.get_or_insert_with(|| format!("the old run {} cannot be removed: {error}; remove it as its owner", path.display()));
+            warning.get_or_insert_with(|| {
+                format!(
+                    "the old run {} cannot be removed: {error}; remove it as its owner",
+                    path.display()
+                )
+            });
         }
     }
     Ok(warning)
@@ -207,11 +247,20 @@ fn point_to(root: &Path, run_id: &str) -> io::Result<()> {
 fn texts_of(finding: &mut crate::verdicts::finding::Finding) -> impl Iterator<Item = &mut String> {
     let is_of_rule = finding.is_of_rule();
     let of_step = finding.title.as_mut().filter(|_| !is_of_rule);
-    finding.evidence.iter_mut().chain([&mut finding.text]).chain(of_step).chain(finding.fix.as_mut().map(|fix| &mut fix.text))
+    finding
+        .evidence
+        .iter_mut()
+        .chain([&mut finding.text])
+        .chain(of_step)
+        .chain(finding.fix.as_mut().map(|fix| &mut fix.text))
 }
 
 /// Gives a finding the line that it names, and takes secrets out of both.
-pub(crate) fn redact_finding(redactor: &Redactor, excerpts: &mut Excerpts, finding: &mut crate::verdicts::finding::Finding) {
+pub(crate) fn redact_finding(
+    redactor: &Redactor,
+    excerpts: &mut Excerpts,
+    finding: &mut crate::verdicts::finding::Finding,
+) {
     finding.excerpt = finding.place.as_ref().and_then(|place| excerpts.read(place, redactor));
     texts_of(finding).for_each(|text| *text = redactor.text(text));
 }
@@ -225,14 +274,21 @@ pub(crate) fn redact(redactor: &Redactor, result: &mut ScenarioResult) {
             *step = clean(step);
             *message = clean(message);
         }
-        Outcome::Unsupported { reason, .. } | Outcome::Skipped { reason } => *reason = clean(reason),
+        Outcome::Unsupported { reason, .. } | Outcome::Skipped { reason } => {
+            *reason = clean(reason)
+        }
     }
-    let causes = result.cause.iter_mut().flat_map(|cause| std::iter::once(&mut cause.text).chain(&mut cause.last_words));
+    let causes = result
+        .cause
+        .iter_mut()
+        .flat_map(|cause| std::iter::once(&mut cause.text).chain(&mut cause.last_words));
     let mut excerpts = Excerpts::default();
     for finding in &mut result.findings {
         redact_finding(redactor, &mut excerpts, finding);
     }
-    for told in causes.chain(&mut result.notes).chain(&mut result.retried).chain(&mut result.stated_title) {
+    for told in
+        causes.chain(&mut result.notes).chain(&mut result.retried).chain(&mut result.stated_title)
+    {
         *told = clean(told);
     }
     for record in &mut result.assumed {
@@ -240,22 +296,36 @@ pub(crate) fn redact(redactor: &Redactor, result: &mut ScenarioResult) {
         record.text = clean(&record.text);
     }
     for qualifier in &mut result.qualifiers {
-        if let Qualifier::NotAsked { member, reason } | Qualifier::Assumed { phrase: member, reason } = qualifier {
+        if let Qualifier::NotAsked { member, reason }
+        | Qualifier::Assumed { phrase: member, reason } = qualifier
+        {
             (*member, *reason) = (clean(member), clean(reason));
         }
     }
-    let places: Vec<_> = result.findings().into_iter().filter_map(|finding| finding.place).collect();
+    let places: Vec<_> =
+        result.findings().into_iter().filter_map(|finding| finding.place).collect();
     if let Some(survival) = &mut result.survival {
         let causes = survival.causes.iter_mut().map(|cause| &mut cause.text);
         let details = &mut survival.details;
-        details.excerpts = places.iter().filter_map(|place| Some((place.to_string(), excerpts.read(place, redactor)?))).collect();
+        details.excerpts = places
+            .iter()
+            .filter_map(|place| Some((place.to_string(), excerpts.read(place, redactor)?)))
+            .collect();
         let findings = details.findings.iter_mut().flat_map(texts_of);
-        let others = [&mut survival.reason, &mut details.stalled, &mut details.clients].into_iter().flatten();
+        let others = [&mut survival.reason, &mut details.stalled, &mut details.clients]
+            .into_iter()
+            .flatten();
         let others = others.chain(details.purpose.iter_mut().map(|purpose| &mut purpose.evidence));
-        let others = others.chain(details.workers.iter_mut().filter_map(|result| result.listens.reason_mut()));
+        let others = others
+            .chain(details.workers.iter_mut().filter_map(|result| result.listens.reason_mut()));
         causes.chain(findings).chain(others).for_each(|text| *text = clean(text));
     }
-    for text in result.steps.iter_mut().map(|step| &mut step.text).chain(result.step_lines.iter_mut().map(|line| &mut line.text)) {
+    for text in result
+        .steps
+        .iter_mut()
+        .map(|step| &mut step.text)
+        .chain(result.step_lines.iter_mut().map(|line| &mut line.text))
+    {
         *text = clean(text);
     }
     for check in &mut result.checks {
@@ -273,7 +343,10 @@ mod tests {
     #[test]
     fn runs_that_begin_at_the_same_time_get_a_folder_each() {
         let (root, clock) = (tempfile::tempdir().expect("a temporary folder"), Clock::start());
-        let open = || Store::open(root.path(), &reserve_run(root.path(), clock).expect("a name"), clock).expect("opens");
+        let open = || {
+            Store::open(root.path(), &reserve_run(root.path(), clock).expect("a name"), clock)
+                .expect("opens")
+        };
         let (first, second) = (open(), open());
         assert_ne!(first.folder(), second.folder());
     }
@@ -281,10 +354,12 @@ mod tests {
     #[test]
     fn the_oldest_finished_runs_are_removed_and_living_ones_stay() {
         let root = tempfile::tempdir().expect("a temporary folder");
-        let living = Store::open(root.path(), "20250101-000000-0000", Clock::start()).expect("opens");
+        let living =
+            Store::open(root.path(), "20250101-000000-0000", Clock::start()).expect("opens");
         fs::create_dir(root.path().join("00-not-a-run")).expect("made");
         for number in 1..=KEPT + 3 {
-            Store::open(root.path(), &format!("20250102-000000-{number:04}"), Clock::start()).expect("opens");
+            Store::open(root.path(), &format!("20250102-000000-{number:04}"), Clock::start())
+                .expect("opens");
         }
         let mut names: Vec<String> = fs::read_dir(root.path())
             .expect("read")
@@ -307,7 +382,12 @@ mod tests {
                 let root = root.path();
                 scope.spawn(move || {
                     for number in 0..50 {
-                        Store::open(root, &format!("20250101-000000-{thread}{number:03}"), Clock::start()).expect("opens");
+                        Store::open(
+                            root,
+                            &format!("20250101-000000-{thread}{number:03}"),
+                            Clock::start(),
+                        )
+                        .expect("opens");
                     }
                 });
             }
@@ -322,7 +402,10 @@ mod tests {
                 nix::unistd::setfsuid(65534.into());
                 let folder = tempfile::tempdir().expect("a temporary folder");
                 test(folder.path());
-                let restored = std::process::Command::new("chmod").args(["-R", "u+rwx"]).arg(folder.path()).status();
+                let restored = std::process::Command::new("chmod")
+                    .args(["-R", "u+rwx"])
+                    .arg(folder.path())
+                    .status();
                 assert!(restored.expect("chmod starts").success());
             });
         });
@@ -331,21 +414,30 @@ mod tests {
     /// Makes it as read-only as what another user owns.
     #[cfg(target_os = "linux")]
     fn give_away(path: &Path) {
-        fs::set_permissions(path, std::os::unix::fs::PermissionsExt::from_mode(0o555)).expect("changed");
+        fs::set_permissions(path, std::os::unix::fs::PermissionsExt::from_mode(0o555))
+            .expect("changed");
     }
 
     #[test]
     #[cfg(target_os = "linux")]
     fn what_another_user_left_in_the_folder_gives_warnings() {
         as_ordinary_user(|root| {
-            let open = |number: usize| Store::open(root, &format!("{number:02}"), Clock::start()).expect("opens");
+            let open = |number: usize| {
+                Store::open(root, &format!("{number:02}"), Clock::start()).expect("opens")
+            };
             drop(open(0));
             ["00/.run", "00", ".gitignore"].iter().for_each(|name| give_away(&root.join(name)));
             // It can be replaced as little as another user's link in a sticky folder.
-            fs::remove_file(root.join(LATEST)).and_then(|()| fs::create_dir(root.join(LATEST))).expect("replaced");
+            fs::remove_file(root.join(LATEST))
+                .and_then(|()| fs::create_dir(root.join(LATEST)))
+                .expect("replaced");
             (1..=KEPT + 1).for_each(|number| drop(open(number)));
             let warnings = open(KEPT + 2).warnings().join("\n");
-            assert!(warnings.contains("00 cannot be removed") && warnings.contains("latest does not lead to this run"), "{warnings}");
+            assert!(
+                warnings.contains("00 cannot be removed")
+                    && warnings.contains("latest does not lead to this run"),
+                "{warnings}"
+            );
             assert!(!root.join("01").exists(), "the user's own runs are still removed");
         });
     }
@@ -357,7 +449,9 @@ mod tests {
     #[cfg(target_os = "linux")]
     fn the_folder_of_another_user_is_replaced(#[case] made: &str, #[case] wanted: &str) {
         as_ordinary_user(|top| {
-            let replacement = |spare: &Path| replacement_for(&top.join(wanted), Some(spare.into())).expect("a folder");
+            let replacement = |spare: &Path| {
+                replacement_for(&top.join(wanted), Some(spare.into())).expect("a folder")
+            };
             drop(Store::open(&top.join(made), "r", Clock::start()).expect("opens"));
             give_away(&top.join(made));
             assert_eq!(replacement(&top.join("cache")), Some(top.join("cache")));
@@ -385,7 +479,8 @@ mod tests {
         let root = tempfile::tempdir().expect("a temporary folder");
         let file = root.path().join("evidence");
         fs::write(&file, "").expect("written");
-        let error = Store::open(&file, "r", Clock::start()).expect_err("a file is no folder").to_string();
+        let error =
+            Store::open(&file, "r", Clock::start()).expect_err("a file is no folder").to_string();
         assert!(error.contains("evidence/r") && error.contains("--evidence DIR"), "{error}");
     }
 
@@ -403,10 +498,20 @@ mod tests {
         let names: Vec<String> = ["mcp-p5-the-pod-dies", "the pod dies", "the pod dies"]
             .iter()
             .map(|name| {
-                store.scenario("MCP-P5", name, 1).expect("begins").folder().file_name().expect("a name").to_string_lossy().into_owned()
+                store
+                    .scenario("MCP-P5", name, 1)
+                    .expect("begins")
+                    .folder()
+                    .file_name()
+                    .expect("a name")
+                    .to_string_lossy()
+                    .into_owned()
             })
             .collect();
-        assert_eq!(names, ["MCP-P5-the-pod-dies-1", "MCP-P5-the-pod-dies-2", "MCP-P5-the-pod-dies-3"]);
+        assert_eq!(
+            names,
+            ["MCP-P5-the-pod-dies-1", "MCP-P5-the-pod-dies-2", "MCP-P5-the-pod-dies-3"]
+        );
     }
 
     #[test]
@@ -417,11 +522,15 @@ mod tests {
             survival::{Event, Fate, Survival},
         };
         let secret = "hunter22";
-        let mut survival = Survival::sample(Event::Failover, Fate::Loses, None).with("a", Severity::Error, secret);
+        let mut survival =
+            Survival::sample(Event::Failover, Fate::Loses, None).with("a", Severity::Error, secret);
         survival.details.stalled = Some(secret.into());
         survival.details.findings[0].evidence.push(secret.into());
         survival.details.findings[0].fix = Some(Fix::advice(secret.into(), true));
-        let mut result = ScenarioResult { retried: Some(secret.into()), ..Verdict::of_events([survival]).scenarios.remove(0) };
+        let mut result = ScenarioResult {
+            retried: Some(secret.into()),
+            ..Verdict::of_events([survival]).scenarios.remove(0)
+        };
         let redactor = Redactor::default();
         redactor.secret(secret.as_bytes());
         redact(&redactor, &mut result);

@@ -54,7 +54,10 @@ pub(super) fn start(folder: &Path, redactor: Redactor) -> Result<Sender<Message>
         names: BTreeSet::new(),
         lost: None,
     };
-    thread::Builder::new().name("evidence".into()).spawn(move || writer.run(messages)).map_err(unwritable)?;
+    thread::Builder::new()
+        .name("evidence".into())
+        .spawn(move || writer.run(messages))
+        .map_err(unwritable)?;
     Ok(sender)
 }
 
@@ -95,7 +98,8 @@ impl Writer {
         let clean = self.redactor.bytes(bytes);
         let (kept, cut) = bounded(&clean);
         let path = self.folder.join(&name);
-        let result = path.parent().map_or(Ok(()), fs::create_dir_all).and_then(|()| fs::write(&path, &kept));
+        let result =
+            path.parent().map_or(Ok(()), fs::create_dir_all).and_then(|()| fs::write(&path, &kept));
         self.files.push(entry(&name, &kept, cut.then_some(clean.len())));
         drop(clean);
         self.keep(name, result);
@@ -103,13 +107,19 @@ impl Writer {
 
     /// The name without any way out of the folder, and not one that is taken.
     fn free_name(&mut self, name: &str) -> PathBuf {
-        let clean: PathBuf = Path::new(name).components().filter(|part| matches!(part, Component::Normal(_))).collect();
+        let clean: PathBuf = Path::new(name)
+            .components()
+            .filter(|part| matches!(part, Component::Normal(_)))
+            .collect();
         let clean = if clean.as_os_str().is_empty() { PathBuf::from("unnamed") } else { clean };
         let mut free = clean.clone();
         let mut number = 2;
         while !self.names.insert(free.clone()) {
             let stem = clean.file_stem().unwrap_or_default().to_string_lossy();
-            let extension = clean.extension().map(|extension| format!(".{}", extension.to_string_lossy())).unwrap_or_default();
+            let extension = clean
+                .extension()
+                .map(|extension| format!(".{}", extension.to_string_lossy()))
+                .unwrap_or_default();
             free = clean.with_file_name(format!("{stem}-{number}{extension}"));
             number += 1;
         }
@@ -130,15 +140,15 @@ impl Writer {
         self.keep("timeline.jsonl".into(), flushed);
         let finished = result.is_some();
         if let Some(result) = result {
-            let result = serde_json::to_vec_pretty(&self.redactor.json(result)).map_err(io::Error::from);
+            let result =
+                serde_json::to_vec_pretty(&self.redactor.json(result)).map_err(io::Error::from);
             let written = result.and_then(|bytes| {
                 self.files.push(entry(Path::new("result.json"), &bytes, None));
                 fs::write(self.folder.join("result.json"), bytes)
             });
             self.keep("result.json".into(), written);
         }
-        let timeline =
-            json!({"name": "timeline.jsonl", "bytes": self.written, "sha256": hex(self.hash.clone()), "lines_left_out": self.left_out});
+        let timeline = json!({"name": "timeline.jsonl", "bytes": self.written, "sha256": hex(self.hash.clone()), "lines_left_out": self.left_out});
         self.files.insert(0, timeline);
         let index = json!({"schema": 1, "finished": finished, "files": self.files});
         let written = serde_json::to_vec_pretty(&index)
@@ -158,7 +168,8 @@ impl Writer {
 }
 
 fn entry(name: &Path, bytes: &[u8], cut_from: Option<usize>) -> Value {
-    let mut entry = json!({"name": name, "bytes": bytes.len(), "sha256": hex(Sha256::new_with_prefix(bytes))});
+    let mut entry =
+        json!({"name": name, "bytes": bytes.len(), "sha256": hex(Sha256::new_with_prefix(bytes))});
     if let Some(whole) = cut_from {
         entry["cut_from_bytes"] = whole.into();
     }

@@ -53,7 +53,13 @@ pub(super) fn of_run<'a>(results: &'a Results<'a>) -> Vec<Card<'a>> {
     let problems = results.problems();
     let mut untested = reasons(&results.guarantees);
     untested.retain(|reason| !problems.iter().any(|problem| problem.ends(reason.scenario)));
-    by_urgency(numbered(problems.into_iter().map(Card::of_problem).chain(untested.iter().map(Card::of_untested)).collect()))
+    by_urgency(numbered(
+        problems
+            .into_iter()
+            .map(Card::of_problem)
+            .chain(untested.iter().map(Card::of_untested))
+            .collect(),
+    ))
 }
 
 pub(super) fn by_urgency(mut cards: Vec<Card<'_>>) -> Vec<Card<'_>> {
@@ -100,7 +106,9 @@ impl<'a> Card<'a> {
     fn of_problem(problem: Problem<'a, 'a>) -> Self {
         let mut card = match &problem.source {
             Source::Finding(fault) => Self::of_fault(fault, &problem.affected),
-            Source::Failure(Reason { scenario, .. }) | Source::Crash(scenario) => Self::of_scenario(&problem, scenario),
+            Source::Failure(Reason { scenario, .. }) | Source::Crash(scenario) => {
+                Self::of_scenario(&problem, scenario)
+            }
         };
         for source in problem.sources() {
             if let Source::Failure(reason) = source {
@@ -112,21 +120,37 @@ impl<'a> Card<'a> {
             let others: Vec<String> = texts.filter(|text| *text != card.text).collect();
             card.details.extend(others.into_iter().map(|text| ("also", text)));
         }
-        Self { urgency: problem.urgency, guarantees: problem.affected, indices: problem.findings, ..card }
+        Self {
+            urgency: problem.urgency,
+            guarantees: problem.affected,
+            indices: problem.findings,
+            ..card
+        }
     }
 
     fn of_scenario(problem: &Problem<'_, '_>, scenario: &'a ScenarioResult) -> Self {
-        let mut details = Vec::from_iter(scenario.cause.iter().map(|cause| ("log", cause.last_words.join("\n"))));
-        details.extend(scenario.errors().filter_map(|error| Some(("source", error.excerpt.as_ref()?.trim().to_owned()))));
+        let mut details =
+            Vec::from_iter(scenario.cause.iter().map(|cause| ("log", cause.last_words.join("\n"))));
+        details.extend(
+            scenario
+                .errors()
+                .filter_map(|error| Some(("source", error.excerpt.as_ref()?.trim().to_owned()))),
+        );
         details.extend(scenario.causes().skip(1).map(|cause| ("also", cause.text.clone())));
         details.extend(scenario.causes().map(|cause| ("rule", cause.id.clone())));
         let card = Self::new(problem.urgency, problem.source.title(), problem.text());
-        Self { places: scenario.lines().collect(), findings: scenario.errors().collect(), details, ..card }
+        Self {
+            places: scenario.lines().collect(),
+            findings: scenario.errors().collect(),
+            details,
+            ..card
+        }
     }
 
     fn of_fault(fault: &Shared<'a>, affected: &[&Guarantee<'_>]) -> Self {
         let (reported, finding) = (fault.first, &fault.first.finding);
-        let lines = [&reported].into_iter().chain(&fault.also).filter_map(|one| one.excerpt.as_ref());
+        let lines =
+            [&reported].into_iter().chain(&fault.also).filter_map(|one| one.excerpt.as_ref());
         let mut details = Vec::from_iter(lines.map(|line| ("source", line.trim().to_owned())));
         details.extend(finding.citation.iter().map(|citation| ("document", citation.to_string())));
         details.extend(fault.other_locations().into_iter().map(|location| ("also", location)));
@@ -152,11 +176,18 @@ impl<'a> Card<'a> {
             Some((first, snippet)) => (first.to_owned(), Some(snippet.to_owned())),
             None => (reason.text(), None),
         };
-        Self { is_reason: true, snippet, failures: vec![reason.scenario], ..Self::new(Urgency::NotTested, title, text) }
+        Self {
+            is_reason: true,
+            snippet,
+            failures: vec![reason.scenario],
+            ..Self::new(Urgency::NotTested, title, text)
+        }
     }
 
     fn ends_a_scenario_of(&self, row: &Row<'_>) -> bool {
-        self.failures.iter().any(|failure| row.scenarios.iter().any(|scenario| scenario.ends_like(failure)))
+        self.failures
+            .iter()
+            .any(|failure| row.scenarios.iter().any(|scenario| scenario.ends_like(failure)))
     }
 
     pub(super) fn concerns(&self, row: &Row<'_>) -> bool {
@@ -186,11 +217,18 @@ impl<'a> Card<'a> {
         let notes = self.findings.iter().flat_map(|finding| finding.notes());
         let details = self.details.iter().map(|(name, text)| (*name, text.as_str()));
         for (name, text) in [("seen", rest)].into_iter().chain(notes).chain(details) {
-            let note = (name, text.lines().map(|line| Style::cut(line, LONGEST_LINE)).collect::<Vec<_>>().join("\n"));
+            let note = (
+                name,
+                text.lines()
+                    .map(|line| Style::cut(line, LONGEST_LINE))
+                    .collect::<Vec<_>>()
+                    .join("\n"),
+            );
             if text.is_empty() || shown.contains(&note) || folded.contains(&note) {
                 continue;
             }
-            let is_shown = matches!(name, "fix" | "caution" | "accepted") && shown.iter().all(|(known, _)| *known != name);
+            let is_shown = matches!(name, "fix" | "caution" | "accepted")
+                && shown.iter().all(|(known, _)| *known != name);
             if is_shown { shown.push(note) } else { folded.push(note) }
         }
         [shown, folded]
@@ -198,14 +236,25 @@ impl<'a> Card<'a> {
 
     fn render(&self, rows: &[&Row<'_>]) -> Markup {
         // A longer text is only in the fold.
-        let lead = self.text.lines().next().filter(|line| Style::columns(line) <= LONGEST_TEXT).unwrap_or_default();
-        let says_more = !lead.is_empty() && !lead.trim_end_matches('.').eq_ignore_ascii_case(&self.title);
-        let added = self.findings.iter().filter_map(|finding| finding.citation.as_deref()).find(|citation| citation.added_by_us);
+        let lead = self
+            .text
+            .lines()
+            .next()
+            .filter(|line| Style::columns(line) <= LONGEST_TEXT)
+            .unwrap_or_default();
+        let says_more =
+            !lead.is_empty() && !lead.trim_end_matches('.').eq_ignore_ascii_case(&self.title);
+        let added = self
+            .findings
+            .iter()
+            .filter_map(|finding| finding.citation.as_deref())
+            .find(|citation| citation.added_by_us);
         let [shown, folded] = self.notes(lead);
         let mut concerned: Vec<_> = rows.iter().copied().filter(|row| self.concerns(row)).collect();
         concerned.sort_by_cached_key(|row| row.guarantee.map(|guarantee| id_order(&guarantee.id)));
-        let (blocked, affected): (Vec<_>, Vec<_>) =
-            concerned.into_iter().partition(|row| row.mark == Mark::Blocked && self.urgency.is_error() && self.ends_a_scenario_of(row));
+        let (blocked, affected): (Vec<_>, Vec<_>) = concerned.into_iter().partition(|row| {
+            row.mark == Mark::Blocked && self.urgency.is_error() && self.ends_a_scenario_of(row)
+        });
         html! {
             li class={ "problem card " (self.mark().class()) } id={ "problem_" (self.number) } {
                 span.sign { @if self.is_reason { "–" } @else { (self.number) } }
@@ -242,7 +291,12 @@ fn links(verb: &str, rows: &[&Row<'_>]) -> Markup {
 }
 
 /// The cards under their headings. Each heading has its first `shown` cards, and the others in a fold.
-pub(super) fn section(cards: &[Card<'_>], rows: &[&Row<'_>], shown: usize, hints: Option<&str>) -> Markup {
+pub(super) fn section(
+    cards: &[Card<'_>],
+    rows: &[&Row<'_>],
+    shown: usize,
+    hints: Option<&str>,
+) -> Markup {
     html! {
         @for alike in cards.chunk_by(|one, next| one.urgency.heading() == next.urgency.heading()) {
             @let (first, others) = alike.split_at(shown.min(alike.len()));

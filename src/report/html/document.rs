@@ -13,14 +13,20 @@ use maud::{Markup, html};
 
 /// Every document of the run with the id of its element and its system.
 pub(super) fn each(coverage: &[Coverage]) -> impl Iterator<Item = (String, &str, &Markdown)> {
-    let documents = coverage.iter().flat_map(|coverage| coverage.documents.iter().map(|document| (coverage.system.as_str(), document)));
-    documents.enumerate().map(|(index, (system, document))| (format!("document_{}", index + 1), system, document))
+    let documents = coverage.iter().flat_map(|coverage| {
+        coverage.documents.iter().map(|document| (coverage.system.as_str(), document))
+    });
+    documents
+        .enumerate()
+        .map(|(index, (system, document))| (format!("document_{}", index + 1), system, document))
 }
 
 /// Its first heading if that is the only one of its level, or else the name of its file.
 pub(super) fn title(document: &Markdown) -> String {
     match &document.sections[..] {
-        [first, others @ ..] if others.iter().all(|other| other.level > first.level) => first.heading.clone(),
+        [first, others @ ..] if others.iter().all(|other| other.level > first.level) => {
+            first.heading.clone()
+        }
         _ => nearby(&document.path),
     }
 }
@@ -41,8 +47,13 @@ pub(super) fn all(page: &Page<'_>, coverage: &[Coverage]) -> Markup {
 
 fn section(page: &Page<'_>, system: &str, document: &Markdown, index: usize) -> Markup {
     let section = &document.sections[index];
-    let row = |id: &str| page.rows().find(|row| row.guarantee.is_some_and(|guarantee| guarantee.system == system && guarantee.id == id));
-    let not_run: Vec<&str> = section.guarantees.iter().map(String::as_str).filter(|id| row(id).is_none()).collect();
+    let row = |id: &str| {
+        page.rows().find(|row| {
+            row.guarantee.is_some_and(|guarantee| guarantee.system == system && guarantee.id == id)
+        })
+    };
+    let not_run: Vec<&str> =
+        section.guarantees.iter().map(String::as_str).filter(|id| row(id).is_none()).collect();
     let is_covered_by_parent = section.guarantees.is_empty() && document.covering(index).is_some();
     html! {
         div.part.uncovered[document.is_uncovered(index)].covered[is_covered_by_parent] {
@@ -61,7 +72,13 @@ fn section(page: &Page<'_>, system: &str, document: &Markdown, index: usize) -> 
 
 /// The line is cut at its end, so what limits the verdict comes before the promise.
 fn verdict(row: &Row<'_>) -> Markup {
-    let text = row.qualifiers.iter().chain([&row.text]).map(String::as_str).collect::<Vec<_>>().join(" · ");
+    let text = row
+        .qualifiers
+        .iter()
+        .chain([&row.text])
+        .map(String::as_str)
+        .collect::<Vec<_>>()
+        .join(" · ");
     html! {
         p class={ "line " (row.mark.class()) } {
             (row.mark.sign()) " " (row.link()) " " span.promise title=(plain(&text)) { (prose(&text)) } " " span.word { (row.mark.word()) }

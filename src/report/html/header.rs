@@ -33,7 +33,11 @@ pub(crate) struct Origin {
 
 impl Origin {
     /// `supplied` are the files of `--with` and `--values`.
-    pub(crate) fn of<'p>(system: &System, options: &LoadOptions, supplied: impl Iterator<Item = &'p PathBuf>) -> Self {
+    pub(crate) fn of<'p>(
+        system: &System,
+        options: &LoadOptions,
+        supplied: impl Iterator<Item = &'p PathBuf>,
+    ) -> Self {
         let mut documents = Vec::new();
         for guarantee in system.documents.iter().flat_map(|feature| &feature.guarantees) {
             let title = guarantee.citation().and_then(|citation| citation.document);
@@ -62,7 +66,13 @@ pub(super) fn name(systems: &[&str]) -> String {
 }
 
 /// The name and the verdict above `facts`. The verdict is green only if it `is_whole`.
-pub(super) fn frame(name: &str, verdict: &str, ending: &Ending, is_whole: bool, facts: &Markup) -> Markup {
+pub(super) fn frame(
+    name: &str,
+    verdict: &str,
+    ending: &Ending,
+    is_whole: bool,
+    facts: &Markup,
+) -> Markup {
     let mark = match ending.exit {
         Exit::Conformant if is_whole => Mark::Holds,
         Exit::Conformant => Mark::Warning,
@@ -96,7 +106,8 @@ pub(super) fn of_run(page: &Page<'_>, extras: Extras<'_>) -> Markup {
         }
         (bar(page))
     };
-    let is_whole = run.verdict.is_fully_tested() && page.rows().all(|row| matches!(row.mark, Mark::Holds | Mark::Warning));
+    let is_whole = run.verdict.is_fully_tested()
+        && page.rows().all(|row| matches!(row.mark, Mark::Holds | Mark::Warning));
     frame(&name(&page.systems()), &ending.exit.words(), &ending, is_whole, &facts)
 }
 
@@ -107,9 +118,16 @@ fn fact(name: &str, value: &Markup) -> Markup {
 
 /// Links to the documents on the page. A system without any has the titles that its guarantees cite.
 fn documents(extras: Extras<'_>) -> Markup {
-    let shown = document::each(extras.coverage).map(|(id, _, text)| html! { a href={ "#" (id) } { (document::title(text)) } });
-    let is_shown = |origin: &&Origin| extras.coverage.iter().any(|coverage| coverage.system == origin.system);
-    let cited = extras.origins.iter().filter(|origin| !is_shown(origin)).flat_map(|origin| &origin.documents).map(|title| prose(title));
+    let shown = document::each(extras.coverage)
+        .map(|(id, _, text)| html! { a href={ "#" (id) } { (document::title(text)) } });
+    let is_shown =
+        |origin: &&Origin| extras.coverage.iter().any(|coverage| coverage.system == origin.system);
+    let cited = extras
+        .origins
+        .iter()
+        .filter(|origin| !is_shown(origin))
+        .flat_map(|origin| &origin.documents)
+        .map(|title| prose(title));
     html! { @for (index, title) in shown.chain(cited).enumerate() { @if index > 0 { " · " } (title) } }
 }
 
@@ -121,10 +139,14 @@ fn revisions(origins: &[Origin]) -> Markup {
             @if has_changes { " " strong { "with uncommitted changes" } }
         }
     };
-    let known: Vec<(&str, &Revision)> =
-        origins.iter().filter_map(|origin| Some((origin.system.as_str(), origin.revision.as_ref()?))).collect();
+    let known: Vec<(&str, &Revision)> = origins
+        .iter()
+        .filter_map(|origin| Some((origin.system.as_str(), origin.revision.as_ref()?)))
+        .collect();
     let Some((_, first)) = known.first() else { return html! {} };
-    if known.len() == origins.len() && known.iter().all(|(_, revision)| revision.commit == first.commit) {
+    if known.len() == origins.len()
+        && known.iter().all(|(_, revision)| revision.commit == first.commit)
+    {
         return describe(&first.commit, known.iter().any(|(_, revision)| revision.has_changes));
     }
     html! { @for (system, revision) in &known { div { (system) ": " (describe(&revision.commit, revision.has_changes)) } } }
@@ -134,11 +156,20 @@ fn revisions(origins: &[Origin]) -> Markup {
 fn bar(page: &Page<'_>) -> Markup {
     let (counts, (guarantees, events)) = (page.counts(), page.sizes());
     let share = |count: usize| {
-        let [count, all] = [count, guarantees + events].map(|number| f64::from(u32::try_from(number).unwrap_or(u32::MAX)));
+        let [count, all] = [count, guarantees + events]
+            .map(|number| f64::from(u32::try_from(number).unwrap_or(u32::MAX)));
         svg::x(count / all)
     };
-    let sizes = [(guarantees, "guarantee"), (events, "event"), (page.run.verdict.scenarios.len(), "scenario")];
-    let sizes: Vec<String> = sizes.into_iter().filter(|(count, _)| *count > 0).map(|(count, word)| plural(count, word)).collect();
+    let sizes = [
+        (guarantees, "guarantee"),
+        (events, "event"),
+        (page.run.verdict.scenarios.len(), "scenario"),
+    ];
+    let sizes: Vec<String> = sizes
+        .into_iter()
+        .filter(|(count, _)| *count > 0)
+        .map(|(count, word)| plural(count, word))
+        .collect();
     html! {
         @if !counts.is_empty() {
             div.outcomes {

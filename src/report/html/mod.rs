@@ -66,7 +66,13 @@ impl<'a> Page<'a> {
     /// In the order of the run.
     fn systems(&self) -> Vec<&'a str> {
         let mut seen = BTreeSet::new();
-        self.run.verdict.scenarios.iter().map(|scenario| scenario.system.as_str()).filter(|system| seen.insert(*system)).collect()
+        self.run
+            .verdict
+            .scenarios
+            .iter()
+            .map(|scenario| scenario.system.as_str())
+            .filter(|system| seen.insert(*system))
+            .collect()
     }
 }
 
@@ -99,7 +105,9 @@ pub(super) fn render(run: &Run, extras: Extras<'_>) -> String {
 /// Writes the page of `check`.
 pub(super) fn predicted(predicted: &Predicted, _: &Style) -> String {
     let (ending, cards) = (predicted.exit(), card::of_faults(&shared::group(&predicted.findings)));
-    let name = header::name(&Vec::from_iter(predicted.deployments.iter().map(|deployment| deployment.name.as_str())));
+    let name = header::name(&Vec::from_iter(
+        predicted.deployments.iter().map(|deployment| deployment.name.as_str()),
+    ));
     let body = html! {
         (header::frame(&name, "checked", &ending, cards.is_empty(), &html! {}))
         main { (card::section(&cards, &[], cards.len(), diagnostic::hints(&predicted.hints).as_deref())) }
@@ -108,7 +116,13 @@ pub(super) fn predicted(predicted: &Predicted, _: &Style) -> String {
 }
 
 /// Writes the page of `gate` and `fix`: the verdict, a card for each finding, and the text report.
-pub(super) fn comparison(name: &str, ending: &Ending, is_green: bool, findings: &[Reported], report: &str) -> String {
+pub(super) fn comparison(
+    name: &str,
+    ending: &Ending,
+    is_green: bool,
+    findings: &[Reported],
+    report: &str,
+) -> String {
     let cards = card::by_urgency(card::of_faults(&shared::group(findings)));
     let body = html! {
         (header::frame(name, &ending.exit.words(), ending, is_green, &html! {}))
@@ -123,8 +137,9 @@ pub(super) fn comparison(name: &str, ending: &Ending, is_green: bool, findings: 
 fn with_head(name: &str, ending: &Ending, body: &Markup) -> String {
     // Even if a text found a way to be more than text, nothing would be loaded, run or sent.
     let [style, script] = [STYLE, SCRIPT].map(|text| BASE64_STANDARD.encode(Sha256::digest(text)));
-    let policy =
-        format!("default-src 'none'; style-src 'sha256-{style}'; script-src 'sha256-{script}'; base-uri 'none'; form-action 'none'");
+    let policy = format!(
+        "default-src 'none'; style-src 'sha256-{style}'; script-src 'sha256-{script}'; base-uri 'none'; form-action 'none'"
+    );
     let html = html! {
         (DOCTYPE)
         html lang="en" {
@@ -143,7 +158,10 @@ fn with_head(name: &str, ending: &Ending, body: &Markup) -> String {
 
 /// The page with larger elements on lines of their own, so that two pages can be compared. Texts have no `<` any more.
 fn in_lines(page: &str) -> String {
-    const LARGE: [&str; 14] = ["dd", "details", "div", "figure", "h1", "h2", "h3", "h4", "li", "main", "p", "section", "summary", "svg"];
+    const LARGE: [&str; 14] = [
+        "dd", "details", "div", "figure", "h1", "h2", "h3", "h4", "li", "main", "p", "section",
+        "summary", "svg",
+    ];
     let mut lines = String::with_capacity(page.len() + page.len() / 16);
     for (number, part) in page.split('<').enumerate() {
         let name = part.split([' ', '>']).next().unwrap_or_default();
@@ -162,7 +180,11 @@ fn in_lines(page: &str) -> String {
 /// Retries, refuted claims, and the verdicts that are about our example servers.
 fn caveats(page: &Page<'_>, guarantees: &[Guarantee<'_>]) -> Markup {
     let sections = Vec::from_iter(caveats::sections(guarantees));
-    let link = |guarantee: &Guarantee<'_>| page.rows().find(|row| row.is_of(guarantee)).map_or_else(|| html! { (guarantee.id) }, Row::link);
+    let link = |guarantee: &Guarantee<'_>| {
+        page.rows()
+            .find(|row| row.is_of(guarantee))
+            .map_or_else(|| html! { (guarantee.id) }, Row::link)
+    };
     html! {
         @if !sections.is_empty() {
             section {
@@ -183,11 +205,25 @@ fn footer(page: &Page<'_>) -> Markup {
     let run = page.run;
     let chosen = run.chosen_by.iter().chain(&run.limited_by).map(String::as_str);
     let required = run.required.iter().flat_map(|event| ["--require", event.name()]);
-    let words = ["verify"].into_iter().chain(page.systems()).chain(chosen).chain(required).chain(run.strict.then_some("--strict"));
-    let evidence = run.verdict.scenarios.iter().find_map(|scenario| scenario.evidence.as_deref()?.parent());
+    let words = ["verify"]
+        .into_iter()
+        .chain(page.systems())
+        .chain(chosen)
+        .chain(required)
+        .chain(run.strict.then_some("--strict"));
+    let evidence =
+        run.verdict.scenarios.iter().find_map(|scenario| scenario.evidence.as_deref()?.parent());
     let mut about = vec![("run again", command_line(words))];
     about.extend(evidence.map(|folder| ("evidence folder", nearby(folder))));
-    about.push(("result", format!("exit code {} of redis-conformance {}, run {}", run.exit().exit.code(), run.version, run.id)));
+    about.push((
+        "result",
+        format!(
+            "exit code {} of redis-conformance {}, run {}",
+            run.exit().exit.code(),
+            run.version,
+            run.id
+        ),
+    ));
     let remarks = Vec::from_iter(run.verdict.remarks.iter().chain(&page.common));
     html! {
         footer id="command" {

@@ -127,10 +127,16 @@ impl Picture {
             };
             scale.measure("rto", outage.span, !outage.recovered, text)
         });
-        let limit =
-            history.limit.as_ref().map(|limit| scale.measure("limit", limit.span, false, format!("limit {}", short(limit.span.time()))));
+        let limit = history.limit.as_ref().map(|limit| {
+            scale.measure("limit", limit.span, false, format!("limit {}", short(limit.span.time())))
+        });
         let two = |two: &crate::verdicts::history::TwoMasters| {
-            scale.measure("two", two.span, false, format!("two writable masters for {}", short(two.span.time())))
+            scale.measure(
+                "two",
+                two.span,
+                false,
+                format!("two writable masters for {}", short(two.span.time())),
+            )
         };
         Self {
             summary: summary(history),
@@ -168,7 +174,12 @@ impl Scale {
             Part { until, .. } if needs <= until => (until, true),
             _ => (0.0, false),
         };
-        Measure { name, part, open: open || span.until > self.0.until, label: Label { at, ends, text } }
+        Measure {
+            name,
+            part,
+            open: open || span.until > self.0.until,
+            label: Label { at, ends, text },
+        }
     }
 }
 
@@ -178,9 +189,17 @@ impl Label {
         let (right, left) = ((1.0 - at) * NARROWEST - BESIDE, at * NARROWEST - BESIDE);
         let ends = width(text) > right && left > right;
         let room = if ends { left } else { right };
-        #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "a number of letters")]
+        #[expect(
+            clippy::cast_possible_truncation,
+            clippy::cast_sign_loss,
+            reason = "a number of letters"
+        )]
         let letters = (room / BOLD_LETTER).max(1.0) as usize;
-        Self { at, ends, text: if width(text) > room { Style::cut(text, letters) } else { text.to_owned() } }
+        Self {
+            at,
+            ends,
+            text: if width(text) > room { Style::cut(text, letters) } else { text.to_owned() },
+        }
     }
 
     /// The points that it takes on the narrowest screen.
@@ -215,7 +234,9 @@ fn flag_text(event: &Event) -> String {
         EventKind::Fault | EventKind::Writable | EventKind::Ready => {
             let clause = event.what.split(", which ").next().unwrap_or_default();
             match clause.split_once(' ') {
-                Some((name, rest)) if name.len() > LONGEST_NAME => rest.trim_start_matches("is ").to_owned(),
+                Some((name, rest)) if name.len() > LONGEST_NAME => {
+                    rest.trim_start_matches("is ").to_owned()
+                }
                 _ => clause.to_owned(),
             }
         }
@@ -232,9 +253,13 @@ fn flags(events: &[Event], scale: Scale) -> (Vec<Flag>, usize) {
             flags.iter().all(|other| {
                 let (others, its_line) = (other.label.takes(), other.label.at * NARROWEST);
                 match other.row.cmp(&row) {
-                    std::cmp::Ordering::Equal => others.end() < takes.start() || takes.end() < others.start(),
+                    std::cmp::Ordering::Equal => {
+                        others.end() < takes.start() || takes.end() < others.start()
+                    }
                     std::cmp::Ordering::Greater => !others.contains(&line),
-                    std::cmp::Ordering::Less => its_line <= *takes.start() || its_line >= *takes.end(),
+                    std::cmp::Ordering::Less => {
+                        its_line <= *takes.start() || its_line >= *takes.end()
+                    }
                 }
             })
         };
@@ -259,7 +284,11 @@ fn fates(writes: &Writes, scale: Scale) -> Vec<Fate> {
     let most = writes.acknowledged.iter().copied().max().unwrap_or(0);
     let a_second = (f64::from(most) / writes.bin.as_secs_f64().max(0.001)).round();
     let rate = if most > 0 { format!(", up to {a_second} a second") } else { String::new() };
-    let acknowledged = format!("{} acknowledged{}{rate}", sum(&writes.acknowledged), before(writes.acknowledged_before));
+    let acknowledged = format!(
+        "{} acknowledged{}{rate}",
+        sum(&writes.acknowledged),
+        before(writes.acknowledged_before)
+    );
     let lost = format!("{} of them lost{}", sum(&writes.lost), before(writes.lost_before));
     let all = [
         fate("acknowledged", &writes.acknowledged, writes.acknowledged_before, acknowledged),
@@ -274,27 +303,43 @@ fn lane(server: &Server, scale: Scale) -> Lane {
     // Pods differ at the ends of their names, so a long name loses its start.
     let reversed = |text: &str| text.chars().rev().collect::<String>();
     let name = reversed(&Label::at(0.0, &reversed(&server.name)).text);
-    Lane { name, stood: server.stood.iter().map(|stood| (stood.state, scale.part(stood.span))).collect() }
+    Lane {
+        name,
+        stood: server.stood.iter().map(|stood| (stood.state, scale.part(stood.span))).collect(),
+    }
 }
 
 /// Whole steps from the first fault on, in both directions.
 fn ticks(history: &History, scale: Scale) -> Vec<Tick> {
     let zero = history.fault();
-    let nice = [1, 2, 5, 10, 20, 50, 100, 200, 500, 1000, 2000, 5000, 10_000, 20_000, 30_000, 60_000, 120_000, 300_000, 600_000, 1_800_000];
+    let nice = [
+        1, 2, 5, 10, 20, 50, 100, 200, 500, 1000, 2000, 5000, 10_000, 20_000, 30_000, 60_000,
+        120_000, 300_000, 600_000, 1_800_000,
+    ];
     let whole = history.span.time().as_millis();
-    let step = Duration::from_millis(nice.into_iter().find(|step| whole / u128::from(*step) <= STEPS).unwrap_or(3_600_000));
+    let step = Duration::from_millis(
+        nice.into_iter().find(|step| whole / u128::from(*step) <= STEPS).unwrap_or(3_600_000),
+    );
     let text = |times: u32| match step * times {
         time if step.as_millis() >= 1000 => format!("{} s", time.as_secs()),
         time if step.as_millis() >= 100 => format!("{:.1} s", time.as_secs_f64()),
         time => format!("{} ms", time.as_millis()),
     };
     let mut ticks = Vec::new();
-    for times in (1..).take_while(|times| zero.checked_sub(step * *times).is_some_and(|at| at >= history.span.from)) {
-        ticks.push(Tick { at: scale.at(zero - step * times), text: format!("\u{2212}{}", text(times)) });
+    for times in (1..).take_while(|times| {
+        zero.checked_sub(step * *times).is_some_and(|at| at >= history.span.from)
+    }) {
+        ticks.push(Tick {
+            at: scale.at(zero - step * times),
+            text: format!("\u{2212}{}", text(times)),
+        });
     }
     ticks.reverse();
     for times in (0..).take_while(|times| zero + step * *times <= history.span.until) {
-        ticks.push(Tick { at: scale.at(zero + step * times), text: if times == 0 { "0".into() } else { text(times) } });
+        ticks.push(Tick {
+            at: scale.at(zero + step * times),
+            text: if times == 0 { "0".into() } else { text(times) },
+        });
     }
     ticks
 }
@@ -342,7 +387,10 @@ mod tests {
         let picture = Picture::of(&kept());
         assert_eq!(names(&picture), ["down 1.50 s (RTO)", "limit 60 s"]);
         let limit = &picture.measures[1];
-        assert!(limit.open && (limit.part.until - 1.0).abs() < f64::EPSILON, "it ends beyond the picture: {limit:?}");
+        assert!(
+            limit.open && (limit.part.until - 1.0).abs() < f64::EPSILON,
+            "it ends beyond the picture: {limit:?}"
+        );
         assert_eq!(
             picture.fates.iter().map(|fate| fate.text.as_str()).collect::<Vec<_>>(),
             ["4250 acknowledged, up to 500 a second", "50 refused"]
@@ -364,13 +412,20 @@ mod tests {
         history.writes.as_mut().expect("writes").lost = vec![0, 90, 0, 0, 0, 0, 0, 0, 0, 0];
         let picture = Picture::of(&history);
         assert_eq!(names(&picture)[0], "RPO 200 ms, 90 lost");
-        assert!(picture.fates.iter().any(|fate| fate.text == "90 of them lost"), "{:?}", picture.fates);
+        assert!(
+            picture.fates.iter().any(|fate| fate.text == "90 of them lost"),
+            "{:?}",
+            picture.fates
+        );
         assert!(picture.summary.ends_with("90 acknowledged writes lost"), "{}", picture.summary);
     }
 
     #[test]
     fn a_total_loss_has_no_recovery_point() {
-        let history = History { loss: Some(Loss { span: span(1300, 2000), writes: 300, total: true }), ..kept() };
+        let history = History {
+            loss: Some(Loss { span: span(1300, 2000), writes: 300, total: true }),
+            ..kept()
+        };
         assert_eq!(names(&Picture::of(&history))[0], "total loss of 300 writes");
     }
 
@@ -384,12 +439,24 @@ mod tests {
 
     #[test]
     fn two_masters_stand_out() {
-        let two = TwoMasters { span: span(4000, 4812), servers: ["redis-0".into(), "redis-1".into()] };
+        let two =
+            TwoMasters { span: span(4000, 4812), servers: ["redis-0".into(), "redis-1".into()] };
         let stood = vec![Stood { span: span(0, 10_000), state: State::Writable }];
-        let history = History { two_masters: Some(two), servers: vec![Server { name: "redis-0".into(), stood }], ..kept() };
+        let history = History {
+            two_masters: Some(two),
+            servers: vec![Server { name: "redis-0".into(), stood }],
+            ..kept()
+        };
         let picture = Picture::of(&history);
-        assert_eq!(picture.two_masters.expect("a band").label.text, "two writable masters for 812 ms");
-        assert!(picture.summary.ends_with("redis-0 and redis-1 both take writes for 812 ms"), "{}", picture.summary);
+        assert_eq!(
+            picture.two_masters.expect("a band").label.text,
+            "two writable masters for 812 ms"
+        );
+        assert!(
+            picture.summary.ends_with("redis-0 and redis-1 both take writes for 812 ms"),
+            "{}",
+            picture.summary
+        );
     }
 
     #[test]
@@ -404,9 +471,12 @@ mod tests {
     #[case::a_tablet(700.0)]
     #[case::a_screen(1400.0)]
     fn no_two_texts_of_events_meet(#[case] wide: f64) {
-        let kinds = [EventKind::SubjectivelyDown, EventKind::ObjectivelyDown, EventKind::SwitchMaster];
-        let events: Vec<Event> =
-            (0..24).zip(kinds.into_iter().cycle()).map(|(number, kind)| event(2000 + number * number * 14, kind, "")).collect();
+        let kinds =
+            [EventKind::SubjectivelyDown, EventKind::ObjectivelyDown, EventKind::SwitchMaster];
+        let events: Vec<Event> = (0..24)
+            .zip(kinds.into_iter().cycle())
+            .map(|(number, kind)| event(2000 + number * number * 14, kind, ""))
+            .collect();
         let (flags, rows) = flags(&events, Scale(span(0, 10_000)));
         let takes = |flag: &Flag| {
             let (at, width) = (flag.label.at * wide, width(&flag.label.text) + BESIDE);
@@ -415,7 +485,10 @@ mod tests {
         for (number, one) in flags.iter().enumerate() {
             assert!(one.row < rows && takes(one).0 >= 0.0 && takes(one).1 <= wide, "{one:?}");
             for other in flags[number + 1..].iter().filter(|other| other.row == one.row) {
-                assert!(takes(one).1 <= takes(other).0 || takes(other).1 <= takes(one).0, "{one:?} meets {other:?}");
+                assert!(
+                    takes(one).1 <= takes(other).0 || takes(other).1 <= takes(one).0,
+                    "{one:?} meets {other:?}"
+                );
             }
         }
     }

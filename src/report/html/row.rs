@@ -43,15 +43,30 @@ pub(super) struct Row<'a> {
 }
 
 /// The events of each Redis, then the guarantees of each feature. A generic guarantee is only the test of some events, and has no row.
-pub(super) fn groups<'a>(run: &'a Run, guarantees: &'a [Guarantee<'a>], findings: &[Reported]) -> Vec<Group<'a>> {
-    let mut groups: Vec<Group<'a>> = run.verdict.survivals().iter().map(|redis| events(run, redis, findings)).collect();
-    let is_only_events =
-        |guarantee: &Guarantee<'_>| is_generic(&guarantee.id) && guarantee.scenarios.iter().all(|scenario| scenario.survival.is_some());
+pub(super) fn groups<'a>(
+    run: &'a Run,
+    guarantees: &'a [Guarantee<'a>],
+    findings: &[Reported],
+) -> Vec<Group<'a>> {
+    let mut groups: Vec<Group<'a>> =
+        run.verdict.survivals().iter().map(|redis| events(run, redis, findings)).collect();
+    let is_only_events = |guarantee: &Guarantee<'_>| {
+        is_generic(&guarantee.id)
+            && guarantee.scenarios.iter().all(|scenario| scenario.survival.is_some())
+    };
     for guarantee in guarantees.iter().filter(|guarantee| !is_only_events(guarantee)) {
         let (system, row) = (guarantee.system, Row::of_guarantee(guarantee));
-        match groups.iter_mut().find(|group| group.system == system && group.title == guarantee.feature) {
+        match groups
+            .iter_mut()
+            .find(|group| group.system == system && group.title == guarantee.feature)
+        {
             Some(group) => group.rows.push(row),
-            None => groups.push(Group { title: guarantee.feature.to_owned(), system, rows: vec![row], remarks: Vec::new() }),
+            None => groups.push(Group {
+                title: guarantee.feature.to_owned(),
+                system,
+                rows: vec![row],
+                remarks: Vec::new(),
+            }),
         }
     }
     let mut taken = BTreeSet::new();
@@ -70,12 +85,17 @@ fn events<'a>(run: &'a Run, redis: &Survivals<'a>, findings: &[Reported]) -> Gro
     for (row, (event, result)) in table.into_iter().zip(&redis.results) {
         let mut scenarios = Vec::new();
         for (scenario, its) in run.verdict.rows() {
-            let is_of_redis = scenario.system == redis.system && its.redis == redis.redis && its.container == redis.container;
+            let is_of_redis = scenario.system == redis.system
+                && its.redis == redis.redis
+                && its.container == redis.container;
             if is_of_redis && (share_a_row || its.event == *event) {
                 scenarios.push(scenario);
             }
         }
-        let standing = scenarios.iter().map(|scenario| scenario.outcome.standing()).fold(result.standing, Ord::max);
+        let standing = scenarios
+            .iter()
+            .map(|scenario| scenario.outcome.standing())
+            .fold(result.standing, Ord::max);
         rows.push(Row {
             anchor: anchor(&[redis.system, redis.redis, event.name()]),
             mark: Mark::of(standing, &scenarios),
@@ -89,7 +109,12 @@ fn events<'a>(run: &'a Run, redis: &Survivals<'a>, findings: &[Reported]) -> Gro
             findings: row.findings,
         });
     }
-    Group { title: survival::name(redis), system: redis.system, rows, remarks: survival::clients(redis) }
+    Group {
+        title: survival::name(redis),
+        system: redis.system,
+        rows,
+        remarks: survival::clients(redis),
+    }
 }
 
 /// An id of letters, digits and hyphens, which starts with its system. The other ids of the page have no hyphen.
@@ -101,10 +126,15 @@ impl<'a> Row<'a> {
     fn of_guarantee(guarantee: &'a Guarantee<'a>) -> Self {
         let scenarios = guarantee.scenarios.clone();
         let mut qualifiers = guarantee.qualifiers();
-        if scenarios.iter().flat_map(|scenario| &scenario.notes).any(|note| note.starts_with(REFUTED)) {
+        if scenarios
+            .iter()
+            .flat_map(|scenario| &scenario.notes)
+            .any(|note| note.starts_with(REFUTED))
+        {
             qualifiers.push("not quite as the document says".into());
         }
-        let outages = scenarios.iter().filter_map(|scenario| scenario.history.as_ref()?.outage.as_ref());
+        let outages =
+            scenarios.iter().filter_map(|scenario| scenario.history.as_ref()?.outage.as_ref());
         let down = outages.max_by_key(|outage| outage.span.time()).map(|outage| {
             let at_least = if outage.recovered { "" } else { "at least " };
             format!("down {at_least}{}", seconds(outage.span.time()))
@@ -124,7 +154,8 @@ impl<'a> Row<'a> {
     }
 
     pub(super) fn is_of(&self, guarantee: &Guarantee<'_>) -> bool {
-        self.guarantee.is_some_and(|own| own.is_about(guarantee.system, guarantee.feature, &guarantee.id))
+        self.guarantee
+            .is_some_and(|own| own.is_about(guarantee.system, guarantee.feature, &guarantee.id))
     }
 
     pub(super) fn link(&self) -> Markup {
@@ -178,7 +209,9 @@ fn filter(page: &Page<'_>) -> Markup {
 /// The id is inside the fold, so that a browser unfolds it for a link even without the script.
 fn details(page: &Page<'_>, row: &Row<'_>, has_room: bool) -> Markup {
     let charted = row.scenarios.iter().filter(|scenario| scenario.history.is_some());
-    let history = charted.max_by_key(|scenario| scenario::outage(scenario)).and_then(|scenario| scenario.history.as_deref());
+    let history = charted
+        .max_by_key(|scenario| scenario::outage(scenario))
+        .and_then(|scenario| scenario.history.as_deref());
     let problems: Vec<_> = page.cards.iter().filter(|card| card.concerns(row)).collect();
     let notes = notes(row.scenarios.iter().copied(), &page.common, usize::MAX);
     html! {

@@ -6,7 +6,10 @@ use super::{
     text::{facts, place, prose, sentence},
 };
 use crate::{
-    report::{Run, causes::step_and_message, command_line, effects, mark::Mark, nearby, style::seconds, violation},
+    report::{
+        Run, causes::step_and_message, command_line, effects, mark::Mark, nearby, style::seconds,
+        violation,
+    },
     verdicts::{
         History, Outcome, ScenarioResult,
         history::{Contents, State},
@@ -35,7 +38,9 @@ fn tries<'v>(scenarios: &[&'v ScenarioResult]) -> Vec<Vec<&'v ScenarioResult>> {
             None => tries.push(vec![scenario]),
         }
     }
-    tries.sort_by_key(|tries| std::cmp::Reverse(tries.iter().map(|scenario| scenario.outcome.standing()).max()));
+    tries.sort_by_key(|tries| {
+        std::cmp::Reverse(tries.iter().map(|scenario| scenario.outcome.standing()).max())
+    });
     tries
 }
 
@@ -46,7 +51,9 @@ fn representatives<'v>(tries: &[&'v ScenarioResult]) -> Vec<&'v ScenarioResult> 
     let representatives: Vec<&ScenarioResult> = tries
         .iter()
         .filter(wrong)
-        .filter(|scenario| ways.insert((scenario.outcome.standing(), step_and_message(&scenario.outcome).0)))
+        .filter(|scenario| {
+            ways.insert((scenario.outcome.standing(), step_and_message(&scenario.outcome).0))
+        })
         .copied()
         .collect();
     if !representatives.is_empty() {
@@ -62,7 +69,9 @@ pub(super) fn outage(scenario: &ScenarioResult) -> Option<Duration> {
 }
 
 fn one(run: &Run, scenario: &ScenarioResult, tries: &[&ScenarioResult]) -> Markup {
-    let ending = |scenario: &ScenarioResult| (scenario.outcome.standing(), step_and_message(&scenario.outcome).0.to_owned());
+    let ending = |scenario: &ScenarioResult| {
+        (scenario.outcome.standing(), step_and_message(&scenario.outcome).0.to_owned())
+    };
     let (standing, failed_step) = ending(scenario);
     let alike = tries.iter().filter(|other| ending(other) == ending(scenario)).count();
     let mark = Mark::of(standing, &[scenario]);
@@ -70,10 +79,13 @@ fn one(run: &Run, scenario: &ScenarioResult, tries: &[&ScenarioResult]) -> Marku
     let mut seen = violation::rows(scenario);
     let has_own_failure = matches!(mark, Mark::Violated | Mark::NoVerdict);
     seen.retain(|(name, _)| {
-        *name == "feature" || has_own_failure && matches!(*name, "document" | "expected" | "seen" | "step" | "because")
+        *name == "feature"
+            || has_own_failure
+                && matches!(*name, "document" | "expected" | "seen" | "step" | "because")
     });
     let has_room = run.verdict.scenarios.len() <= FEW;
-    let only_steps_show_the_result = scenario.history.as_deref().is_some_and(|history| effects::all(history).is_empty());
+    let only_steps_show_the_result =
+        scenario.history.as_deref().is_some_and(|history| effects::all(history).is_empty());
     html! {
         div.scenario {
             h4 {
@@ -100,11 +112,15 @@ fn one(run: &Run, scenario: &ScenarioResult, tries: &[&ScenarioResult]) -> Marku
 
 /// Where the scenario and its evidence are, and how to repeat it if it did not pass.
 fn whereabouts(run: &Run, scenario: &ScenarioResult) -> Vec<(&'static str, String)> {
-    let mut rows = vec![("feature", format!("{}:{}", nearby(&scenario.place.file), scenario.place.line))];
+    let mut rows =
+        vec![("feature", format!("{}:{}", nearby(&scenario.place.file), scenario.place.line))];
     rows.extend(scenario.evidence.iter().map(|folder| ("evidence folder", nearby(folder))));
     if scenario.outcome != Outcome::Passed {
         let chosen = run.chosen_by.iter().map(String::as_str);
-        let words = ["verify", &scenario.system].into_iter().chain(chosen).chain(["--guarantee", &scenario.guarantee]);
+        let words = ["verify", &scenario.system]
+            .into_iter()
+            .chain(chosen)
+            .chain(["--guarantee", &scenario.guarantee]);
         rows.push(("run again", command_line(words)));
     }
     rows
@@ -113,7 +129,8 @@ fn whereabouts(run: &Run, scenario: &ScenarioResult) -> Vec<(&'static str, Strin
 /// The picture of a fault with what it says in words: the text has all of its facts.
 fn figure(history: &History, has_room: bool, has_expected_loss: bool) -> Markup {
     let picture = Picture::of(history);
-    let mut states: Vec<State> = history.servers.iter().flat_map(|server| &server.stood).map(|stood| stood.state).collect();
+    let mut states: Vec<State> =
+        history.servers.iter().flat_map(|server| &server.stood).map(|stood| stood.state).collect();
     states.sort_unstable();
     states.dedup();
     let since = |at: Duration| effects::since_fault(history, at);

@@ -27,7 +27,10 @@ struct Sheet {
 }
 
 pub(super) fn draw(picture: &Picture) -> Markup {
-    let mut sheet = Sheet { y: 2 + u32::try_from(picture.flag_rows).unwrap_or(u32::MAX) * TEXT, ..Sheet::default() };
+    let mut sheet = Sheet {
+        y: 2 + u32::try_from(picture.flag_rows).unwrap_or(u32::MAX) * TEXT,
+        ..Sheet::default()
+    };
     sheet.y += GAP;
     let top = sheet.y;
     for fate in &picture.fates {
@@ -136,7 +139,8 @@ impl Sheet {
 
     fn measure(&mut self, measure: &Measure) {
         self.text(&measure.label, measure.name);
-        let (from, until, top, middle, foot) = (x(measure.part.from), x(measure.part.until), self.y, self.y + 4, self.y + 8);
+        let (from, until, top, middle, foot) =
+            (x(measure.part.from), x(measure.part.until), self.y, self.y + 4, self.y + 8);
         self.shapes.push(html! {
             g class=(measure.name) {
                 line x1=(from) x2=(until) y1=(middle) y2=(middle) {}
@@ -160,7 +164,8 @@ impl Sheet {
         for server in servers {
             self.name(&server.name);
             let y = self.y;
-            strips.push(html! { @for (state, part) in &server.stood { (strip(*state, *part, y)) } });
+            strips
+                .push(html! { @for (state, part) in &server.stood { (strip(*state, *part, y)) } });
             self.y += STRIP + GAP;
         }
         if let Some(two) = two {
@@ -180,7 +185,11 @@ fn outline(columns: &[f64]) -> String {
         }
     };
     for column in columns {
-        #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "from 0 to 100")]
+        #[expect(
+            clippy::cast_possible_truncation,
+            clippy::cast_sign_loss,
+            reason = "from 0 to 100"
+        )]
         let height = (column * 100.0).round() as u8;
         // One write among thousands is still to be seen.
         let top = if *column > 0.0 { 100 - height.clamp(12, 100) } else { 100 };
@@ -215,7 +224,9 @@ fn marker(kind: EventKind) -> (&'static str, &'static str) {
     match kind {
         EventKind::Fault => ("event fault", "M-4.5 -4H4.5L0 5z"),
         EventKind::Healed => ("event healed", "M-4.5 4H4.5L0 -5z"),
-        EventKind::SubjectivelyDown | EventKind::ObjectivelyDown | EventKind::SwitchMaster => ("event sentinel", "M0 -5L5 0L0 5L-5 0z"),
+        EventKind::SubjectivelyDown | EventKind::ObjectivelyDown | EventKind::SwitchMaster => {
+            ("event sentinel", "M0 -5L5 0L0 5L-5 0z")
+        }
         EventKind::Writable | EventKind::Ready => ("event recovery", "M-4 -4H4V4H-4z"),
     }
 }

@@ -8,8 +8,17 @@ use crate::{
 use maud::{Markup, html};
 
 /// The words that the table of events has in capitals, because a terminal may lack colour.
-const STRESSED: [&str; 9] =
-    ["DID NOT REJOIN", "DOES NOT RECOVER", "FAILS", "LOSES", "LOST", "NEVER STARTS", "STUCK", "TOO SMALL", "TWO MASTERS"];
+const STRESSED: [&str; 9] = [
+    "DID NOT REJOIN",
+    "DOES NOT RECOVER",
+    "FAILS",
+    "LOSES",
+    "LOST",
+    "NEVER STARTS",
+    "STUCK",
+    "TOO SMALL",
+    "TWO MASTERS",
+];
 
 /// The text with what stands between backticks as code.
 pub(super) fn prose(text: &str) -> Markup {
@@ -71,7 +80,10 @@ mod tests {
     #[case("maxmemory is `0`", "maxmemory is <code>0</code>.")]
     #[case("Set `a` to `<b>`.", "Set <code>a</code> to <code>&lt;b&gt;</code>.")]
     #[case("unknown command `x", "unknown command `x.")]
-    fn a_sentence_has_code_in_place_of_backticks_and_keeps_the_case_of_names(#[case] text: &str, #[case] expected: &str) {
+    fn a_sentence_has_code_in_place_of_backticks_and_keeps_the_case_of_names(
+        #[case] text: &str,
+        #[case] expected: &str,
+    ) {
         assert_eq!(sentence(text).0, expected);
     }
 }

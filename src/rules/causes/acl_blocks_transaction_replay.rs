@@ -18,7 +18,10 @@ pub(super) const RULE: Rule = Rule {
 fn confirm(context: &Context<'_>) -> Option<Explanation> {
     context.restarted_shard()?;
     let line = context.new_log()?.find(Logged::ReplayDenied)?;
-    let place = context.facts.mention(context.server(), &["user default"]).or_else(|| context.setting("aclfile"));
+    let place = context
+        .facts
+        .mention(context.server(), &["user default"])
+        .or_else(|| context.setting("aclfile"));
     let mut explanation = context.explain("the default user may not run the transactions in the append-only file, so Redis skipped them");
     explanation.evidence.push(line.to_owned());
     Some(explanation.at(place))

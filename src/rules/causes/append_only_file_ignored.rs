@@ -14,10 +14,18 @@ pub(super) const RULE: Rule = Rule {
 
 fn confirm(context: &Context<'_>) -> Option<Explanation> {
     let (old, new) = context.upgraded_shard()?;
-    if !old.persistence.append_only || new.persistence.append_only || context.old_log().and_then(logs::final_save).is_some() {
+    if !old.persistence.append_only
+        || new.persistence.append_only
+        || context.old_log().and_then(logs::final_save).is_some()
+    {
         return None;
     }
     let why = "the change turns off appendonly, so Redis ignores the append-only file, and the old Redis saved no snapshot";
     let server = context.new_server();
-    Some(context.explain(why).at(context.facts.setting_or_mention(server, "appendonly").or_else(|| context.facts.field(server, "args"))))
+    Some(
+        context.explain(why).at(context
+            .facts
+            .setting_or_mention(server, "appendonly")
+            .or_else(|| context.facts.field(server, "args"))),
+    )
 }

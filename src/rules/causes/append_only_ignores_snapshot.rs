@@ -36,8 +36,7 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
         return None;
     }
     let log = context.new_log().filter(|log| !log.has(Logged::SnapshotLoaded))?;
-    let why =
-        "Redis started empty: the change turns on appendonly, so it ignores the snapshot unless `CONFIG SET appendonly yes` has run before";
+    let why = "Redis started empty: the change turns on appendonly, so it ignores the snapshot unless `CONFIG SET appendonly yes` has run before";
     let place = context.facts.setting_or_mention(context.new_server(), "appendonly");
     Some(context.explain(why).at(place).quote(log.find(Logged::AppendOnlyCreated)))
 }
@@ -51,11 +50,26 @@ fn ignores_backup(facts: &Facts<'_>, append_only: bool, snapshot: &str) -> Optio
     let restore = facts.usage.restore.as_ref().filter(|restore| !restore.converts)?;
     let (setting, why, fix) = if append_only {
         let fix = "After the copy, let the restore start `redis-server --appendonly no`, run `CONFIG SET appendonly yes`, wait for the rewrite, and shut it down.";
-        ("appendonly", "appendonly is on, so it loads only the append-only file".to_owned(), fix.to_owned())
+        (
+            "appendonly",
+            "appendonly is on, so it loads only the append-only file".to_owned(),
+            fix.to_owned(),
+        )
     } else {
-        (snapshot != restore.file)
-            .then(|| ("dbfilename", format!("its dbfilename is {snapshot}"), format!("Restore the backup as {snapshot}.")))?
+        (snapshot != restore.file).then(|| {
+            (
+                "dbfilename",
+                format!("its dbfilename is {snapshot}"),
+                format!("Restore the backup as {snapshot}."),
+            )
+        })?
     };
-    let explanation = facts.warn_of(setting, format!("Redis ignores the {} that {} restores: {why}", restore.file, restore.by));
-    Some(Explanation { evidence: vec![format!("the restore is at {}", restore.place)], ..explanation.fix(fix) })
+    let explanation = facts.warn_of(
+        setting,
+        format!("Redis ignores the {} that {} restores: {why}", restore.file, restore.by),
+    );
+    Some(Explanation {
+        evidence: vec![format!("the restore is at {}", restore.place)],
+        ..explanation.fix(fix)
+    })
 }

@@ -22,18 +22,28 @@ pub(super) const RULE: Rule = Rule {
 };
 
 fn confirm(context: &Context<'_>) -> Option<Explanation> {
-    super::appendfsync_everysec::unsynced(context, "no", "appendfsync no never syncs, so a power cut loses up to 30 s of writes")
+    super::appendfsync_everysec::unsynced(
+        context,
+        "no",
+        "appendfsync no never syncs, so a power cut loses up to 30 s of writes",
+    )
 }
 
 fn predict(facts: &Facts<'_>) -> Vec<Explanation> {
     let config = &facts.redis.server.config;
     let explanation = match config.value("appendfsync") {
         _ if !config.is_on("appendonly", false) => return Vec::new(),
-        Some("no") => facts.warn_of("appendfsync", "a power cut may lose 30 s of writes: appendfsync is no"),
+        Some("no") => {
+            facts.warn_of("appendfsync", "a power cut may lose 30 s of writes: appendfsync is no")
+        }
         Some("always") if config.is_on("no-appendfsync-on-rewrite", false) => {
             // No event contradicts this: the power is not cut during a save.
             let why = "a power cut during a save may lose writes in spite of appendfsync always: no-appendfsync-on-rewrite is on";
-            return vec![facts.warn_of("no-appendfsync-on-rewrite", why).fix("Set `no-appendfsync-on-rewrite no`.")];
+            return vec![
+                facts
+                    .warn_of("no-appendfsync-on-rewrite", why)
+                    .fix("Set `no-appendfsync-on-rewrite no`."),
+            ];
         }
         _ => return Vec::new(),
     };

@@ -24,12 +24,16 @@ pub(super) const RULE: Rule = Rule {
 };
 
 fn confirm(context: &Context<'_>) -> Option<Explanation> {
-    context.member().filter(|member| context.is_down() && matches!(member.state, State::Silent(_)))?;
+    context
+        .member()
+        .filter(|member| context.is_down() && matches!(member.state, State::Silent(_)))?;
     let explanation = explain(context.server())?;
     Some(if has_local_clients(context.facts, context.server()) {
         let text = "its own clients may reach it there, but the test client has another address";
-        explanation
-            .rests_on(Source::assumed(Assumption::hindering(Kind::Invented, "the test client", text), "Test a copy with `bind 0.0.0.0`."))
+        explanation.rests_on(Source::assumed(
+            Assumption::hindering(Kind::Invented, "the test client", text),
+            "Test a copy with `bind 0.0.0.0`.",
+        ))
     } else {
         explanation
     })
@@ -43,24 +47,32 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
 
 fn explain(server: &Server) -> Option<Explanation> {
     let bind = loopback_bind(server)?;
-    let why = format!("no other pod reaches Redis: with `bind {}` it listens on loopback only", bind.values.join(" "));
+    let why = format!(
+        "no other pod reaches Redis: with `bind {}` it listens on loopback only",
+        bind.values.join(" ")
+    );
     Some(Explanation::new(server, why).at(bind.place.clone()))
 }
 
 /// Its `bind`, if that is known to name only loopback addresses.
 pub(crate) fn loopback_bind(server: &Server) -> Option<&Setting> {
     let bind = server.config.setting("bind").filter(|_| server.config.unknown("bind").is_none())?;
-    let addresses: Vec<&str> = bind.values.iter().flat_map(|value| value.split_whitespace()).collect();
-    let is_local = !addresses.is_empty() && addresses.iter().all(|address| is_loopback(address.trim_start_matches('-')));
+    let addresses: Vec<&str> =
+        bind.values.iter().flat_map(|value| value.split_whitespace()).collect();
+    let is_local = !addresses.is_empty()
+        && addresses.iter().all(|address| is_loopback(address.trim_start_matches('-')));
     is_local.then_some(bind)
 }
 
 /// Whether a sidecar, the host or a socket may be the way to it.
 fn has_local_clients(facts: &Facts<'_>, server: &Server) -> bool {
     let Some(workload) = facts.workload(server) else { return false };
-    let mut others = workload.containers().filter(|other| other.pointer != server.id.pointer && !other.image().base().contains("exporter"));
+    let mut others = workload.containers().filter(|other| {
+        other.pointer != server.id.pointer && !other.image().base().contains("exporter")
+    });
     others.any(|other| !other.init || other.json["restartPolicy"] == "Always")
         || workload.object.shares_loopback()
         || facts.field(server, "hostNetwork").is_some()
-        || server.config.setting("unixsocket").is_some() && facts.usage.connections.iter().all(|connection| connection.dial.is_none())
+        || server.config.setting("unixsocket").is_some()
+            && facts.usage.connections.iter().all(|connection| connection.dial.is_none())
 }

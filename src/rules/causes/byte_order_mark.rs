@@ -31,9 +31,21 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
 
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
     let name = facts.redis.server.config.names().find(|name| name.starts_with(MARK))?;
-    Some(facts.warn_of(name, "Redis would refuse to start: its config file begins with a byte-order mark").fails(facts.start_source()))
+    Some(
+        facts
+            .warn_of(
+                name,
+                "Redis would refuse to start: its config file begins with a byte-order mark",
+            )
+            .fails(facts.start_source()),
+    )
 }
 
 fn repair(facts: &Facts<'_>, finding: &Finding) -> Option<Vec<Edit>> {
-    Some(vec![Edit::replace(&check(facts).and_then(|found| found.place).or_else(|| finding.place.clone())?, "", MARK, "")])
+    Some(vec![Edit::replace(
+        &check(facts).and_then(|found| found.place).or_else(|| finding.place.clone())?,
+        "",
+        MARK,
+        "",
+    )])
 }

@@ -19,10 +19,12 @@ pub(super) const RULE: Rule = Rule {
 
 fn predict(facts: &Facts<'_>) -> Vec<Explanation> {
     let policy = evicting_policy(facts).filter(|_| is_shared(facts));
-    let explain = |policy| Explanation {
+    let explain = |policy| {
+        Explanation {
         evidence: Vec::from_iter(facts.usage.cache.as_ref().map(|cache| format!("Redis is used as {cache}"))),
         ..facts
             .warn_of("maxmemory-policy", format!("a cache that fills this Redis would evict the jobs of its queue: the policy is {policy}"))
+    }
     };
     Vec::from_iter(policy.map(explain))
 }

@@ -25,14 +25,21 @@ pub(super) const RULE: Rule = Rule {
 };
 
 fn predict(facts: &Facts<'_>) -> Vec<Explanation> {
-    let refuses = facts.redis.maxmemory().flatten().is_some() && facts.known("maxmemory-policy", "noeviction") == Some("noeviction");
-    let explanation = facts.warn_of("maxmemory", "a full cache would refuse writes: its maxmemory-policy is noeviction");
+    let refuses = facts.redis.maxmemory().flatten().is_some()
+        && facts.known("maxmemory-policy", "noeviction") == Some("noeviction");
+    let explanation = facts.warn_of(
+        "maxmemory",
+        "a full cache would refuse writes: its maxmemory-policy is noeviction",
+    );
     let explanation = explanation.at(Facts::setting(&facts.redis.server, "maxmemory-policy"));
     Vec::from_iter((refuses && facts.usage.kind() == Some(Use::Cache)).then_some(explanation))
 }
 
 fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     // Whatever use is stated, another client may keep jobs there.
-    let is_guessed = facts.usage.purpose.as_ref().is_some_and(|purpose| purpose.origin == Origin::Name);
-    facts.configure("maxmemory-policy", "allkeys-lru").filter(|_| !facts.usage.needs_data() && !is_guessed)
+    let is_guessed =
+        facts.usage.purpose.as_ref().is_some_and(|purpose| purpose.origin == Origin::Name);
+    facts
+        .configure("maxmemory-policy", "allkeys-lru")
+        .filter(|_| !facts.usage.needs_data() && !is_guessed)
 }

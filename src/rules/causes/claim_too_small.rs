@@ -25,22 +25,46 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
     let capacity = context.limit(Limit::Claim)?;
     let (claim, place) = context.redis()?.claim_size(context.facts.set)?;
     let logged = context.observation.logged(Logged::NoSpace);
-    let allowed = capacity.maxmemory_bytes.map(|bytes| format!("; maxmemory is {}", size(bytes))).unwrap_or_default();
-    let explanation = context.explain(format!("the claim of {} cannot hold the data set and its rewrite{allowed}", size(claim)));
-    Some(explanation.at(place).quote(capacity.reply.as_deref().or(logged)).predicted_if(capacity.predicted_for_bytes.is_some()))
+    let allowed = capacity
+        .maxmemory_bytes
+        .map(|bytes| format!("; maxmemory is {}", size(bytes)))
+        .unwrap_or_default();
+    let explanation = context.explain(format!(
+        "the claim of {} cannot hold the data set and its rewrite{allowed}",
+        size(claim)
+    ));
+    Some(
+        explanation
+            .at(place)
+            .quote(capacity.reply.as_deref().or(logged))
+            .predicted_if(capacity.predicted_for_bytes.is_some()),
+    )
 }
 
 fn predict(facts: &Facts<'_>) -> Vec<Explanation> {
     let (redis, config) = (facts.redis, &facts.redis.server.config);
-    let Some((maxmemory, (claim, place))) = redis.maxmemory().flatten().zip(redis.claim_size(facts.set)) else { return Vec::new() };
-    let is_too_small = claim <= maxmemory && (config.is_on("appendonly", false) || !config.saves().is_empty());
-    let why = format!("the claim of {} may not hold a full data set and its rewrite: maxmemory is {}", size(claim), size(maxmemory));
-    Vec::from_iter(is_too_small.then(|| Explanation::new(&redis.server, why).at(place).of_event(Event::DiskFull)))
+    let Some((maxmemory, (claim, place))) =
+        redis.maxmemory().flatten().zip(redis.claim_size(facts.set))
+    else {
+        return Vec::new();
+    };
+    let is_too_small =
+        claim <= maxmemory && (config.is_on("appendonly", false) || !config.saves().is_empty());
+    let why = format!(
+        "the claim of {} may not hold a full data set and its rewrite: maxmemory is {}",
+        size(claim),
+        size(maxmemory)
+    );
+    Vec::from_iter(
+        is_too_small
+            .then(|| Explanation::new(&redis.server, why).at(place).of_event(Event::DiskFull)),
+    )
 }
 
 fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     let (claim, place) = facts.redis.claim_size(facts.set)?;
-    let data = facts.redis.maxmemory().flatten().or(facts.redis.memory_limit(facts.set)).unwrap_or(claim);
+    let data =
+        facts.redis.maxmemory().flatten().or(facts.redis.memory_limit(facts.set)).unwrap_or(claim);
     Some(vec![Edit::Set {
         place,
         is_entry: false,

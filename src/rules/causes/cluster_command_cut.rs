@@ -27,7 +27,8 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
         return None;
     }
     let (name, _) = context.observation.failed_job.as_ref()?;
-    setups(context.facts).find(|setup| setup.object.name() == name && is_cut(context.facts, setup))?;
+    setups(context.facts)
+        .find(|setup| setup.object.name() == name && is_cut(context.facts, setup))?;
 
     // The command fails before it uses any address.
     let explanation = formed_by_run(context)?;
@@ -39,7 +40,10 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
         return None;
     }
     let setup = setups(facts).find(|setup| is_cut(facts, setup))?;
-    let why = format!("{} would fail: a line break ends `redis-cli --cluster create` before its addresses", name_of(&setup));
+    let why = format!(
+        "{} would fail: a line break ends `redis-cli --cluster create` before its addresses",
+        name_of(&setup)
+    );
     Some(blame(facts.warn(why), &setup).fails(Source::Written))
 }
 
@@ -49,9 +53,11 @@ fn is_cut(facts: &Facts<'_>, setup: &Workload<'_>) -> bool {
         return false;
     }
     facts.set.commands(setup).windows(2).any(|pair| {
-        let is_known = pair[0].is_redis_cli() && pair[0].words.iter().all(|word| !word.contains('$'));
+        let is_known =
+            pair[0].is_redis_cli() && pair[0].words.iter().all(|word| !word.contains('$'));
         let lacks_nodes = pair[0].creates_cluster() && pair[0].node_hosts().len() < 3;
-        let is_address = pair[1].program().rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok());
+        let is_address =
+            pair[1].program().rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok());
         is_known && lacks_nodes && is_address
     })
 }

@@ -21,10 +21,23 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
     if !context.is_cluster_broken() {
         return None;
     }
-    let known = |id: &str| context.observation.before.view.redis().any(|(_, redis)| redis.cluster.iter().any(|node| node.id == id));
-    let (member, _) = context.view().redis().find(|(_, redis)| redis.myself().is_some_and(|node| !known(&node.id)))?;
+    let known = |id: &str| {
+        context
+            .observation
+            .before
+            .view
+            .redis()
+            .any(|(_, redis)| redis.cluster.iter().any(|node| node.id == id))
+    };
+    let (member, _) = context
+        .view()
+        .redis()
+        .find(|(_, redis)| redis.myself().is_some_and(|node| !known(&node.id)))?;
     let server = context.facts.server_of(member);
-    let why = format!("the cluster does not form again: {} lost its nodes.conf and came back with a new node id", member.pod);
+    let why = format!(
+        "the cluster does not form again: {} lost its nodes.conf and came back with a new node id",
+        member.pod
+    );
     Some(
         Explanation::new(server, why)
             .at(Facts::setting(server, "cluster-config-file"))
@@ -38,6 +51,9 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
     let is_forgetful = facts.known("cluster-enabled", "no")? == "yes"
         && !facts.redis.data.volume.outlives_the_pod()
         && !facts.known("cluster-config-file", "")?.starts_with('/');
-    is_forgetful
-        .then(|| facts.warn("a replaced pod would not rejoin the cluster: nodes.conf goes with the pod").at(facts.redis.data.place.clone()))
+    is_forgetful.then(|| {
+        facts
+            .warn("a replaced pod would not rejoin the cluster: nodes.conf goes with the pod")
+            .at(facts.redis.data.place.clone())
+    })
 }

@@ -25,29 +25,49 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
     let view = context.view();
     let moved = |id: &str, ip: &str| {
         context.observation.before.view.members.iter().any(|old| old.ip == ip)
-            && view.redis().any(|(member, redis)| member.ip != ip && redis.myself().is_some_and(|node| node.id == id))
+            && view.redis().any(|(member, redis)| {
+                member.ip != ip && redis.myself().is_some_and(|node| node.id == id)
+            })
     };
     let (member, node) = view.redis().find_map(|(member, redis)| {
-        Some((member, redis.cluster.iter().find(|node| !node.flags.contains("myself") && moved(&node.id, &node.ip))?))
+        Some((
+            member,
+            redis
+                .cluster
+                .iter()
+                .find(|node| !node.flags.contains("myself") && moved(&node.id, &node.ip))?,
+        ))
     })?;
     let explanation = context.explain("the cluster does not form again: the pods have new addresses and nodes.conf has the old ones");
-    let explanation =
-        Explanation { evidence: vec![format!("{} looks for node {} at {} ({})", member.pod, node.id, node.ip, node.flags)], ..explanation };
+    let explanation = Explanation {
+        evidence: vec![format!(
+            "{} looks for node {} at {} ({})",
+            member.pod, node.id, node.ip, node.flags
+        )],
+        ..explanation
+    };
     Some(
-        explanation.at(context.setting("cluster-config-file").or_else(|| context.setting("cluster-enabled"))).quote(context.cluster_down()),
+        explanation
+            .at(context
+                .setting("cluster-config-file")
+                .or_else(|| context.setting("cluster-enabled")))
+            .quote(context.cluster_down()),
     )
 }
 
 fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     let (server, port) = (&facts.redis.server, facts.redis.server.port);
-    let first = facts.pod_name(server, 0).filter(|_| facts.value("lifecycle/postStart").is_none())?;
+    let first =
+        facts.pod_name(server, 0).filter(|_| facts.value("lifecycle/postStart").is_none())?;
     let (peer, last) = (first.replacen("-0.", "-$ordinal.", 1), facts.pods() - 1);
     let login = match &facts.redis.password {
         Some(password) => {
             let variables = facts.set.environment(&facts.container(server)?);
             let is_known = password.value.is_some() || password.source.is_some();
-            let variable =
-                variables.iter().find(|variable| is_known && (&variable.value, &variable.source) == (&password.value, &password.source))?;
+            let variable = variables.iter().find(|variable| {
+                is_known
+                    && (&variable.value, &variable.source) == (&password.value, &password.source)
+            })?;
             format!("export REDISCLI_AUTH=\"${}\"\n", variable.name)
         }
         None => String::new(),
@@ -66,5 +86,8 @@ fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
 done >/dev/null 2>&1 &
 "
     );
-    Some(vec![facts.set_in_container("lifecycle/postStart", json!({"exec": {"command": ["sh", "-c", script]}}))?])
+    Some(vec![facts.set_in_container(
+        "lifecycle/postStart",
+        json!({"exec": {"command": ["sh", "-c", script]}}),
+    )?])
 }

@@ -13,13 +13,18 @@ pub(super) const RULE: Rule = Rule {
     fix: "Move the comment to a line of its own.",
     confirm,
     check,
-    example: Some(["redis.conf: 'save 900 1 # every 15 minutes'", "redis.conf: |\n  # every 15 minutes\n  save 900 1"]),
+    example: Some([
+        "redis.conf: 'save 900 1 # every 15 minutes'",
+        "redis.conf: |\n  # every 15 minutes\n  save 900 1",
+    ]),
     repair: Some(repair),
     ..Rule::UNKNOWN
 };
 
 fn confirm(context: &Context<'_>) -> Option<Explanation> {
-    commented(context.facts).iter().find_map(|(line, _)| super::container_does_not_start::refused(context, &format!("{line}'")))
+    commented(context.facts).iter().find_map(|(line, _)| {
+        super::container_does_not_start::refused(context, &format!("{line}'"))
+    })
 }
 
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
@@ -47,10 +52,16 @@ fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
 fn commented(facts: &Facts<'_>) -> Vec<(String, Place)> {
     let (server, config) = (&facts.redis.server, &facts.redis.server.config);
     // In `user` and in passwords, `#` begins a hash or is a letter.
-    let settings = config.names().filter(|name| *name != "user").flat_map(|name| config.settings(name));
-    let places: Vec<&Place> =
-        settings.filter(|setting| setting.values.iter().skip(1).any(|word| word.starts_with('#'))).map(|setting| &setting.place).collect();
+    let settings =
+        config.names().filter(|name| *name != "user").flat_map(|name| config.settings(name));
+    let places: Vec<&Place> = settings
+        .filter(|setting| setting.values.iter().skip(1).any(|word| word.starts_with('#')))
+        .map(|setting| &setting.place)
+        .collect();
     let mut lines = if places.is_empty() { Vec::new() } else { facts.lines(server) };
-    lines.retain(|(line, at)| line.contains(" #") && places.iter().any(|place| (&place.file, place.line) == (&at.file, at.line)));
+    lines.retain(|(line, at)| {
+        line.contains(" #")
+            && places.iter().any(|place| (&place.file, place.line) == (&at.file, at.line))
+    });
     lines
 }

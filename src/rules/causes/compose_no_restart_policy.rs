@@ -21,17 +21,34 @@ pub(super) const RULE: Rule = Rule {
 
 fn predict(facts: &Facts<'_>) -> Vec<Explanation> {
     let server = &facts.redis.server;
-    let Some(place) = facts.set.get(&server.id.workload).and_then(Object::missing_restart_policy) else { return Vec::new() };
+    let Some(place) = facts.set.get(&server.id.workload).and_then(Object::missing_restart_policy)
+    else {
+        return Vec::new();
+    };
     let why = "Redis would stay down after a reboot of the host: the service has no restart policy that starts it again";
-    let keeps_data = facts.usage.needs_data() && facts.is_persistent() && server.config.is_on("appendonly", false);
-    let matters = keeps_data || facts.usage.is_stated() || facts.object().is_some_and(Object::runs_unattended);
+    let keeps_data = facts.usage.needs_data()
+        && facts.is_persistent()
+        && server.config.is_on("appendonly", false);
+    let matters = keeps_data
+        || facts.usage.is_stated()
+        || facts.object().is_some_and(Object::runs_unattended);
     vec![facts.warn(why).at(place).of_event(Event::NodeRebooted).hint_if(!matters)]
 }
 
 fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     // The service's own key also overrides one from an anchor.
     let (object, value) = (facts.object()?, || "unless-stopped".into());
-    let added = Edit::Set { place: object.place.clone(), is_entry: false, keys: vec!["restart".into()], value: value() };
-    let changed = Edit::Set { place: object.missing_restart_policy()?, is_entry: false, keys: Vec::new(), value: value() };
+    let added = Edit::Set {
+        place: object.place.clone(),
+        is_entry: false,
+        keys: vec!["restart".into()],
+        value: value(),
+    };
+    let changed = Edit::Set {
+        place: object.missing_restart_policy()?,
+        is_entry: false,
+        keys: Vec::new(),
+        value: value(),
+    };
     Some(vec![Edit::FirstOf(vec![added, changed])])
 }

@@ -23,6 +23,7 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
         return None;
     }
 
-    let explanation = context.explain(format!("the server crashes while it reads its config: {path} includes itself"));
+    let explanation = context
+        .explain(format!("the server crashes while it reads its config: {path} includes itself"));
     Some(Explanation { evidence: vec![crash.text.clone()], ..explanation.at(place.clone()) })
 }

@@ -39,7 +39,11 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
 }
 
 fn log_folder_advice(context: &Context<'_>, log: &str) -> Option<String> {
-    let file = context.server().config.value("logfile").filter(|_| log.contains("log file") && Logged::NotPermitted.is_in(log))?;
+    let file = context
+        .server()
+        .config
+        .value("logfile")
+        .filter(|_| log.contains("log file") && Logged::NotPermitted.is_in(log))?;
     super::data_directory_not_writable::missing_folder_advice(context, file)
 }
 
@@ -51,19 +55,23 @@ pub(super) fn logged(context: &Context<'_>, meaning: Logged) -> Option<Explanati
 
 /// The crash, if the server refuses a config line that begins with this text.
 pub(super) fn refused(context: &Context<'_>, start: &str) -> Option<Explanation> {
-    logged(context, Logged::RefusedLine).filter(|crash| refused_lines(&crash.why).any(|line| line.starts_with(start)))
+    logged(context, Logged::RefusedLine)
+        .filter(|crash| refused_lines(&crash.why).any(|line| line.starts_with(start)))
 }
 
 fn monitors_no_host(log: &str) -> bool {
-    refused_lines(log).filter_map(|line| line.strip_prefix("sentinel monitor ")).any(|line| line.split(' ').nth(1) == Some(""))
+    refused_lines(log)
+        .filter_map(|line| line.strip_prefix("sentinel monitor "))
+        .any(|line| line.split(' ').nth(1) == Some(""))
 }
 
 /// A script that looks for the master finds none at the first start, and leaves the host empty.
 fn default_master(facts: &Facts<'_>, finding: &Finding) -> Option<Vec<Edit>> {
     let sentinel = &facts.sentinels().first().filter(|_| monitors_no_host(&finding.text))?.server;
     let lines = facts.lines(sentinel);
-    let (variable, place) =
-        lines.iter().find_map(|(line, place)| Some((line.split_once("sentinel monitor ")?.1.split(' ').nth(1)?, place)))?;
+    let (variable, place) = lines.iter().find_map(|(line, place)| {
+        Some((line.split_once("sentinel monitor ")?.1.split(' ').nth(1)?, place))
+    })?;
     let name = variable.strip_prefix('$')?.trim_matches(['{', '}']);
     // Clients in other namespaces get this name from the Sentinels.
     let domain = facts.pod_name(sentinel, 0).map_or("", |_| ".$(hostname -d | cut -d. -f2-)");
@@ -78,7 +86,8 @@ fn default_master(facts: &Facts<'_>, finding: &Finding) -> Option<Vec<Edit>> {
 /// The change that follows from the log of an exporter or another sidecar that exits.
 pub(crate) fn crash_advice(log: &str) -> Option<String> {
     if let Some((_, error)) = log.split_once("Error loading redis passwords from file") {
-        let file = if error.contains("err: open ") { "readable, and a JSON map" } else { "a JSON map" };
+        let file =
+            if error.contains("err: open ") { "readable, and a JSON map" } else { "a JSON map" };
         return Some(format!(
             "Give the exporter `REDIS_PASSWORD` from the Secret instead of a password file. That file must be {file} \
              of addresses to passwords."
@@ -93,10 +102,16 @@ mod tests {
     use super::*;
 
     #[rstest::rstest]
-    #[case("Error loading redis passwords from file /login/word, err: invalid character '4'", Some("must be a JSON map"))]
+    #[case(
+        "Error loading redis passwords from file /login/word, err: invalid character '4'",
+        Some("must be a JSON map")
+    )]
     #[case("flag provided but not defined: -redis.adr", Some("`redis.adr`"))]
     #[case("panic: out of range", None)]
     fn only_a_crash_that_is_understood_gets_advice(#[case] log: &str, #[case] words: Option<&str>) {
-        assert_eq!(crash_advice(log).map(|text| words.is_some_and(|words| text.contains(words))), words.map(|_| true));
+        assert_eq!(
+            crash_advice(log).map(|text| words.is_some_and(|words| text.contains(words))),
+            words.map(|_| true)
+        );
     }
 }

@@ -29,11 +29,12 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
     let (persistence, workload) = (&shard.persistence, context.facts.workload(context.server())?);
     let volume = persistence.volume.as_ref().and_then(|name| workload.volume(name));
     let destroys = context.observation.event?.spec().destroys;
-    let replaced = destroys == Destroys::Pod || context.view().members.iter().all(|member| member.uid != old.uid);
-    let moved = context
-        .view()
-        .redis()
-        .any(|(member, _)| member.node != old.node && shard.read_back.as_ref().is_some_and(|read| read.pod == member.pod));
+    let replaced = destroys == Destroys::Pod
+        || context.view().members.iter().all(|member| member.uid != old.uid);
+    let moved = context.view().redis().any(|(member, _)| {
+        member.node != old.node
+            && shard.read_back.as_ref().is_some_and(|read| read.pod == member.pod)
+    });
     if let Some(name) = persistence.host_volume.as_deref().filter(|_| moved) {
         return Some(left_on_node(context, &persistence.directory, name));
     }
@@ -44,23 +45,44 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
         Storage::EmptyDir if workload.object.has_data_in_container() => "on no volume",
         Storage::EmptyDir if workload.object.is_of_compose() => "an anonymous volume",
         Storage::EmptyDir => "an emptyDir",
-        _ if volume.as_ref().is_some_and(|(_, volume)| volume["ephemeral"].is_object()) => "a volume that is deleted with its pod",
+        _ if volume.as_ref().is_some_and(|(_, volume)| volume["ephemeral"].is_object()) => {
+            "a volume that is deleted with its pod"
+        }
         _ => return None,
     };
-    let why = format!("the data directory {} is {kind}{}", persistence.directory, context.facts.unused_claim(context.server()));
+    let why = format!(
+        "the data directory {} is {kind}{}",
+        persistence.directory,
+        context.facts.unused_claim(context.server())
+    );
     if let Some((path, place)) = workload.object.misplaced_volume() {
-        let explanation = context.explain(format!("{why}; the volume for the data is mounted at {path}"));
-        return Some(explanation.at(place).fix(move_mount(&persistence.directory)).endangers_data());
+        let explanation =
+            context.explain(format!("{why}; the volume for the data is mounted at {path}"));
+        return Some(
+            explanation.at(place).fix(move_mount(&persistence.directory)).endangers_data(),
+        );
     }
-    Some(context.explain(why).at(volume.map(|(pointer, _)| workload.object.place_of(&pointer))).endangers_data())
+    Some(
+        context
+            .explain(why)
+            .at(volume.map(|(pointer, _)| workload.object.place_of(&pointer)))
+            .endangers_data(),
+    )
 }
 
 /// For a claim that has bound the `PersistentVolume` of this name.
 fn left_on_node(context: &Context<'_>, directory: &str, name: &str) -> Explanation {
-    let why = format!("the data directory {directory} is a directory of its node (hostPath of PersistentVolume {name})");
-    let volume = context.facts.set.all.of_kind("PersistentVolume").find(|volume| volume.name() == name);
+    let why = format!(
+        "the data directory {directory} is a directory of its node (hostPath of PersistentVolume {name})"
+    );
+    let volume =
+        context.facts.set.all.of_kind("PersistentVolume").find(|volume| volume.name() == name);
     let fix = "Give the PersistentVolume a `nodeAffinity` for the node that has the data, or copy the data to a claim of a storage class.";
-    context.explain(why).at(volume.map(|volume| volume.place_of("/spec/hostPath"))).fix(fix).endangers_data()
+    context
+        .explain(why)
+        .at(volume.map(|volume| volume.place_of("/spec/hostPath")))
+        .fix(fix)
+        .endangers_data()
 }
 
 fn move_mount(directory: &str) -> String {
@@ -70,8 +92,15 @@ fn move_mount(directory: &str) -> String {
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
     let data = &facts.redis.data;
     let (append_only, saves) = facts.persistence()?;
-    if let Some((path, place)) = facts.object()?.misplaced_volume().filter(|_| (append_only || saves) && !facts.redis.replicates) {
-        let explanation = facts.warn(format!("the volume at {path} keeps nothing: Redis writes its data to {}", data.dir));
+    if let Some((path, place)) = facts
+        .object()?
+        .misplaced_volume()
+        .filter(|_| (append_only || saves) && !facts.redis.replicates)
+    {
+        let explanation = facts.warn(format!(
+            "the volume at {path} keeps nothing: Redis writes its data to {}",
+            data.dir
+        ));
         return Some(explanation.at(place).fix(move_mount(&data.dir)).fails(facts.start_source()));
     }
     let may_matter = saves && facts.usage.kind().is_none();
@@ -81,9 +110,17 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
         && (append_only || may_matter || facts.usage.needs_data())
         && !facts.redis.replicates;
     let workload = facts.workload(&facts.redis.server).filter(|_| is_temporary)?;
-    let volume = workload.object.str_at(&format!("{}/name", data.mount)).and_then(|name| workload.volume(name));
-    let place = volume.map_or_else(|| data.place.clone(), |(pointer, _)| workload.object.place_of(&pointer));
-    let why = format!("{what} goes with the pod: {} is on a temporary volume{}", data.dir, facts.unused_claim(&facts.redis.server));
+    let volume = workload
+        .object
+        .str_at(&format!("{}/name", data.mount))
+        .and_then(|name| workload.volume(name));
+    let place = volume
+        .map_or_else(|| data.place.clone(), |(pointer, _)| workload.object.place_of(&pointer));
+    let why = format!(
+        "{what} goes with the pod: {} is on a temporary volume{}",
+        data.dir,
+        facts.unused_claim(&facts.redis.server)
+    );
     let explanation = facts.warn(why).at(place);
     Some(match facts.unmounted_claim(&facts.redis.server) {
         Some(_) => explanation.fails(Source::inferred("that volume is meant for the data")),

@@ -19,12 +19,26 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
     let (old, new) = context.upgraded_shard()?;
     let (server, source) = (context.new_server(), old.persistence.source.as_ref()?);
     if old.persistence.within != new.persistence.within {
-        let why = format!("Redis looks for its data in {} of {source}, and it is in {}", new.persistence.within, old.persistence.within);
-        let mount = context.facts.workload(server)?.object.place_of(&format!("{}/subPath", context.facts.redis.data.mount));
-        let setting = context.facts.setting_or_mention(server, "dir").filter(|_| old.persistence.directory != new.persistence.directory);
+        let why = format!(
+            "Redis looks for its data in {} of {source}, and it is in {}",
+            new.persistence.within, old.persistence.within
+        );
+        let mount = context
+            .facts
+            .workload(server)?
+            .object
+            .place_of(&format!("{}/subPath", context.facts.redis.data.mount));
+        let setting = context
+            .facts
+            .setting_or_mention(server, "dir")
+            .filter(|_| old.persistence.directory != new.persistence.directory);
         return Some(context.explain(why).at(setting.unwrap_or(mount)));
     }
-    let names: &[&str] = if old.persistence.append_only { &["appenddirname", "appendfilename"] } else { &["dbfilename"] };
+    let names: &[&str] = if old.persistence.append_only {
+        &["appenddirname", "appendfilename"]
+    } else {
+        &["dbfilename"]
+    };
     names.iter().find_map(|name| {
         let value = |shard: &Shard| shard.config.get(*name).cloned();
         let (was, is) = value(old).zip(value(new)).filter(|(was, is)| was != is)?;

@@ -41,11 +41,22 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
         return None;
     }
     let why = "the master restarted without its data, and the replicas that had it were wiped by a full resync";
-    let reason = super::RULES.iter().filter(|rule| rule.id != RULE.id).find_map(|rule| Some((rule, (rule.confirm)(context)?)));
+    let reason = super::RULES
+        .iter()
+        .filter(|rule| rule.id != RULE.id)
+        .find_map(|rule| Some((rule, (rule.confirm)(context)?)));
     let explanation = match reason {
         Some((rule, reason)) => {
-            let fix = format!("{} Or delay the master's restart until a replica is promoted.", reason.fix.as_deref().unwrap_or(rule.fix));
-            Explanation { why: format!("{}; so {why}", reason.why), released: Some(reason.cause()), ..reason }.fix(fix)
+            let fix = format!(
+                "{} Or delay the master's restart until a replica is promoted.",
+                reason.fix.as_deref().unwrap_or(rule.fix)
+            );
+            Explanation {
+                why: format!("{}; so {why}", reason.why),
+                released: Some(reason.cause()),
+                ..reason
+            }
+            .fix(fix)
         }
         None => context.explain(why),
     };
@@ -55,15 +66,25 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
 /// Whether a replica that had the data has taken the replication id of a master that started after the event began.
 fn follows_restarted_master(context: &Context<'_>, old: &Member) -> bool {
     let before = &context.observation.before.view;
-    let had_data = |member: &Member| member.run_id.is_some() && before.replicas_of(old).any(|(replica, _)| replica.run_id == member.run_id);
+    let had_data = |member: &Member| {
+        member.run_id.is_some()
+            && before.replicas_of(old).any(|(replica, _)| replica.run_id == member.run_id)
+    };
     // A new process that was a replica first got the data from another one.
     let was_replica = |member: &Member| {
-        context.later_views().flat_map(View::replicas).any(|(replica, redis)| replica.run_id == member.run_id && redis.link_up)
+        context
+            .later_views()
+            .flat_map(View::replicas)
+            .any(|(replica, redis)| replica.run_id == member.run_id && redis.link_up)
     };
-    let is_new = |member: &Member| before.members.iter().all(|known| known.run_id != member.run_id) && !was_replica(member);
-    context
-        .later_views()
-        .any(|view| view.masters().any(|(master, _)| view.replicas_of(master).any(|(replica, _)| had_data(replica)) && is_new(master)))
+    let is_new = |member: &Member| {
+        before.members.iter().all(|known| known.run_id != member.run_id) && !was_replica(member)
+    };
+    context.later_views().any(|view| {
+        view.masters().any(|(master, _)| {
+            view.replicas_of(master).any(|(replica, _)| had_data(replica)) && is_new(master)
+        })
+    })
 }
 
 /// A full resync of a replica that had the old replication id. Only the log shows that of a replica that restarted too.
@@ -71,7 +92,10 @@ fn logged_resync<'a>(context: &Context<'a>, old: &Member) -> Option<&'a str> {
     let old_id = &old.redis()?.replication_id;
     context.observation.logs.iter().filter(|log| log.pod != old.pod).find_map(|log| {
         let since = log.lines.iter().map(String::as_str).skip_while(|line| !line.contains(old_id));
-        since.filter(|line| Logged::FullResync.is_in(line)).last().filter(|line| !line.contains(old_id))
+        since
+            .filter(|line| Logged::FullResync.is_in(line))
+            .last()
+            .filter(|line| !line.contains(old_id))
     })
 }
 
@@ -90,13 +114,19 @@ fn race(facts: &Facts<'_>) -> Option<Explanation> {
     // Init containers do not run again when a container restarts.
     let scripts = facts.scripts(&facts.redis.server);
     let own = scripts.last()?;
-    let is_ordered = own.at_start().any(|command| may_sleep_longer(command, down_after_ms) || super::second_master::is_question(command));
+    let is_ordered = own.at_start().any(|command| {
+        may_sleep_longer(command, down_after_ms) || super::second_master::is_question(command)
+    });
     (!is_ordered).then(|| found.of_event(Event::ContainerKilled))
 }
 
 fn may_sleep_longer(command: &Command, milliseconds: u64) -> bool {
-    let seconds = command.arguments().first().and_then(|time| time.split(['.', 's']).next()?.parse::<u64>().ok());
-    command.program() == "sleep" && seconds.is_none_or(|seconds| seconds.saturating_mul(1000) > milliseconds)
+    let seconds = command
+        .arguments()
+        .first()
+        .and_then(|time| time.split(['.', 's']).next()?.parse::<u64>().ok());
+    command.program() == "sleep"
+        && seconds.is_none_or(|seconds| seconds.saturating_mul(1000) > milliseconds)
 }
 
 /// The append-only file helps only on a volume that outlives the pod. A cache that turns all persistence off means it.

@@ -26,9 +26,13 @@ pub(super) const RULE: Rule = Rule {
 
 fn confirm(context: &Context<'_>) -> Option<Explanation> {
     let (shard, capacity) = (context.shard()?, context.observation.capacity.as_ref()?);
-    let maxmemory = capacity.maxmemory_bytes.filter(|_| capacity.when_full == Some(WhenFull::Evicts))?;
+    let maxmemory =
+        capacity.maxmemory_bytes.filter(|_| capacity.when_full == Some(WhenFull::Evicts))?;
     let policy = shard.config.get("maxmemory-policy").map_or("allkeys", String::as_str);
-    let explanation = context.explain(format!("Redis evicts keys at its maxmemory of {}: the policy is {policy}", size(maxmemory)));
+    let explanation = context.explain(format!(
+        "Redis evicts keys at its maxmemory of {}: the policy is {policy}",
+        size(maxmemory)
+    ));
     Some(explanation.at(context.facts.setting_or_mention(context.server(), "maxmemory-policy")))
 }
 
@@ -37,7 +41,9 @@ fn predict(facts: &Facts<'_>) -> Vec<Explanation> {
     // Without a known use, only an append-only file on a lasting volume shows that the data is meant to be kept.
     let persists = server.config.is_on("appendonly", false) && redis.data.volume.outlives_the_pod();
     let why = match evicting_policy(facts).filter(|_| !is_shared(facts)) {
-        Some(policy) if facts.usage.needs_data() => format!("a full Redis would evict data that its clients need: the policy is {policy}"),
+        Some(policy) if facts.usage.needs_data() => {
+            format!("a full Redis would evict data that its clients need: the policy is {policy}")
+        }
         Some(policy) if persists && policy.starts_with("allkeys") => {
             format!("a full Redis would evict data that it persists: the policy is {policy}")
         }

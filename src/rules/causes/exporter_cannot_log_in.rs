@@ -20,8 +20,15 @@ pub(super) const RULE: Rule = Rule {
 
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
     facts.redis.password.as_ref()?;
-    let exporter = facts.roles.exporters.iter().find(|exporter| exporter.id.workload == facts.redis.server.id.workload)?;
-    let container = facts.workload(&facts.redis.server)?.containers().find(|container| container.pointer == exporter.id.pointer)?;
+    let exporter = facts
+        .roles
+        .exporters
+        .iter()
+        .find(|exporter| exporter.id.workload == facts.redis.server.id.workload)?;
+    let container = facts
+        .workload(&facts.redis.server)?
+        .containers()
+        .find(|container| container.pointer == exporter.id.pointer)?;
     let has_login = container.items("envFrom").next().is_some()
         || facts.set.environment(&container).iter().any(may_hold_login)
         || Script::up_to(facts.set, &container).last()?.at_start().any(may_pass_login);
@@ -31,13 +38,17 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
 }
 
 fn may_hold_login(variable: &Variable) -> bool {
-    let may_be_in_address = variable.name == "REDIS_ADDR" && variable.value.as_ref().is_none_or(|address| address.contains('@'));
+    let may_be_in_address = variable.name == "REDIS_ADDR"
+        && variable.value.as_ref().is_none_or(|address| address.contains('@'));
     may_be_in_address || is_password_option(&variable.name)
 }
 
 fn may_pass_login(command: &Command) -> bool {
     let is_unread = !command.is_followed && command.program().ends_with("sh");
-    is_unread || command.words.iter().any(|word| word.contains(['@', '$']) || word.split('=').next().is_some_and(is_password_option))
+    is_unread
+        || command.words.iter().any(|word| {
+            word.contains(['@', '$']) || word.split('=').next().is_some_and(is_password_option)
+        })
 }
 
 /// `REDIS_PASSWORD`, `--redis.password-file` and the like.

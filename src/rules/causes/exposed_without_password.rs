@@ -13,32 +13,56 @@ pub(super) const RULE: Rule = Rule {
     explanation: "Any client that reaches such a Redis can read and delete its data, and write files as its user.",
     fix: "Set `requirepass` from a Secret, or make the Service a `ClusterIP`.",
     check,
-    example: Some(["service: {type: LoadBalancer}", "service: {type: LoadBalancer}\nredis.conf: requirepass example"]),
+    example: Some([
+        "service: {type: LoadBalancer}",
+        "service: {type: LoadBalancer}\nredis.conf: requirepass example",
+    ]),
     ..Rule::UNKNOWN
 };
 
 /// The kinds that lead traffic from outside to a Service, besides those with `Route` in their name.
-const GATEWAYS: [&str; 8] =
-    ["Ingress", "TCPIngress", "VirtualService", "VirtualServer", "TransportServer", "TCPMapping", "ServiceExport", "HTTPProxy"];
+const GATEWAYS: [&str; 8] = [
+    "Ingress",
+    "TCPIngress",
+    "VirtualService",
+    "VirtualServer",
+    "TransportServer",
+    "TCPMapping",
+    "ServiceExport",
+    "HTTPProxy",
+];
 
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
     let server = &facts.redis.server;
-    let needs_certificate = server.tls.is_some() && server.port == 0 && server.config.is_on("tls-auth-clients", true);
+    let needs_certificate =
+        server.tls.is_some() && server.port == 0 && server.config.is_on("tls-auth-clients", true);
     if facts.has_login() || needs_certificate {
         return None;
     }
     if let Some(place) = facts.object()?.open_port() {
         let why = "the published port opens a Redis without a password to other machines";
-        return Some(facts.warn(why).at(place).fix("Publish the port on `127.0.0.1` only, remove it, or set `requirepass`."));
+        return Some(
+            facts
+                .warn(why)
+                .at(place)
+                .fix("Publish the port on `127.0.0.1` only, remove it, or set `requirepass`."),
+        );
     }
     let of_pods = server.pod_services(facts.set);
     let services = server.services.iter().chain(of_pods.iter().map(|(_, service)| service));
     let mut services = services.filter_map(|service| facts.set.get(&service.key));
-    let on_host = || Exposure::of_pod(&facts.workload(server).filter(|_| !facts.is_compose(server))?);
-    let Exposure { object, pointer, .. } = services.find_map(|service| Exposure::of_service(facts.set.all, service)).or_else(on_host)?;
+    let on_host =
+        || Exposure::of_pod(&facts.workload(server).filter(|_| !facts.is_compose(server))?);
+    let Exposure { object, pointer, .. } = services
+        .find_map(|service| Exposure::of_service(facts.set.all, service))
+        .or_else(on_host)?;
     Some(
         facts
-            .warn(format!("{} {} opens a Redis without a password to other machines", object.kind(), object.name()))
+            .warn(format!(
+                "{} {} opens a Redis without a password to other machines",
+                object.kind(),
+                object.name()
+            ))
             .about(object, &pointer),
     )
 }
@@ -66,8 +90,14 @@ impl<'set> Exposure<'set> {
         Self::routes_to(set, service).next()
     }
 
-    pub(crate) fn routes_to(set: &'set ManifestSet, service: &'set Object) -> impl Iterator<Item = Self> {
-        let routes = set.objects.iter().filter(|object| leads_to(object, service.namespace(), service.name()));
+    pub(crate) fn routes_to(
+        set: &'set ManifestSet,
+        service: &'set Object,
+    ) -> impl Iterator<Item = Self> {
+        let routes = set
+            .objects
+            .iter()
+            .filter(|object| leads_to(object, service.namespace(), service.name()));
         routes.map(|route| Self::new(route, "", &format!("leads to {}", service.key())))
     }
 
@@ -77,8 +107,10 @@ impl<'set> Exposure<'set> {
         if workload.object.at(&network) == Some(&Value::Bool(true)) {
             return Some(Self::new(workload.object, &network, "uses the host's network"));
         }
-        let (port, _) =
-            workload.containers().flat_map(|container| container.items("ports")).find(|(_, port)| port["hostPort"].as_u64() > Some(0))?;
+        let (port, _) = workload
+            .containers()
+            .flat_map(|container| container.items("ports"))
+            .find(|(_, port)| port["hostPort"].as_u64() > Some(0))?;
         Some(Self::new(workload.object, &format!("{port}/hostPort"), "has a port of the host"))
     }
 }
@@ -88,18 +120,24 @@ fn leads_to(object: &Object, namespace: &str, service: &str) -> bool {
     match object.kind() {
         // ingress-nginx publishes whole ports: `"6379": namespace/service:port`.
         "ConfigMap" => json::map(&object.json, "/data").iter().any(|(port, to)| {
-            port.parse::<u16>().is_ok() && to.as_str().is_some_and(|to| to.starts_with(&format!("{namespace}/{service}:")))
+            port.parse::<u16>().is_ok()
+                && to.as_str().is_some_and(|to| to.starts_with(&format!("{namespace}/{service}:")))
         }),
         kind if kind.contains("Route") || GATEWAYS.contains(&kind) => {
             let names_service = |key: &str, text: &str| {
-                ["name", "serviceName", "host", "service"].contains(&key) && text.split('.').next() == Some(service)
+                ["name", "serviceName", "host", "service"].contains(&key)
+                    && text.split('.').next() == Some(service)
             };
             // From elsewhere a route names the namespace too, beside the name or in a host such as `redis.shop.svc`.
-            let names_namespace =
-                |key: &str, text: &str| (key, text) == ("namespace", namespace) || text.split(['.', ':']).nth(1) == Some(namespace);
+            let names_namespace = |key: &str, text: &str| {
+                (key, text) == ("namespace", namespace)
+                    || text.split(['.', ':']).nth(1) == Some(namespace)
+            };
             any_field(&object.json["spec"], &names_service)
-                && (object.namespace() == namespace || any_field(&object.json["spec"], &names_namespace))
-                || kind == "ServiceExport" && (object.namespace(), object.name()) == (namespace, service)
+                && (object.namespace() == namespace
+                    || any_field(&object.json["spec"], &names_namespace))
+                || kind == "ServiceExport"
+                    && (object.namespace(), object.name()) == (namespace, service)
         }
         _ => false,
     }
@@ -107,9 +145,9 @@ fn leads_to(object: &Object, namespace: &str, service: &str) -> bool {
 
 fn any_field(value: &Value, matches: &impl Fn(&str, &str) -> bool) -> bool {
     match value {
-        Value::Object(fields) => {
-            fields.iter().any(|(key, value)| value.as_str().is_some_and(|text| matches(key, text)) || any_field(value, matches))
-        }
+        Value::Object(fields) => fields.iter().any(|(key, value)| {
+            value.as_str().is_some_and(|text| matches(key, text)) || any_field(value, matches)
+        }),
         Value::Array(items) => items.iter().any(|item| any_field(item, matches)),
         _ => false,
     }
@@ -124,8 +162,14 @@ mod tests {
     #[case::gateway(json!({ "rules": [{ "backendRefs": [{ "name": "redis", "namespace": "b" }] }] }))]
     #[case::istio(json!({ "tcp": [{ "destination": { "host": "redis.b.svc" } }] }))]
     fn a_route_in_another_namespace_names_that_of_the_service(#[case] spec: Value) {
-        let route =
-            Object::made(json!({ "kind": "TCPRoute", "metadata": { "namespace": "a" }, "spec": spec }), crate::manifest::Place::default());
-        assert!(leads_to(&route, "b", "redis") && !leads_to(&route, "c", "redis") && !leads_to(&route, "b", "shop"));
+        let route = Object::made(
+            json!({ "kind": "TCPRoute", "metadata": { "namespace": "a" }, "spec": spec }),
+            crate::manifest::Place::default(),
+        );
+        assert!(
+            leads_to(&route, "b", "redis")
+                && !leads_to(&route, "c", "redis")
+                && !leads_to(&route, "b", "shop")
+        );
     }
 }

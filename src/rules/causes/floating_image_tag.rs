@@ -21,7 +21,8 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
     let has_no_number = image.is_official() && image.digest.is_none() && image.major().is_none();
     let is_floating = (image.is_latest() || has_no_number) && facts.is_persistent();
     // Compose has one host, which keeps its image until the user pulls.
-    let is_started_by_hand = facts.object().is_some_and(|object| object.is_of_compose() && !object.runs_unattended());
+    let is_started_by_hand =
+        facts.object().is_some_and(|object| object.is_of_compose() && !object.runs_unattended());
     is_floating.then(|| {
         facts
             .warn_at("image", "a restart may bring another major version, whose files the old one cannot read: the image has no version")
@@ -35,8 +36,15 @@ fn fix(image: &ImageRef) -> String {
     let name = format!("{}/{}", image.registry, image.repository);
     let name = name.trim_start_matches("docker.io/").trim_start_matches("library/");
     if (ImageRef { tag: Some("7".into()), ..image.clone() }).withdrawn_to().is_some() {
-        return format!("Pin the image that runs now by its digest, as `{name}@sha256:…`: its publisher has withdrawn all version tags.");
+        return format!(
+            "Pin the image that runs now by its digest, as `{name}@sha256:…`: its publisher has withdrawn all version tags."
+        );
     }
-    let variant = image.tag.as_deref().filter(|tag| *tag != "latest").map(|tag| format!("-{tag}")).unwrap_or_default();
+    let variant = image
+        .tag
+        .as_deref()
+        .filter(|tag| *tag != "latest")
+        .map(|tag| format!("-{tag}"))
+        .unwrap_or_default();
     format!("Name the version that runs now, as `{name}:VERSION{variant}`. `INFO server` shows it.")
 }

@@ -25,15 +25,17 @@ pub(super) const RULE: Rule = Rule {
 };
 
 fn confirm(context: &Context<'_>) -> Option<Explanation> {
-    matches!(context.symptom.kind, SymptomKind::LostInFlight { .. }).then(|| lossy_handover(context.facts, context.observation))?
+    matches!(context.symptom.kind, SymptomKind::LostInFlight { .. })
+        .then(|| lossy_handover(context.facts, context.observation))?
 }
 
 /// The settings may allow the loss, which a planned stop does not need.
 fn inspect(facts: &Facts<'_>, observation: &Observation) -> Vec<Explanation> {
     let found = lossy_handover(facts, observation).filter(|_| !observation.is_upgrade());
-    Vec::from_iter(
-        found.map(|found| Explanation { why: format!("Writes acknowledged during the event were lost: {}", found.why), ..found }),
-    )
+    Vec::from_iter(found.map(|found| Explanation {
+        why: format!("Writes acknowledged during the event were lost: {}", found.why),
+        ..found
+    }))
 }
 
 pub(super) fn lossy_handover(facts: &Facts<'_>, observation: &Observation) -> Option<Explanation> {
@@ -43,17 +45,30 @@ pub(super) fn lossy_handover(facts: &Facts<'_>, observation: &Observation) -> Op
             && shard.writes.iter().any(|writes| writes.outcome == WriteOutcome::Lost)
     })?;
     observation.views.iter().flat_map(View::masters).find(|(master, _)| master.pod != shard.pod)?;
-    let (command, hook) =
-        (in_pod(facts, server, |own| failover_command(facts, own)), in_pod(facts, server, |own| facts.field(own, "lifecycle/preStop")));
+    let (command, hook) = (
+        in_pod(facts, server, |own| failover_command(facts, own)),
+        in_pod(facts, server, |own| facts.field(own, "lifecycle/preStop")),
+    );
     let request = observation.logged(Logged::FailoverRequested);
     // A Sentinel that logs to a file, or only warnings, does not show the request.
-    let place = if observation.logged(Logged::SentinelId).is_some() { request.and(command.or(hook)) } else { hook.and(command) }?;
-    let explanation = Explanation::new(server, "the pod asks the Sentinels for a failover while its Redis still takes writes");
+    let place = if observation.logged(Logged::SentinelId).is_some() {
+        request.and(command.or(hook))
+    } else {
+        hook.and(command)
+    }?;
+    let explanation = Explanation::new(
+        server,
+        "the pod asks the Sentinels for a failover while its Redis still takes writes",
+    );
     Some(Explanation { event: Some(event), ..explanation.at(place).quote(request) })
 }
 
 /// The first line that is found for the server or for a Sentinel beside it.
-fn in_pod(facts: &Facts<'_>, server: &Server, find: impl Fn(&Server) -> Option<Place>) -> Option<Place> {
+fn in_pod(
+    facts: &Facts<'_>,
+    server: &Server,
+    find: impl Fn(&Server) -> Option<Place>,
+) -> Option<Place> {
     facts.roles.servers().filter(|other| other.id.workload == server.id.workload).find_map(find)
 }
 
@@ -61,6 +76,10 @@ fn in_pod(facts: &Facts<'_>, server: &Server, find: impl Fn(&Server) -> Option<P
 fn failover_command(facts: &Facts<'_>, server: &Server) -> Option<Place> {
     let scripts = facts.scripts(server);
     let script = scripts.last()?;
-    let command = script.pre_stop.iter().chain(script.at_start()).find(|command| command.is_given("sentinel failover"))?;
+    let command = script
+        .pre_stop
+        .iter()
+        .chain(script.at_start())
+        .find(|command| command.is_given("sentinel failover"))?;
     Some(command.place.clone())
 }

@@ -29,7 +29,9 @@ pub(super) const RULE: Rule = Rule {
 fn confirm(context: &Context<'_>) -> Option<Explanation> {
     let problem = context.problem_of(&[ProblemKind::Crash, ProblemKind::NotReady])?;
     // With any other exit code the process failed by itself, and the hook with it.
-    context.member().filter(|member| matches!(member.last_exit, None | Some((_, 0 | 137 | 143))))?;
+    context
+        .member()
+        .filter(|member| matches!(member.last_exit, None | Some((_, 0 | 137 | 143))))?;
     let is_its = |sign: &&Sign<'_>| matches!(sign.kind, SignKind::FailedHook("postStart", warning) if warning.object == problem.pod);
     explain_sign(context.facts, signs::all(context.observation).iter().find(is_its)?)
 }
@@ -43,7 +45,8 @@ fn explain_sign(facts: &Facts<'_>, sign: &Sign<'_>) -> Option<Explanation> {
     let SignKind::FailedHook(hook, warning) = sign.kind else { return None };
     let (code, error) = outcome(&warning.message);
     let with_code = code.map(|code| format!(" with exit code {code}")).unwrap_or_default();
-    let explanation = sign.explain(facts, format!("the {hook} hook of {} fails{with_code}", sign.who()));
+    let explanation =
+        sign.explain(facts, format!("the {hook} hook of {} fails{with_code}", sign.who()));
     let explanation = explanation.at(sign.field(facts, &format!("/lifecycle/{hook}"))).quote(error);
     let Some(container) = sign.spec(facts) else { return Some(explanation) };
     let stand_in = StandIn::observed(sign.observation, text(container.json, "/image"));
@@ -58,9 +61,11 @@ fn explain_sign(facts: &Facts<'_>, sign: &Sign<'_>) -> Option<Explanation> {
     }
     // A hook that shuts Redis down is killed with its container.
     let commands = commands_of(list(container.json, "/lifecycle/preStop/exec/command"));
-    let ends_itself = commands.iter().any(may_shut_down) && matches!((code, error), (Some("137"), _) | (None, None));
+    let ends_itself = commands.iter().any(may_shut_down)
+        && matches!((code, error), (Some("137"), _) | (None, None));
     // When all pods stop at once, none can take over.
-    let has_no_peer = sign.observation.event.is_some_and(|event| event.spec().needs == Needs::SeveralPods);
+    let has_no_peer =
+        sign.observation.event.is_some_and(|event| event.spec().needs == Needs::SeveralPods);
     let explanation = explanation.hint_if(ends_itself || has_no_peer);
     Some(if sentinel_ends_first(facts, &container, &warning.message) {
         explanation
@@ -76,7 +81,10 @@ fn outcome(message: &str) -> (Option<&str>, Option<&str>) {
     let output = exit.or_else(|| message.split_once(": ")).map_or("", |(_, output)| output);
     (
         exit.map(|(code, _)| code),
-        output.lines().map(str::trim).find(|line| !line.is_empty() && !line.starts_with("Warning: Using a password")),
+        output
+            .lines()
+            .map(str::trim)
+            .find(|line| !line.is_empty() && !line.starts_with("Warning: Using a password")),
     )
 }
 
@@ -85,6 +93,8 @@ fn sentinel_ends_first(facts: &Facts<'_>, hooked: &Container<'_>, message: &str)
     facts.roles.sentinels.iter().map(|sentinel| &sentinel.server).any(|server| {
         server.id.workload == hooked.workload.object.key()
             && message.contains(&format!(":{}: Connection refused", server.port))
-            && facts.container(server).is_some_and(|own| own.json["lifecycle"]["preStop"].is_null() && own.json["restartPolicy"].is_null())
+            && facts.container(server).is_some_and(|own| {
+                own.json["lifecycle"]["preStop"].is_null() && own.json["restartPolicy"].is_null()
+            })
     })
 }

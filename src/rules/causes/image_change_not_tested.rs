@@ -15,6 +15,9 @@ pub(super) const RULE: Rule = Rule {
 };
 
 fn confirm(context: &Context<'_>) -> Option<Explanation> {
-    (context.symptom.kind == SymptomKind::SameStandIn)
-        .then(|| context.explain(format!("the new image was not tested: {}", context.symptom.text)).at(context.field("image")))
+    (context.symptom.kind == SymptomKind::SameStandIn).then(|| {
+        context
+            .explain(format!("the new image was not tested: {}", context.symptom.text))
+            .at(context.field("image"))
+    })
 }

@@ -17,7 +17,16 @@ pub(super) const RULE: Rule = Rule {
 fn confirm(context: &Context<'_>) -> Option<Explanation> {
     let SymptomKind::LeftOut { part } = context.symptom.kind else { return None };
     let (workload, _, image) = context.observation.left_out.get(part)?;
-    let workload = context.facts.set.all.workloads().find(|candidate| candidate.object.key().to_string() == *workload)?;
+    let workload = context
+        .facts
+        .set
+        .all
+        .workloads()
+        .find(|candidate| candidate.object.key().to_string() == *workload)?;
     let container = workload.containers().find(|container| container.json["image"] == *image)?;
-    Some(context.explain(format!("the {}", context.symptom.text)).about(workload.object, &format!("{}/image", container.pointer)))
+    Some(
+        context
+            .explain(format!("the {}", context.symptom.text))
+            .about(workload.object, &format!("{}/image", container.pointer)),
+    )
 }

@@ -9,7 +9,10 @@ pub(super) const RULE: Rule = Rule {
         the next pull fails.",
     fix: "Move to a maintained image. Until then, use the copy in `bitnamilegacy`, which gets no updates.",
     predict,
-    example: Some(["container: {image: bitnami/redis:7.4}", "container: {image: bitnamilegacy/redis:7.4}"]),
+    example: Some([
+        "container: {image: bitnami/redis:7.4}",
+        "container: {image: bitnamilegacy/redis:7.4}",
+    ]),
     ..Rule::UNKNOWN
 };
 
@@ -21,11 +24,22 @@ fn predict(facts: &Facts<'_>) -> Vec<Explanation> {
         .map(|sentinel| &sentinel.server)
         .filter(|server| server.id.workload != facts.redis.server.id.workload);
     let explain = |server| {
-        let mut containers = facts.container(server).into_iter().chain(facts.workload(server)?.containers());
-        let (copy, container) = containers.find_map(|container| Some((container.image().withdrawn_to()?, container)))?;
-        let why = format!("the next pull of {} would fail: its publisher has withdrawn all version tags", container.image());
-        let fix = format!("Use `{copy}` for now; it gets no updates. Then move to a maintained image, and mind its paths and variables.");
-        Some(Explanation::new(server, why).about(container.workload.object, &format!("{}/image", container.pointer)).fix(fix))
+        let mut containers =
+            facts.container(server).into_iter().chain(facts.workload(server)?.containers());
+        let (copy, container) = containers
+            .find_map(|container| Some((container.image().withdrawn_to()?, container)))?;
+        let why = format!(
+            "the next pull of {} would fail: its publisher has withdrawn all version tags",
+            container.image()
+        );
+        let fix = format!(
+            "Use `{copy}` for now; it gets no updates. Then move to a maintained image, and mind its paths and variables."
+        );
+        Some(
+            Explanation::new(server, why)
+                .about(container.workload.object, &format!("{}/image", container.pointer))
+                .fix(fix),
+        )
     };
     [&facts.redis.server].into_iter().chain(sentinels).filter_map(explain).collect()
 }

@@ -21,7 +21,10 @@ pub(super) const RULE: Rule = Rule {
 };
 
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
-    let (request, maxmemory) = (Quantity::of(facts.value("resources/requests/memory")?).ok()?.units(), facts.redis.maxmemory()??);
+    let (request, maxmemory) = (
+        Quantity::of(facts.value("resources/requests/memory")?).ok()?.units(),
+        facts.redis.maxmemory()??,
+    );
     let why = format!(
         "a node under memory pressure would evict a full Redis early: it requests {} and maxmemory is {}",
         size(request),

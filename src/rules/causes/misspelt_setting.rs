@@ -20,18 +20,31 @@ pub(super) const RULE: Rule = Rule {
 
 fn confirm(context: &Context<'_>) -> Option<Explanation> {
     let (name, meant) = misspelt(context.facts)?;
-    Some(super::container_does_not_start::refused(context, name)?.fix(format!("Correct {name} to {meant}.")))
+    Some(
+        super::container_does_not_start::refused(context, name)?
+            .fix(format!("Correct {name} to {meant}.")),
+    )
 }
 
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
     let (name, meant) = misspelt(facts)?;
-    let why = format!("Redis would refuse to start: there is no setting {name}; did you mean {meant}?");
+    let why =
+        format!("Redis would refuse to start: there is no setting {name}; did you mean {meant}?");
     Some(facts.warn_of(name, why).fails(facts.start_source()))
 }
 
 fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     let (name, meant) = misspelt(facts)?;
-    Some(facts.redis.server.config.settings(name).iter().map(|setting| Edit::replace(&setting.place, "", name, meant)).collect())
+    Some(
+        facts
+            .redis
+            .server
+            .config
+            .settings(name)
+            .iter()
+            .map(|setting| Edit::replace(&setting.place, "", name, meant))
+            .collect(),
+    )
 }
 
 /// Common settings that no other setting is within two letters of.
@@ -47,7 +60,10 @@ fn misspelt<'a>(facts: &Facts<'a>) -> Option<(&'a str, &'static str)> {
 /// The setting that a name is a typing error for.
 pub(crate) fn meant_setting(name: &str) -> Option<&'static str> {
     // Each letter that a setting lacks takes one edit.
-    let has_its_letters = |known: &str| name.chars().filter(|letter| !known.contains(*letter)).count() <= 2;
-    let mut similar = NAMES.split(' ').filter(|known| *known != name && known.len().abs_diff(name.len()) <= 2 && has_its_letters(known));
+    let has_its_letters =
+        |known: &str| name.chars().filter(|letter| !known.contains(*letter)).count() <= 2;
+    let mut similar = NAMES.split(' ').filter(|known| {
+        *known != name && known.len().abs_diff(name.len()) <= 2 && has_its_letters(known)
+    });
     similar.find(|known| (1..=2).contains(&strsim::damerau_levenshtein(name, known)))
 }

@@ -254,13 +254,27 @@ pub(super) const RULES: &[Rule] = &[
 ];
 
 /// The causes that the tags of images show.
-pub(super) fn of_tags(facts: &Facts<'_>, old: Option<&Redis>) -> impl Iterator<Item = (&'static Rule, Explanation)> {
-    let format = old.and_then(|old| data_format_unreadable::by_tags(facts, old)).map(|found| (&data_format_unreadable::RULE, found));
-    let predict = |rule: &'static Rule| (rule.predict)(facts).into_iter().map(move |found| (rule, found));
-    format.into_iter().chain(predict(&image_withdrawn::RULE)).chain(predict(&module_loaded_twice::RULE))
+pub(super) fn of_tags(
+    facts: &Facts<'_>,
+    old: Option<&Redis>,
+) -> impl Iterator<Item = (&'static Rule, Explanation)> {
+    let format = old
+        .and_then(|old| data_format_unreadable::by_tags(facts, old))
+        .map(|found| (&data_format_unreadable::RULE, found));
+    let predict =
+        |rule: &'static Rule| (rule.predict)(facts).into_iter().map(move |found| (rule, found));
+    format
+        .into_iter()
+        .chain(predict(&image_withdrawn::RULE))
+        .chain(predict(&module_loaded_twice::RULE))
 }
 
 /// Whether this rule finds settings that are written and that Redis does not get.
 pub(super) fn is_about_ignored_setting(id: &str) -> bool {
-    [config_file_not_read::RULE.id, line_break_ends_command::RULE.id, variable_without_effect::RULE.id].contains(&id)
+    [
+        config_file_not_read::RULE.id,
+        line_break_ends_command::RULE.id,
+        variable_without_effect::RULE.id,
+    ]
+    .contains(&id)
 }

@@ -23,14 +23,21 @@ pub(super) const RULE: Rule = Rule {
 
 fn confirm(context: &Context<'_>) -> Option<Explanation> {
     let crash = super::container_does_not_start::logged(context, Logged::ModuleAborts)?;
-    let twice = predict(context.facts).pop().filter(|_| !Logged::ModuleNotOpened.is_in(&crash.why))?;
+    let twice =
+        predict(context.facts).pop().filter(|_| !Logged::ModuleNotOpened.is_in(&crash.why))?;
     Some(crash.at(twice.place))
 }
 
 fn predict(facts: &Facts<'_>) -> Vec<Explanation> {
     let server = &facts.redis.server;
-    let mut modules = server.config.settings("loadmodule").iter().filter_map(|setting| Some((setting.values.first()?, &setting.place)));
-    let twice = modules.find(|(path, _)| server.id.image.loads_module(path)).filter(|_| starts_by_entry_point(facts));
+    let mut modules = server
+        .config
+        .settings("loadmodule")
+        .iter()
+        .filter_map(|setting| Some((setting.values.first()?, &setting.place)));
+    let twice = modules
+        .find(|(path, _)| server.id.image.loads_module(path))
+        .filter(|_| starts_by_entry_point(facts));
     Vec::from_iter(twice.map(|(path, place)| {
         facts
             .warn(format!(
@@ -47,7 +54,9 @@ fn starts_by_entry_point(facts: &Facts<'_>) -> bool {
     let is_direct = facts.container(server).is_some_and(|container| {
         let first = text(container.json, "/args/0");
         container.items("command").next().is_none()
-            && (first.starts_with('-') || first.ends_with(".conf") || first.ends_with("redis-server"))
+            && (first.starts_with('-')
+                || first.ends_with(".conf")
+                || first.ends_with("redis-server"))
     });
     is_direct || facts.may_run(server, |command| command.program() == "docker-entrypoint.sh")
 }

@@ -24,23 +24,42 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
     let fault = context.fault().filter(|_| context.is_not_promoted())?;
     let before = &context.observation.before.view;
     let explanation = match context.observation.topology {
-        Topology::Replicated => {
-            context.explain("this is plain replication, without Sentinels or any other automatic failover").at(context.replicaof())
-        }
+        Topology::Replicated => context
+            .explain("this is plain replication, without Sentinels or any other automatic failover")
+            .at(context.replicaof()),
         Topology::Cluster => {
             let id = &context.member()?.redis()?.replication_id;
             let is_left = |member: &Member| !fault.pods.contains(&member.pod);
-            let (why, fix) = if !before.redis().any(|(member, redis)| redis.replication_id == *id && is_left(member)) {
-                ("the master's shard has no replica left", "Give each master a replica on another node.")
-            } else if context.view().masters().filter(|(member, _)| is_left(member)).count() * 2 <= before.masters().count() {
-                ("the remaining masters are no majority of the cluster", "Spread at least three masters over different nodes.")
+            let (why, fix) = if !before
+                .redis()
+                .any(|(member, redis)| redis.replication_id == *id && is_left(member))
+            {
+                (
+                    "the master's shard has no replica left",
+                    "Give each master a replica on another node.",
+                )
+            } else if context.view().masters().filter(|(member, _)| is_left(member)).count() * 2
+                <= before.masters().count()
+            {
+                (
+                    "the remaining masters are no majority of the cluster",
+                    "Spread at least three masters over different nodes.",
+                )
             } else {
-                let place = context
-                    .setting("cluster-replica-no-failover")
-                    .filter(|_| context.server().config.is_on("cluster-replica-no-failover", false))?;
-                return Some(context.explain("cluster-replica-no-failover is on").at(place).fix("Remove `cluster-replica-no-failover`."));
+                let place = context.setting("cluster-replica-no-failover").filter(|_| {
+                    context.server().config.is_on("cluster-replica-no-failover", false)
+                })?;
+                return Some(
+                    context
+                        .explain("cluster-replica-no-failover is on")
+                        .at(place)
+                        .fix("Remove `cluster-replica-no-failover`."),
+                );
             };
-            context.explain(why).fix(fix).at(context.facts.workload_field(context.server(), "/spec/replicas"))
+            context
+                .explain(why)
+                .fix(fix)
+                .at(context.facts.workload_field(context.server(), "/spec/replicas"))
         }
         _ => return None,
     };
@@ -48,7 +67,8 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
 }
 
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
-    let is_manual = facts.redis.server.config.setting("replicaof").is_some() && facts.has_no_sentinel_anywhere();
+    let is_manual = facts.redis.server.config.setting("replicaof").is_some()
+        && facts.has_no_sentinel_anywhere();
     is_manual.then(|| {
         facts
             .warn("nothing would promote a replica if the master fails: there are no Sentinels")

@@ -20,7 +20,8 @@ pub(super) const RULE: Rule = Rule {
 };
 
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
-    let object = facts.object().filter(|object| object.kind() == "StatefulSet" && facts.is_replicated())?;
+    let object =
+        facts.object().filter(|object| object.kind() == "StatefulSet" && facts.is_replicated())?;
     let name = object.str_at("/spec/serviceName")?;
     facts.set.named("Service", object.namespace(), name).is_none().then(|| {
         facts

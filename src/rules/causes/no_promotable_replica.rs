@@ -30,9 +30,11 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
         && view.replicas().all(|(_, redis)| redis.never_promoted)
     {
         let server = context.facts.server_of(replica);
-        let place =
-            Facts::setting(server, "replica-priority").or_else(|| context.facts.mention(server, &["replica-priority", "slave-priority"]));
-        Explanation::new(server, "every replica has replica-priority 0").at(place).fix("Set `replica-priority` above 0.")
+        let place = Facts::setting(server, "replica-priority")
+            .or_else(|| context.facts.mention(server, &["replica-priority", "slave-priority"]));
+        Explanation::new(server, "every replica has replica-priority 0")
+            .at(place)
+            .fix("Set `replica-priority` above 0.")
     } else if view.monitors().all(|(_, monitor)| monitor.reachable_replicas.is_empty()) {
         context.explain("the Sentinels reach no replica").at(context.setting("replica-announce-ip"))
     } else {
@@ -44,7 +46,12 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
 
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
     let is_barred = facts.is_watched() && facts.known("replica-priority", "100")? == "0";
-    is_barred.then(|| facts.warn_of("replica-priority", "the Sentinels would never promote these replicas: replica-priority is 0"))
+    is_barred.then(|| {
+        facts.warn_of(
+            "replica-priority",
+            "the Sentinels would never promote these replicas: replica-priority is 0",
+        )
+    })
 }
 
 fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {

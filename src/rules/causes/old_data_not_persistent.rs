@@ -17,12 +17,22 @@ pub(super) const RULE: Rule = Rule {
 };
 
 fn confirm(context: &Context<'_>) -> Option<Explanation> {
-    context.observation.upgrade.as_ref().filter(|_| matches!(context.symptom.kind, SymptomKind::Lost { .. }))?;
+    context
+        .observation
+        .upgrade
+        .as_ref()
+        .filter(|_| matches!(context.symptom.kind, SymptomKind::Lost { .. }))?;
     let old = &context.restarted_shard()?.persistence;
     if old.source.is_none() {
-        return Some(context.explain(format!("the running Redis has no claim under {}, and the rollout replaces its pod", old.directory)));
+        return Some(context.explain(format!(
+            "the running Redis has no claim under {}, and the rollout replaces its pod",
+            old.directory
+        )));
     }
     let fix = "Before the rollout, run `CONFIG SET appendonly yes` if the new Redis uses the append-only file, otherwise `CONFIG SET save '3600 1'`.";
-    (!old.append_only && !old.snapshots)
-        .then(|| context.explain("the running Redis writes nothing to disk, and the rollout restarts it").fix(fix))
+    (!old.append_only && !old.snapshots).then(|| {
+        context
+            .explain("the running Redis writes nothing to disk, and the rollout restarts it")
+            .fix(fix)
+    })
 }

@@ -17,6 +17,11 @@ pub(super) const RULE: Rule = Rule {
 
 fn confirm(context: &Context<'_>) -> Option<Explanation> {
     let resource = context.observation.operator.as_ref()?;
-    let is_its_task = context.is_not_promoted() && context.observation.topology == Topology::Replicated;
-    is_its_task.then(|| context.explain(format!("the operator of {resource} did not replace the master")).roles(context.view()))
+    let is_its_task =
+        context.is_not_promoted() && context.observation.topology == Topology::Replicated;
+    is_its_task.then(|| {
+        context
+            .explain(format!("the operator of {resource} did not replace the master"))
+            .roles(context.view())
+    })
 }

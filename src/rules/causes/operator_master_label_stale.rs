@@ -18,9 +18,18 @@ pub(super) const RULE: Rule = Rule {
 fn confirm(context: &Context<'_>) -> Option<Explanation> {
     let resource = context.observation.operator.as_ref()?;
     context.problem_of(&[ProblemKind::ClientsFail])?;
-    let stranded = context.observation.faults.iter().find(|fault| fault.stranded.as_ref() == context.problem());
-    let view = stranded.and_then(|fault| fault.election.as_ref()).map_or(context.view(), |election| &election.view);
+    let stranded = context
+        .observation
+        .faults
+        .iter()
+        .find(|fault| fault.stranded.as_ref() == context.problem());
+    let view = stranded
+        .and_then(|fault| fault.election.as_ref())
+        .map_or(context.view(), |election| &election.view);
     let (member, route) = (view.misselected()?, &context.observation.route);
-    let why = format!("the operator of {resource} leaves a stale master label: {route} {}", member.selection());
+    let why = format!(
+        "the operator of {resource} leaves a stale master label: {route} {}",
+        member.selection()
+    );
     Some(context.explain(why).roles(view))
 }

@@ -20,15 +20,33 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
     let (old, before) = (&context.shard()?.pod, &context.observation.before.view);
     let mut views = context.later_views();
     let successor = views.find_map(|view| {
-        view.masters().map(|(member, _)| member).find(|member| before.replicas().any(|(replica, _)| replica.run_id == member.run_id))
+        view.masters()
+            .map(|(member, _)| member)
+            .find(|member| before.replicas().any(|(replica, _)| replica.run_id == member.run_id))
     })?;
     let view = views.find(|view| {
         let mut returned = view.masters().filter(|(member, _)| member.pod == *old);
-        returned.any(|(master, _)| view.replicas_of(master).any(|(replica, _)| replica.run_id == successor.run_id))
+        returned.any(|(master, _)| {
+            view.replicas_of(master).any(|(replica, _)| replica.run_id == successor.run_id)
+        })
     })?;
     // The Sentinels, or a later fault of the successor, may have moved the master back.
-    let was_hit = context.observation.faults.iter().any(|fault| fault.at_ms < view.at_ms && fault.pods.contains(&successor.pod));
-    let resync = context.observation.logs.iter().rev().filter(|log| log.pod == successor.pod).find_map(|log| log.find(Logged::FullResync));
-    let why = format!("the operator of {resource} made {old} master again, which came back empty or outdated and wiped {}", successor.pod);
-    (!was_hit && before.sentinels().next().is_none()).then(|| context.explain(why).quote(resync).roles(view))
+    let was_hit = context
+        .observation
+        .faults
+        .iter()
+        .any(|fault| fault.at_ms < view.at_ms && fault.pods.contains(&successor.pod));
+    let resync = context
+        .observation
+        .logs
+        .iter()
+        .rev()
+        .filter(|log| log.pod == successor.pod)
+        .find_map(|log| log.find(Logged::FullResync));
+    let why = format!(
+        "the operator of {resource} made {old} master again, which came back empty or outdated and wiped {}",
+        successor.pod
+    );
+    (!was_hit && before.sentinels().next().is_none())
+        .then(|| context.explain(why).quote(resync).roles(view))
 }

@@ -37,8 +37,12 @@ fn inspect(facts: &Facts<'_>, observation: &Observation) -> Vec<Explanation> {
 fn explain(server: &Server, login: &OpenLogin) -> Explanation {
     let place = place_of_user(server, login.user.as_deref().unwrap_or("default"));
     if let Some(user) = &login.user {
-        let why = format!("a client can use keys as the ACL user {user} with any password: that user has `nopass`");
-        let fix = format!("Give the clients of {user} a password. Then replace its `nopass` by `>PASSWORD`.");
+        let why = format!(
+            "a client can use keys as the ACL user {user} with any password: that user has `nopass`"
+        );
+        let fix = format!(
+            "Give the clients of {user} a password. Then replace its `nopass` by `>PASSWORD`."
+        );
         return Explanation::new(server, why).at(place).fix(fix);
     }
 
@@ -47,29 +51,51 @@ fn explain(server: &Server, login: &OpenLogin) -> Explanation {
             .at(place);
     }
 
-    let cause = if server.config.setting("aclfile").is_some() { "the ACL file gives the user `default` none" } else { NOPASS };
-    let why = format!("Redis ignores `requirepass`, and a client can use keys without a password: {cause}");
+    let cause = if server.config.setting("aclfile").is_some() {
+        "the ACL file gives the user `default` none"
+    } else {
+        NOPASS
+    };
+    let why = format!(
+        "Redis ignores `requirepass`, and a client can use keys without a password: {cause}"
+    );
     Explanation::new(server, why).at(place).fails(Source::Observed)
 }
 
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
-    let why = format!("Redis would ignore `requirepass` and serve clients without a password: {}", why_ignored(facts)?);
-    Some(facts.warn(why).at(place_of_user(&facts.redis.server, "default")).fails(facts.start_source()))
+    let why = format!(
+        "Redis would ignore `requirepass` and serve clients without a password: {}",
+        why_ignored(facts)?
+    );
+    Some(
+        facts
+            .warn(why)
+            .at(place_of_user(&facts.redis.server, "default"))
+            .fails(facts.start_source()),
+    )
 }
 
 /// Why `requirepass` protects nothing, if the files show that.
 fn why_ignored(facts: &Facts<'_>) -> Option<&'static str> {
     let server = &facts.redis.server;
-    if facts.redis.password.is_none() || server.config.logs_in_by_certificate() || server.config.has_unknown_lines() {
+    if facts.redis.password.is_none()
+        || server.config.logs_in_by_certificate()
+        || server.config.has_unknown_lines()
+    {
         return None;
     }
     let Some(path) = server.config.value("aclfile") else {
         return is_open(line_of_user(&server.config, "default")?).then_some(NOPASS);
     };
 
-    let file = facts.set.mounted_files(&facts.container(server)?).into_iter().find(|file| file.path == path)?;
+    let file = facts
+        .set
+        .mounted_files(&facts.container(server)?)
+        .into_iter()
+        .find(|file| file.path == path)?;
     let users = Config::of_text(&file.content);
-    let is_blank = file.content.trim().is_empty() && file.from.as_ref().is_some_and(|source| source.kind == "ConfigMap");
+    let is_blank = file.content.trim().is_empty()
+        && file.from.as_ref().is_some_and(|source| source.kind == "ConfigMap");
     match line_of_user(&users, "default") {
         Some(line) => is_open(line).then_some(NOPASS),
         // It may be encrypted, or a placeholder that a tool fills in.
@@ -89,15 +115,25 @@ fn line_of_user<'c>(config: &'c Config, user: &str) -> Option<&'c Setting> {
 
 fn place_of_user(server: &Server, user: &str) -> Option<Place> {
     let config = &server.config;
-    let line = line_of_user(config, user).or_else(|| ["aclfile", "user", "requirepass"].iter().find_map(|name| config.setting(name)))?;
+    let line = line_of_user(config, user).or_else(|| {
+        ["aclfile", "user", "requirepass"].iter().find_map(|name| config.setting(name))
+    })?;
     Some(line.place.clone())
 }
 
 /// Whether the user may read keys without a password. Of rules that contradict each other, the last counts.
 fn is_open(line: &Setting) -> bool {
     let state = words(line).rfind(|rule| ["on", "off", "reset"].contains(rule));
-    let password = words(line).rfind(|rule| ["nopass", "resetpass"].contains(rule) || rule.starts_with(['>', '#']));
-    let commands = words(line).rfind(|rule| ["+@all", "+@read", "allcommands", "-@all", "-@read", "nocommands"].contains(rule));
+    let password = words(line)
+        .rfind(|rule| ["nopass", "resetpass"].contains(rule) || rule.starts_with(['>', '#']));
+    let commands = words(line).rfind(|rule| {
+        ["+@all", "+@read", "allcommands", "-@all", "-@read", "nocommands"].contains(rule)
+    });
     let has_keys = words(line).any(|rule| rule == "allkeys" || rule.starts_with('~'));
-    !line.open && has_keys && matches!((state, password, commands), (Some("on"), Some("nopass"), Some("+@all" | "+@read" | "allcommands")))
+    !line.open
+        && has_keys
+        && matches!(
+            (state, password, commands),
+            (Some("on"), Some("nopass"), Some("+@all" | "+@read" | "allcommands"))
+        )
 }

@@ -20,7 +20,8 @@ fn inspect(facts: &Facts<'_>, observation: &Observation) -> Vec<Explanation> {
     for login in observation.own_open_logins() {
         let Some(reason) = &login.unanswered else { continue };
         let server = facts.server(&login.workload, &login.container);
-        let explanation = Explanation::new(server, format!("the password may not be required: {reason}"));
+        let explanation =
+            Explanation::new(server, format!("the password may not be required: {reason}"));
         all.push(Explanation { impact: Impact::Unknown, ..explanation });
     }
     all

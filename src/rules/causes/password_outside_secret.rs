@@ -19,17 +19,26 @@ pub(super) const RULE: Rule = Rule {
 };
 
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
-    let is_literal = |password: &&Password| password.value.as_ref().is_some_and(|value| !value.starts_with("${"));
-    let password = facts.redis.password.as_ref().filter(is_literal).filter(|_| !facts.is_compose(&facts.redis.server))?;
+    let is_literal = |password: &&Password| {
+        password.value.as_ref().is_some_and(|value| !value.starts_with("${"))
+    };
+    let password = facts
+        .redis
+        .password
+        .as_ref()
+        .filter(is_literal)
+        .filter(|_| !facts.is_compose(&facts.redis.server))?;
     let is_in_secret = password.source.as_ref().is_some_and(|(key, _)| key.kind == "Secret")
-        || facts.set.of_kind("Secret", &facts.redis.server.id.workload.namespace).iter().any(|secret| {
-            secret.json["data"]
-                .as_object()
-                .into_iter()
-                .chain(secret.json["stringData"].as_object())
-                .flatten()
-                .any(|(key, _)| key.ends_with(".conf"))
-        });
+        || facts.set.of_kind("Secret", &facts.redis.server.id.workload.namespace).iter().any(
+            |secret| {
+                secret.json["data"]
+                    .as_object()
+                    .into_iter()
+                    .chain(secret.json["stringData"].as_object())
+                    .flatten()
+                    .any(|(key, _)| key.ends_with(".conf"))
+            },
+        );
     if is_in_secret {
         return None;
     }
@@ -37,7 +46,10 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
     let (workload, value) = (&facts.redis.server.id.workload, password.value.as_deref()?);
     let mut texts = Vec::new();
     let maps = facts.set.of_kind("ConfigMap", &workload.namespace);
-    maps.iter().copied().chain(facts.set.get(workload)).for_each(|object| every_text(&object.json, &mut texts));
+    maps.iter()
+        .copied()
+        .chain(facts.set.get(workload))
+        .for_each(|object| every_text(&object.json, &mut texts));
     texts.iter().any(|text| text.contains(value)).then(|| {
         facts.warn("the password is in the workload or a ConfigMap, which more users can read than a Secret").at(password.place.clone())
     })

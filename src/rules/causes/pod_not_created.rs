@@ -18,10 +18,11 @@ pub(super) const RULE: Rule = Rule {
 fn confirm(context: &Context<'_>) -> Option<Explanation> {
     let object = context.facts.workload(context.server())?.object;
     let (workload, before) = (object.key().to_string(), &context.observation.before.view.members);
-    let pods: Vec<_> = context.view().members.iter().filter(|member| member.workload == workload).collect();
+    let pods: Vec<_> =
+        context.view().members.iter().filter(|member| member.workload == workload).collect();
     // A rolling update keeps the old pod until it has a new one.
-    let is_rolling =
-        context.symptom.kind == SymptomKind::StuckRollout || context.observation.upgrade.is_some() && context.is(&[ProblemKind::NotReady]);
+    let is_rolling = context.symptom.kind == SymptomKind::StuckRollout
+        || context.observation.upgrade.is_some() && context.is(&[ProblemKind::NotReady]);
     let lacks = if context.is(&[ProblemKind::MissingPod]) {
         if pods.is_empty() { "has no" } else { "lacks a" }
     } else if is_rolling && pods.iter().all(|pod| before.iter().any(|old| old.uid == pod.uid)) {
@@ -30,8 +31,18 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
         return None;
     };
     let is_own = |name: &str| {
-        name == object.name() || object.kind() == "Deployment" && name.rsplit_once('-').is_some_and(|(owner, _)| owner == object.name())
+        name == object.name()
+            || object.kind() == "Deployment"
+                && name.rsplit_once('-').is_some_and(|(owner, _)| owner == object.name())
     };
-    let warning = context.observation.warnings.iter().rfind(|warning| warning.reason == "FailedCreate" && is_own(&warning.object))?;
-    Some(context.explain(format!("{workload} {lacks} pod: {}", warning.message)).at(object.place.clone()))
+    let warning = context
+        .observation
+        .warnings
+        .iter()
+        .rfind(|warning| warning.reason == "FailedCreate" && is_own(&warning.object))?;
+    Some(
+        context
+            .explain(format!("{workload} {lacks} pod: {}", warning.message))
+            .at(object.place.clone()),
+    )
 }

@@ -25,7 +25,11 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
         ("selector", "affinity/nodeAffinity"),
         ("pod affinity", "affinity/podAffinity"),
     ];
-    let place = fields.iter().filter(|(word, _)| why.contains(word)).find_map(|(_, field)| context.field(field));
-    let explanation = context.explain(why).at(context.facts.workload(context.server())?.object.place.clone());
+    let place = fields
+        .iter()
+        .filter(|(word, _)| why.contains(word))
+        .find_map(|(_, field)| context.field(field));
+    let explanation =
+        context.explain(why).at(context.facts.workload(context.server())?.object.place.clone());
     Some(Explanation { released: Some(explanation.cause()), ..explanation.at(place) })
 }

@@ -19,12 +19,16 @@ pub(super) const RULE: Rule = Rule {
 };
 
 fn confirm(context: &Context<'_>) -> Option<Explanation> {
-    context.problem_of(&[ProblemKind::MissingPod]).filter(|_| matches!(context.symptom.kind, SymptomKind::NotRecovered(_)))?;
+    context
+        .problem_of(&[ProblemKind::MissingPod])
+        .filter(|_| matches!(context.symptom.kind, SymptomKind::NotRecovered(_)))?;
     let object = context.facts.workload(context.server())?.object;
     let why = format!("{} is a Pod by itself: no controller creates it again", object.key());
     (object.kind() == "Pod").then(|| context.explain(why).at(object.place.clone()).endangers_data())
 }
 
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
-    (facts.object()?.kind() == "Pod").then(|| facts.warn("nothing would replace this Pod after its deletion or the loss of its node"))
+    (facts.object()?.kind() == "Pod").then(|| {
+        facts.warn("nothing would replace this Pod after its deletion or the loss of its node")
+    })
 }

@@ -34,9 +34,13 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
     let started = context.new_log().and_then(|log| log.find(Logged::Initialized));
     let both_ran = context.later_views().any(|view| {
         view.redis().any(|(member, _)| member.uid == old.uid)
-            && view.redis().any(|(member, _)| before.members.iter().all(|known| known.uid != member.uid))
+            && view
+                .redis()
+                .any(|(member, _)| before.members.iter().all(|known| known.uid != member.uid))
     });
-    let early = started.zip(saved).map_or(both_ran && event.spec().graceful, |(started, saved)| logs::in_order(started, saved));
+    let early = started.zip(saved).map_or(both_ran && event.spec().graceful, |(started, saved)| {
+        logs::in_order(started, saved)
+    });
     let (why, hint) = match context.symptom.kind {
         SymptomKind::LostInFlight { two_masters, .. } if two_masters || both_ran || early => {
             ("the new pod starts while the old one still takes writes", "")
@@ -47,7 +51,10 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
         _ => return None,
     };
     let object = context.facts.workload(context.server())?.object;
-    let explanation = Explanation { evidence: started.into_iter().chain(saved).map(str::to_owned).collect(), ..context.explain(why) };
+    let explanation = Explanation {
+        evidence: started.into_iter().chain(saved).map(str::to_owned).collect(),
+        ..context.explain(why)
+    };
     let replacement = event.traits().replacement;
     Some(
         if (replacement == Some(Replacement::ByStrategy) || event.changes_manifests())
@@ -55,7 +62,10 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
             && object.str_at("/spec/strategy/type") != Some("Recreate")
         {
             let place = object.place_of("/spec/strategy");
-            Explanation { released: Some(Cause { text: format!("{why}{hint}"), place: Some(place.clone()) }), ..explanation.at(place) }
+            Explanation {
+                released: Some(Cause { text: format!("{why}{hint}"), place: Some(place.clone()) }),
+                ..explanation.at(place)
+            }
         } else if replacement == Some(Replacement::Forced) || object.kind() == "StatefulSet" {
             explanation.fix("Do not force-delete a pod while its Redis still runs.")
         } else {
@@ -69,13 +79,20 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
 
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
     let place = || Some(facts.object()?.place_of("/spec/strategy"));
-    if !rollout_waits_for_volume::starts_new_pod_first(facts) || rollout_waits_for_volume::check(facts).is_some() {
+    if !rollout_waits_for_volume::starts_new_pod_first(facts)
+        || rollout_waits_for_volume::check(facts).is_some()
+    {
         return None;
     }
     if facts.is_persistent() {
         return Some(facts.warn("a rollout would start the new pod on the volume of the old one, which still writes").at(place()));
     }
-    let service = facts.redis.server.services.first().filter(|_| facts.pods() == 1 && !facts.redis.replicates)?;
+    let service = facts
+        .redis
+        .server
+        .services
+        .first()
+        .filter(|_| facts.pods() == 1 && !facts.redis.replicates)?;
     let why = format!(
         "a rollout would put two Redis behind Service {}: clients of one miss the keys and messages of the other",
         service.key.name

@@ -25,11 +25,18 @@ pub(super) const RULE: Rule = Rule {
 };
 
 fn confirm(context: &Context<'_>) -> Option<Explanation> {
-    let capacity = context.observation.capacity.as_ref().filter(|_| context.observation.ended_on_full_volume())?;
-    capacity
-        .probe("liveness")
-        .filter(|probe| probe.passes == Some(false) && (context.limit(Limit::Liveness).is_some() || context.shard().is_some()))?;
-    let explanation = context.explain("the liveness probe restarts Redis while its volume is full").at(context.field("livenessProbe"));
+    let capacity = context
+        .observation
+        .capacity
+        .as_ref()
+        .filter(|_| context.observation.ended_on_full_volume())?;
+    capacity.probe("liveness").filter(|probe| {
+        probe.passes == Some(false)
+            && (context.limit(Limit::Liveness).is_some() || context.shard().is_some())
+    })?;
+    let explanation = context
+        .explain("the liveness probe restarts Redis while its volume is full")
+        .at(context.field("livenessProbe"));
     Some(explanation.quote(capacity.reply.as_deref()))
 }
 
@@ -37,10 +44,16 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
     let is_strict = facts.is_persistent()
         && facts.needs_pong("livenessProbe")?
         && !facts.probe_commands("livenessProbe").iter().any(|command| command.is_given("MISCONF"));
-    is_strict
-        .then(|| facts.warn_at("livenessProbe", "the liveness probe would restart Redis while its volume is full: it accepts only PONG"))
+    is_strict.then(|| {
+        facts.warn_at(
+            "livenessProbe",
+            "the liveness probe would restart Redis while its volume is full: it accepts only PONG",
+        )
+    })
 }
 
 fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
-    Some(vec![facts.set_in_container("livenessProbe/exec", json!({"command": ["redis-cli", "ping"]}))?])
+    Some(vec![
+        facts.set_in_container("livenessProbe/exec", json!({"command": ["redis-cli", "ping"]}))?,
+    ])
 }

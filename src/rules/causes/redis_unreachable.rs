@@ -19,9 +19,12 @@ pub(super) const RULE: Rule = Rule {
 
 fn explain_end(facts: &Facts<'_>, end: &LooseEnd<'_>) -> Option<Explanation> {
     let LooseEnd::NoService { meant, is_needed } = end else { return None };
-    let mut faults = facts.usage.connections.iter().filter_map(|connection| connection.fault.as_ref());
+    let mut faults =
+        facts.usage.connections.iter().filter_map(|connection| connection.fault.as_ref());
     // The finding of a client says more. Sentinels tell their clients the pod's own address.
-    if faults.any(|fault| matches!(fault.kind, FaultKind::Host | FaultKind::Port)) || facts.is_watched() {
+    if faults.any(|fault| matches!(fault.kind, FaultKind::Host | FaultKind::Port))
+        || facts.is_watched()
+    {
         return None;
     }
     let port = facts.redis.server.entrance().0;

@@ -24,6 +24,14 @@ fn explain_end(facts: &Facts<'_>, end: &LooseEnd<'_>) -> Option<Explanation> {
     let LooseEnd::Missing { reference, similar } = end else { return None };
     let key = reference.entry.as_ref().map(|key| format!("the key {key} of ")).unwrap_or_default();
     let similar = similar.map(|name| format!("; did you mean {name}?")).unwrap_or_default();
-    let why = format!("the pod needs {key}{} {}, which no file has{similar}", reference.to.kind, reference.to.name);
-    Some(facts.warn(why).at(reference.place.clone()).fails(Source::inferred("nothing else creates it")))
+    let why = format!(
+        "the pod needs {key}{} {}, which no file has{similar}",
+        reference.to.kind, reference.to.name
+    );
+    Some(
+        facts
+            .warn(why)
+            .at(reference.place.clone())
+            .fails(Source::inferred("nothing else creates it")),
+    )
 }

@@ -21,10 +21,12 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
     context.problem_of(&[ProblemKind::ReplicaNotSynced])?;
     let host = context.member()?.redis().filter(|redis| !redis.link_up)?.follows.as_ref()?;
     let is_at = |view: &View| view.members.iter().any(|member| member.ip == *host);
-    let stale = !is_at(context.view()) && (is_at(&context.observation.before.view) || context.later_views().any(is_at));
+    let stale = !is_at(context.view())
+        && (is_at(&context.observation.before.view) || context.later_views().any(is_at));
     let line = last_error(context);
     let explanation = if stale {
-        context.explain(format!("a replica still follows {host}, the address of a pod that is gone"))
+        context
+            .explain(format!("a replica still follows {host}, the address of a pod that is gone"))
     } else {
         line?;
         context.explain(format!("a replica cannot connect to its master {host}")).fix(
@@ -39,6 +41,7 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
 pub(in crate::rules) fn last_error<'a>(context: &Context<'a>) -> Option<&'a str> {
     let lines = context.logs().next_back()?.lines.iter().rev().map(String::as_str);
     let since = lines.take_while(|line| !Logged::InSync.is_in(line));
-    let errors = since.filter(|line| Logged::LoginRefused.is_in(line) || Logged::MasterUnreachable.is_in(line));
+    let errors = since
+        .filter(|line| Logged::LoginRefused.is_in(line) || Logged::MasterUnreachable.is_in(line));
     errors.take(5).min_by_key(|line| !Logged::LoginRefused.is_in(line))
 }

@@ -31,51 +31,70 @@ const TESTS: [&str; 4] = ["[", "[[", "grep", "test"];
 
 fn confirm(context: &Context<'_>) -> Option<Explanation> {
     context.problem_of(&[ProblemKind::ReplicaNotSynced])?;
-    let line = super::replica_cannot_connect::last_error(context).filter(|line| Logged::LoginRefused.is_in(line))?;
+    let line = super::replica_cannot_connect::last_error(context)
+        .filter(|line| Logged::LoginRefused.is_in(line))?;
     let explanation = if Logged::PasswordRefused.is_in(line) {
         context
             .explain("a replica cannot log in: its master rejects its masterauth")
             .fix("Take `masterauth` from the same source as the master's password.")
     } else {
-        context.explain("a replica cannot log in: its master has a password and it has no masterauth")
+        context
+            .explain("a replica cannot log in: its master has a password and it has no masterauth")
     };
     Some(
         explanation
-            .at(context.setting("masterauth").or_else(|| context.setting("requirepass")).or_else(|| context.replicaof()))
+            .at(context
+                .setting("masterauth")
+                .or_else(|| context.setting("requirepass"))
+                .or_else(|| context.replicaof()))
             .quote(line),
     )
 }
 
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
     let follows = facts.redis.replicates || facts.is_watched();
-    let lacks_login = follows && facts.redis.password.is_some() && facts.known("masterauth", "")?.is_empty();
+    let lacks_login =
+        follows && facts.redis.password.is_some() && facts.known("masterauth", "")?.is_empty();
     let may_be_set = || facts.may_set(&facts.redis.server, &LOGIN);
-    let source = Source::inferred("the master has a password too, and nothing sets masterauth later");
+    let source =
+        Source::inferred("the master has a password too, and nothing sets masterauth later");
     (lacks_login && !may_be_set()).then(|| {
-        facts.warn_of("requirepass", "a replica could not log in to its master: there is a password and no masterauth").fails(source)
+        facts
+            .warn_of(
+                "requirepass",
+                "a replica could not log in to its master: there is a password and no masterauth",
+            )
+            .fails(source)
     })
 }
 
 /// Every pod has a password, and only the branches of a script that make it a replica set `masterauth`.
 fn of_first_master(facts: &Facts<'_>) -> Option<Explanation> {
     let server = &facts.redis.server;
-    let has_both_roles = facts.pods() > 1 && facts.may_run(server, super::service_selects_replicas::reads_pod_name);
+    let has_both_roles =
+        facts.pods() > 1 && facts.may_run(server, super::service_selects_replicas::reads_pod_name);
     if !has_both_roles || facts.redis.password.is_none() || !facts.is_watched() {
         return None;
     }
 
     let scripts = facts.scripts(server);
-    let mut setting = scripts.iter().filter(|script| LOGIN.iter().any(|name| !script.lines_with(name).is_empty()));
+    let mut setting = scripts
+        .iter()
+        .filter(|script| LOGIN.iter().any(|name| !script.lines_with(name).is_empty()));
     let script = setting.next()?;
     if setting.next().is_some() || LOGIN.iter().any(|name| script.has_file_with(name)) {
         return None;
     }
 
     let with_login = branches_with(script, &LOGIN);
-    let is_only_for_replicas = !with_login.contains(&None) && with_login.is_subset(&branches_with(script, &["replicaof", "slaveof"]));
-    let master_has_password = script.has_file_with("requirepass") || !branches_with(script, &["requirepass"]).is_subset(&with_login);
+    let is_only_for_replicas = !with_login.contains(&None)
+        && with_login.is_subset(&branches_with(script, &["replicaof", "slaveof"]));
+    let master_has_password = script.has_file_with("requirepass")
+        || !branches_with(script, &["requirepass"]).is_subset(&with_login);
     // Such a branch may choose the role again, by `&&` or `||`.
-    let has_condition = script.at_start().any(|command| with_login.contains(&command.branch) && TESTS.contains(&command.program()));
+    let has_condition = script
+        .at_start()
+        .any(|command| with_login.contains(&command.branch) && TESTS.contains(&command.program()));
     if !is_only_for_replicas || !master_has_password || has_condition {
         return None;
     }
@@ -85,7 +104,10 @@ fn of_first_master(facts: &Facts<'_>) -> Option<Explanation> {
     Some(facts.warn(why).at(line).rests_on(Source::inferred("nothing sets masterauth later")))
 }
 
-fn commands_with<'s>(script: &'s Script, settings: &'s [&str]) -> impl Iterator<Item = &'s Command> {
+fn commands_with<'s>(
+    script: &'s Script,
+    settings: &'s [&str],
+) -> impl Iterator<Item = &'s Command> {
     script.at_start().filter(|command| settings.iter().any(|name| command.is_given(name)))
 }
 
@@ -104,16 +126,29 @@ fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     let lines = facts.lines(server);
     // Another mounted script may start a Redis of its own.
     let in_force = Facts::setting(server, "requirepass");
-    let is_in_force = |place: &Place| in_force.as_ref().is_some_and(|own| own.file == place.file && own.line == place.line);
-    let (line, place) = lines.iter().filter(|(line, _)| line.contains("requirepass ")).min_by_key(|(_, place)| !is_in_force(place))?;
+    let is_in_force = |place: &Place| {
+        in_force.as_ref().is_some_and(|own| own.file == place.file && own.line == place.line)
+    };
+    let (line, place) = lines
+        .iter()
+        .filter(|(line, _)| line.contains("requirepass "))
+        .min_by_key(|(_, place)| !is_in_force(place))?;
     let written = line.split_once("requirepass ")?.1.split_whitespace().next()?;
     if line.starts_with("requirepass ") {
-        Some(vec![Edit::Insert { place: place.clone(), lines: vec![format!("masterauth {written}")] }])
+        Some(vec![Edit::Insert {
+            place: place.clone(),
+            lines: vec![format!("masterauth {written}")],
+        }])
     } else if appends_setting(line) {
         // Each branch of the script may have such a line.
         let alike = lines.iter().filter(|(other, at)| other == line && at.file == place.file);
         Some(
-            alike.map(|(_, at)| Edit::Insert { place: at.clone(), lines: vec![line.replacen("requirepass ", "masterauth ", 1)] }).collect(),
+            alike
+                .map(|(_, at)| Edit::Insert {
+                    place: at.clone(),
+                    lines: vec![line.replacen("requirepass ", "masterauth ", 1)],
+                })
+                .collect(),
         )
     } else {
         facts.add_arguments(server, &["--masterauth", written])

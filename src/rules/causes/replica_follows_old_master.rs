@@ -20,12 +20,24 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
     context.problem_of(&[ProblemKind::SentinelWithoutPeers])?;
     let view = context.view();
     let (before, faults) = (&context.observation.before.view, &context.observation.faults);
-    let was_master = |pod: &str| before.masters().any(|(master, _)| master.pod == pod) || faults.iter().any(|fault| fault.master == pod);
+    let was_master = |pod: &str| {
+        before.masters().any(|(master, _)| master.pod == pod)
+            || faults.iter().any(|fault| fault.master == pod)
+    };
     let (member, old) = view.replicas().find_map(|(member, redis)| {
-        let (old, _) = view.replicas().find(|(other, _)| redis.follows.as_ref().is_some_and(|host| other.is_at(host)))?;
+        let (old, _) = view
+            .replicas()
+            .find(|(other, _)| redis.follows.as_ref().is_some_and(|host| other.is_at(host)))?;
         was_master(&old.pod).then_some((member, old))
     })?;
     let server = context.facts.server_of(member);
-    let why = format!("{} follows {}, which is a replica itself, so the Sentinels do not know it", member.pod, old.pod);
-    Some(Explanation::new(server, why).at(context.facts.mention(server, &["replicaof", "slaveof"])).roles(view))
+    let why = format!(
+        "{} follows {}, which is a replica itself, so the Sentinels do not know it",
+        member.pod, old.pod
+    );
+    Some(
+        Explanation::new(server, why)
+            .at(context.facts.mention(server, &["replicaof", "slaveof"]))
+            .roles(view),
+    )
 }

@@ -22,5 +22,6 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
     let workload = facts.workload(&facts.redis.server)?;
     let is_spread = workload.object.at(workload.template).is_some_and(selector::is_spread);
     let why = "the loss of one node may take the master and its replicas: nothing spreads the pods";
-    (facts.is_replicated() && !is_spread && !facts.is_cluster_without_replicas()).then(|| facts.warn_at("affinity", why))
+    (facts.is_replicated() && !is_spread && !facts.is_cluster_without_replicas())
+        .then(|| facts.warn_at("affinity", why))
 }

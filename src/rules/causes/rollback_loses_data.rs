@@ -16,7 +16,19 @@ pub(super) const RULE: Rule = Rule {
 };
 
 fn confirm(context: &Context<'_>) -> Option<Explanation> {
-    let [old, new] = &context.observation.upgrade.as_ref().filter(|_| context.symptom.kind == SymptomKind::RollbackFails)?.images;
+    let [old, new] = &context
+        .observation
+        .upgrade
+        .as_ref()
+        .filter(|_| context.symptom.kind == SymptomKind::RollbackFails)?
+        .images;
     let place = context.facts.field(context.new_server(), "image").filter(|_| old != new);
-    Some(context.explain(format!("the change cannot be rolled back: with the old manifests again, {}", context.symptom.text)).at(place))
+    Some(
+        context
+            .explain(format!(
+                "the change cannot be rolled back: with the old manifests again, {}",
+                context.symptom.text
+            ))
+            .at(place),
+    )
 }

@@ -15,6 +15,10 @@ pub(super) const RULE: Rule = Rule {
 };
 
 fn confirm(context: &Context<'_>) -> Option<Explanation> {
-    let reason = context.observation.stuck_rollout.as_ref().filter(|_| context.symptom.kind == SymptomKind::StuckRollout)?;
+    let reason = context
+        .observation
+        .stuck_rollout
+        .as_ref()
+        .filter(|_| context.symptom.kind == SymptomKind::StuckRollout)?;
     Some(context.explain(reason).at(context.field("readinessProbe")))
 }

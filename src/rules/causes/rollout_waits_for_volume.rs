@@ -25,11 +25,9 @@ pub(super) const RULE: Rule = Rule {
 };
 
 fn confirm(context: &Context<'_>) -> Option<Explanation> {
-    let stuck = context
-        .observation
-        .stuck_rollout
-        .as_ref()
-        .filter(|_| context.symptom.kind == SymptomKind::StuckRollout || context.is(&[ProblemKind::NotReady]))?;
+    let stuck = context.observation.stuck_rollout.as_ref().filter(|_| {
+        context.symptom.kind == SymptomKind::StuckRollout || context.is(&[ProblemKind::NotReady])
+    })?;
     let message = context
         .observation
         .warnings
@@ -38,22 +36,27 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
         .chain([stuck])
         .find(|message| message.contains("Multi-Attach"))?;
     let object = context.facts.workload(context.server())?.object;
-    (object.kind() == "Deployment" && object.str_at("/spec/strategy/type") != Some("Recreate")).then(|| {
-        context
-            .explain("the new pod cannot have the volume before the old one has ended")
-            .about(object, "/spec/strategy")
-            .quote(message.as_str())
-    })
+    (object.kind() == "Deployment" && object.str_at("/spec/strategy/type") != Some("Recreate"))
+        .then(|| {
+            context
+                .explain("the new pod cannot have the volume before the old one has ended")
+                .about(object, "/spec/strategy")
+                .quote(message.as_str())
+        })
 }
 
 /// Where the data matters, `pods-overlap` reports the same rollout.
 pub(super) fn check(facts: &Facts<'_>) -> Option<Explanation> {
     let Volume::Claim { name, object: Some(claim) } = &facts.redis.data.volume else { return None };
     let (object, modes) = (facts.object()?, list(&facts.set.get(claim)?.json, "/spec/accessModes"));
-    let stops_old_pod =
-        object.at("/spec/strategy/rollingUpdate/maxUnavailable").is_some_and(|most| most.as_u64() > Some(0) || *most == "100%");
-    let waits = starts_new_pod_first(facts) && !stops_old_pod && modes.iter().all(|mode| *mode != "ReadWriteMany");
-    let is_data_spare = facts.usage.kind() == Some(Use::Cache) || facts.persistence() == Some((false, false));
+    let stops_old_pod = object
+        .at("/spec/strategy/rollingUpdate/maxUnavailable")
+        .is_some_and(|most| most.as_u64() > Some(0) || *most == "100%");
+    let waits = starts_new_pod_first(facts)
+        && !stops_old_pod
+        && modes.iter().all(|mode| *mode != "ReadWriteMany");
+    let is_data_spare =
+        facts.usage.kind() == Some(Use::Cache) || facts.persistence() == Some((false, false));
     (waits && is_data_spare).then(|| {
         let why = format!("a rollout may hang: the new pod waits for claim {name}, which the old one holds until the new one is ready");
         facts.warn(why).at(object.place_of("/spec/strategy")).rests_on(Source::inferred("the new pod may get another node"))
@@ -62,8 +65,13 @@ pub(super) fn check(facts: &Facts<'_>) -> Option<Explanation> {
 
 /// Whether it is a Deployment whose rollout has more pods than replicas.
 pub(super) fn starts_new_pod_first(facts: &Facts<'_>) -> bool {
-    facts.object().filter(|object| object.kind() == "Deployment" && !object.is_of_compose()).is_some_and(|object| {
-        let has_no_surge = object.at("/spec/strategy/rollingUpdate/maxSurge").is_some_and(|surge| *surge == 0 || *surge == "0%");
-        object.str_at("/spec/strategy/type") != Some("Recreate") && !has_no_surge
-    })
+    facts
+        .object()
+        .filter(|object| object.kind() == "Deployment" && !object.is_of_compose())
+        .is_some_and(|object| {
+            let has_no_surge = object
+                .at("/spec/strategy/rollingUpdate/maxSurge")
+                .is_some_and(|surge| *surge == 0 || *surge == "0%");
+            object.str_at("/spec/strategy/type") != Some("Recreate") && !has_no_surge
+        })
 }

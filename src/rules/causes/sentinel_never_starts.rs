@@ -18,7 +18,13 @@ pub(super) const RULE: Rule = Rule {
 fn confirm(context: &Context<'_>) -> Option<Explanation> {
     context.problem_of(&[ProblemKind::NotReady])?;
     let redis = context.member().filter(|member| member.redis().is_some())?;
-    context.view().members.iter().find(|member| (&member.uid, &member.container) == (&redis.uid, &redis.container) && !member.answers())?;
+    context.view().members.iter().find(|member| {
+        (&member.uid, &member.container) == (&redis.uid, &redis.container) && !member.answers()
+    })?;
     let why = "Sentinel does not start: it shares its container with Redis, and only Redis answers";
-    Some(context.explain(why).at(context.facts.mention(context.server(), &["redis-sentinel ", "--sentinel"])))
+    Some(
+        context
+            .explain(why)
+            .at(context.facts.mention(context.server(), &["redis-sentinel ", "--sentinel"])),
+    )
 }

@@ -66,16 +66,24 @@ enum Fault<'a> {
 
 fn confirm(context: &Context<'_>) -> Option<Explanation> {
     let (_, setting, fault) = refused(context.facts)?;
-    let logged = super::container_does_not_start::refused(context, &format!("sentinel {}", setting.values[0]))?;
+    let logged = super::container_does_not_start::refused(
+        context,
+        &format!("sentinel {}", setting.values[0]),
+    )?;
     Some(logged.at(setting.place.clone()).fix(describe(setting, &fault).1))
 }
 
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
     let (server, setting, fault) = refused(facts)?;
     let (why, fix) = describe(setting, &fault);
-    let is_read =
-        Source::written_if(server.id.image.is_official() && !is_rewritten(facts, server), "Sentinel gets the line as it is written");
-    let is_known = Source::written_if(!matches!(fault, Fault::Option(None)), "this version has only the options of Sentinel 7");
+    let is_read = Source::written_if(
+        server.id.image.is_official() && !is_rewritten(facts, server),
+        "Sentinel gets the line as it is written",
+    );
+    let is_known = Source::written_if(
+        !matches!(fault, Fault::Option(None)),
+        "this version has only the options of Sentinel 7",
+    );
     Some(
         Explanation::new(server, format!("Sentinel would not start: {why}"))
             .at(setting.place.clone())
@@ -99,15 +107,28 @@ fn describe(setting: &Setting, fault: &Fault<'_>) -> (String, String) {
     match fault {
         Fault::Option(meant) => (
             format!("it has no option {option}"),
-            meant.map_or_else(|| "Remove the line.".into(), |meant| format!("Correct it to {meant}.")),
+            meant.map_or_else(
+                || "Remove the line.".into(),
+                |meant| format!("Correct it to {meant}."),
+            ),
         ),
-        Fault::Arguments(form) => {
-            (format!("{option} has the wrong number of arguments"), format!("Give {option} exactly these, and no comment: {form}."))
+        Fault::Arguments(form) => (
+            format!("{option} has the wrong number of arguments"),
+            format!("Give {option} exactly these, and no comment: {form}."),
+        ),
+        Fault::Value(wanted) => {
+            (format!("{option} needs {wanted}"), format!("Give {option} {wanted}."))
         }
-        Fault::Value(wanted) => (format!("{option} needs {wanted}"), format!("Give {option} {wanted}.")),
         Fault::Master(meant) => {
-            let name = if option.eq_ignore_ascii_case("auth-pass") { "another name" } else { &setting.values[1] };
-            let fix = meant.map_or_else(|| RULE.fix.into(), |meant| format!("Name the monitored master, {meant}."));
+            let name = if option.eq_ignore_ascii_case("auth-pass") {
+                "another name"
+            } else {
+                &setting.values[1]
+            };
+            let fix = meant.map_or_else(
+                || RULE.fix.into(),
+                |meant| format!("Name the monitored master, {meant}."),
+            );
             (format!("{option} is set for {name}, and it monitors no such master"), fix)
         }
     }
@@ -122,23 +143,44 @@ fn refused<'a>(facts: &Facts<'a>) -> Option<(&'a Server, &'a Setting, Fault<'a>)
     facts.sentinels().into_iter().find_map(|sentinel| {
         let (server, settings) = (&sentinel.server, sentinel.server.config.settings("sentinel"));
         let (lines, is_rewritten) = (facts.lines(server), is_rewritten(facts, server));
-        let is_placeholder = |letter: char| "${`".contains(letter) || is_rewritten && (letter.is_uppercase() || "_<%@".contains(letter));
+        let is_placeholder = |letter: char| {
+            "${`".contains(letter)
+                || is_rewritten && (letter.is_uppercase() || "_<%@".contains(letter))
+        };
         // A variable may also stand for no word, or for several.
         let is_literal = |words: &[String], is_whole: bool| {
             let text = format!("sentinel {}", words.join(" "));
-            let has_it = |line: &str| line.split_whitespace().collect::<Vec<_>>().join(" ").to_lowercase().contains(&text.to_lowercase());
-            !text.contains(is_placeholder) && lines.iter().any(|(line, _)| has_it(line) && !(is_whole && line.contains(['$', '`'])))
+            let has_it = |line: &str| {
+                line.split_whitespace()
+                    .collect::<Vec<_>>()
+                    .join(" ")
+                    .to_lowercase()
+                    .contains(&text.to_lowercase())
+            };
+            !text.contains(is_placeholder)
+                && lines
+                    .iter()
+                    .any(|(line, _)| has_it(line) && !(is_whole && line.contains(['$', '`'])))
         };
-        let monitors: Vec<&[String]> =
-            settings.iter().filter_map(|line| line.values.get(..2)).filter(|words| words[0].eq_ignore_ascii_case("monitor")).collect();
+        let monitors: Vec<&[String]> = settings
+            .iter()
+            .filter_map(|line| line.values.get(..2))
+            .filter(|words| words[0].eq_ignore_ascii_case("monitor"))
+            .collect();
         let mut masters: Vec<&str> = monitors.iter().map(|words| words[1].as_str()).collect();
         masters.dedup();
         let is_monitor_hidden = |line: String| {
-            line.split_once("sentinel monitor ").is_some_and(|(_, rest)| !masters.iter().any(|name| rest.trim_start().starts_with(name)))
+            line.split_once("sentinel monitor ").is_some_and(|(_, rest)| {
+                !masters.iter().any(|name| rest.trim_start().starts_with(name))
+            })
         };
         let knows_masters = !server.config.has_unknown_lines()
             && monitors.iter().all(|words| is_literal(words, false))
-            && !facts.scripts(server).iter().flat_map(|script| script.lines_with("sentinel monitor")).any(is_monitor_hidden);
+            && !facts
+                .scripts(server)
+                .iter()
+                .flat_map(|script| script.lines_with("sentinel monitor"))
+                .any(is_monitor_hidden);
         settings.iter().find_map(|setting| {
             let fault = fault(&setting.values, &masters).filter(|fault| match fault {
                 Fault::Option(_) => is_literal(&setting.values[..1], false),
@@ -155,20 +197,33 @@ fn fault<'a>(words: &[String], masters: &[&'a str]) -> Option<Fault<'a>> {
     // Valkey takes both words.
     let option = option.to_lowercase().replace("primary", "master");
     let Some((_, form)) = FORMS.into_iter().find(|(name, _)| *name == option) else {
-        return Some(Fault::Option(FORMS.into_iter().map(|(name, _)| name).find(|name| strsim::damerau_levenshtein(name, &option) <= 2)));
+        return Some(Fault::Option(
+            FORMS
+                .into_iter()
+                .map(|(name, _)| name)
+                .find(|name| strsim::damerau_levenshtein(name, &option) <= 2),
+        ));
     };
     let most = form.split(' ').count();
     if !(most - form.matches('[').count()..=most).contains(&arguments.len()) {
         return Some(Fault::Arguments(form));
     }
     // Sentinel reads the leading digits of a number.
-    let is_positive = |value: &str| value.trim_start_matches(['+', '0']).starts_with(|letter: char| letter.is_ascii_digit());
+    let is_positive = |value: &str| {
+        value.trim_start_matches(['+', '0']).starts_with(|letter: char| letter.is_ascii_digit())
+    };
     form.split(' ').zip(arguments).find_map(|(kind, value)| match kind {
-        "MASTER" if !masters.contains(&value.as_str()) => Some(Fault::Master(masters.first().copied().filter(|_| masters.len() == 1))),
+        "MASTER" if !masters.contains(&value.as_str()) => {
+            Some(Fault::Master(masters.first().copied().filter(|_| masters.len() == 1)))
+        }
         "QUORUM" if !is_positive(value) => Some(Fault::Value("a quorum of at least 1")),
-        "MILLISECONDS" if !is_positive(value) => Some(Fault::Value("a positive number of milliseconds")),
+        "MILLISECONDS" if !is_positive(value) => {
+            Some(Fault::Value("a positive number of milliseconds"))
+        }
         "ID" if value.len() != 40 => Some(Fault::Value("an id of 40 characters")),
-        "yes|no" if !["yes", "no"].contains(&value.to_lowercase().as_str()) => Some(Fault::Value("yes or no")),
+        "yes|no" if !["yes", "no"].contains(&value.to_lowercase().as_str()) => {
+            Some(Fault::Value("yes or no"))
+        }
         _ => None,
     })
 }

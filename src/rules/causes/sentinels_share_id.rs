@@ -33,15 +33,29 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
     } else {
         // They may have failed over one against the other before any fault, which makes this the first symptom.
         context.problem_of(&[ProblemKind::SentinelWithoutMaster, ProblemKind::ReplicaNotSynced])?;
-        context.monitors().find(|(_, monitor)| !monitor.is_on_loopback() && context.view().names_a_replica(monitor))?.0
+        context
+            .monitors()
+            .find(|(_, monitor)| {
+                !monitor.is_on_loopback() && context.view().names_a_replica(monitor)
+            })?
+            .0
     };
-    let ids = || context.observation.logs.iter().filter_map(|log| Some((&log.pod, log.find(Logged::SentinelId)?)));
+    let ids = || {
+        context
+            .observation
+            .logs
+            .iter()
+            .filter_map(|log| Some((&log.pod, log.find(Logged::SentinelId)?)))
+    };
     let (_, line) = ids().rfind(|(pod, _)| **pod == member.pod)?;
     // A pod that is gone may have left its config file to this one.
-    let is_other = |pod: &str| pod != member.pod && context.view().sentinels().any(|(other, _)| other.pod == pod);
+    let is_other = |pod: &str| {
+        pod != member.pod && context.view().sentinels().any(|(other, _)| other.pod == pod)
+    };
     ids().find(|(pod, other)| is_other(pod) && logs::message(other) == logs::message(line))?;
     let server = context.facts.server_of(member);
-    let explanation = Explanation::new(server, "the Sentinels have the same id, so they do not see each other");
+    let explanation =
+        Explanation::new(server, "the Sentinels have the same id, so they do not see each other");
     Some(explanation.at(context.facts.mention(server, &["myid"])).quote(line))
 }
 
@@ -57,15 +71,32 @@ fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
 
 /// Sentinels of one workload whose id is written out, and not replaced by a script.
 fn fixed_id<'a>(facts: &Facts<'a>) -> Option<(&'a Server, Place)> {
-    facts.sentinels().into_iter().map(|sentinel| &sentinel.server).filter(|server| server.replicas != Some(1)).find_map(|server| {
-        let setting = Facts::sentinel_setting(server, "myid")?;
-        let id = setting.values.get(1).filter(|id| id.len() == 40 && id.chars().all(|digit| digit.is_ascii_hexdigit()))?;
-        let may_change = facts.may_run(server, |command| command.place.line != setting.place.line && edits_id(command, id));
-        let is_one_of_several = facts.scripts(server).iter().flat_map(|script| script.lines_with("myid")).any(|line| !has_words(&line, id));
-        (!may_change && !is_one_of_several).then(|| (server, setting.place.clone()))
-    })
+    facts
+        .sentinels()
+        .into_iter()
+        .map(|sentinel| &sentinel.server)
+        .filter(|server| server.replicas != Some(1))
+        .find_map(|server| {
+            let setting = Facts::sentinel_setting(server, "myid")?;
+            let id = setting
+                .values
+                .get(1)
+                .filter(|id| id.len() == 40 && id.chars().all(|digit| digit.is_ascii_hexdigit()))?;
+            let may_change = facts.may_run(server, |command| {
+                command.place.line != setting.place.line && edits_id(command, id)
+            });
+            let is_one_of_several = facts
+                .scripts(server)
+                .iter()
+                .flat_map(|script| script.lines_with("myid"))
+                .any(|line| !has_words(&line, id));
+            (!may_change && !is_one_of_several).then(|| (server, setting.place.clone()))
+        })
 }
 
 fn edits_id(command: &Command, id: &str) -> bool {
-    command.arguments().iter().any(|argument| has_words(argument, "myid") || has_words(argument, id))
+    command
+        .arguments()
+        .iter()
+        .any(|argument| has_words(argument, "myid") || has_words(argument, id))
 }

@@ -14,7 +14,10 @@ pub(super) const RULE: Rule = Rule {
     fix: "Set `daemonize no`.",
     confirm,
     check,
-    example: Some(["redis.conf: daemonize yes", "redis.conf: daemonize yes\ncontainer: {args: [/conf/redis.conf, --daemonize, 'no']}"]),
+    example: Some([
+        "redis.conf: daemonize yes",
+        "redis.conf: daemonize yes\ncontainer: {args: [/conf/redis.conf, --daemonize, 'no']}",
+    ]),
     ..Rule::UNKNOWN
 };
 
@@ -25,24 +28,38 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
         return None;
     }
 
-    let explanation = context.explain("the container exits at once: `daemonize yes` puts its server in the background");
-    Some(Explanation { evidence: vec![crash.text.clone()], ..explanation.at(context.setting("daemonize")) })
+    let explanation = context
+        .explain("the container exits at once: `daemonize yes` puts its server in the background");
+    Some(Explanation {
+        evidence: vec![crash.text.clone()],
+        ..explanation.at(context.setting("daemonize"))
+    })
 }
 
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
-    let server = facts.own_servers().find(|server| daemonizes(server) && is_last_command(facts, server))?;
+    let server =
+        facts.own_servers().find(|server| daemonizes(server) && is_last_command(facts, server))?;
     let why = "the container would exit at once: `daemonize yes` puts its server in the background";
-    Some(Explanation::new(server, why).at(Facts::setting(server, "daemonize")).fails(Facts::image_source(server)))
+    Some(
+        Explanation::new(server, why)
+            .at(Facts::setting(server, "daemonize"))
+            .fails(Facts::image_source(server)),
+    )
 }
 
 /// The images of vendors override the setting.
 fn daemonizes(server: &Server) -> bool {
-    server.id.image.is_official() && server.config.is_on("daemonize", false) && server.config.unknown("daemonize").is_none()
+    server.id.image.is_official()
+        && server.config.is_on("daemonize", false)
+        && server.config.unknown("daemonize").is_none()
 }
 
 /// A script may go on, and keep the container alive.
 fn is_last_command(facts: &Facts<'_>, server: &Server) -> bool {
     let scripts = facts.scripts(server);
     let Some(last) = scripts.last().and_then(|script| script.start.last()) else { return false };
-    server.starts.len() == 1 && ["-server", "-sentinel"].iter().any(|suffix| products::is_redis_with(last.program(), suffix))
+    server.starts.len() == 1
+        && ["-server", "-sentinel"]
+            .iter()
+            .any(|suffix| products::is_redis_with(last.program(), suffix))
 }

@@ -28,11 +28,18 @@ const COMPARED: &[&str] = &[
 ];
 
 fn inspect(facts: &Facts<'_>, observation: &Observation) -> Vec<Explanation> {
-    let normal = |value: &str| roles::bytes(value).map_or_else(|| value.to_lowercase(), |bytes| bytes.to_string());
+    let normal = |value: &str| {
+        roles::bytes(value).map_or_else(|| value.to_lowercase(), |bytes| bytes.to_string())
+    };
     let mut found = Vec::new();
     for (shard, server) in facts.masters(observation) {
         // A script may hold lines for other pods.
-        if facts.roles.redis.iter().any(|redis| redis.server.id == server.id && redis.hidden_start.is_some()) {
+        if facts
+            .roles
+            .redis
+            .iter()
+            .any(|redis| redis.server.id == server.id && redis.hidden_start.is_some())
+        {
             continue;
         }
         found.extend(COMPARED.iter().filter_map(|&name| {

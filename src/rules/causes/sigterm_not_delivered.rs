@@ -44,7 +44,11 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
         text: super::grace_period_too_short::KILLED.to_owned(),
         place: context.field("command").or(explanation.place.clone()),
     });
-    Some(Explanation { released, evidence: vec![ready.to_owned()], ..explanation.at(start(context.facts, context.server())) })
+    Some(Explanation {
+        released,
+        evidence: vec![ready.to_owned()],
+        ..explanation.at(start(context.facts, context.server()))
+    })
 }
 
 fn explain_sign(facts: &Facts<'_>, sign: &Sign<'_>) -> Option<Explanation> {
@@ -61,9 +65,15 @@ fn explain_sign(facts: &Facts<'_>, sign: &Sign<'_>) -> Option<Explanation> {
 fn runs_as_child(log: &Log) -> Option<&str> {
     let is_of_child = |line: &&str| {
         let stamp = line.split(' ').next().and_then(|stamp| stamp.split_once(':'));
-        stamp.is_some_and(|(process, role)| matches!(role, "M" | "S" | "X") && process.parse().is_ok_and(|process: u32| process > 1))
+        stamp.is_some_and(|(process, role)| {
+            matches!(role, "M" | "S" | "X") && process.parse().is_ok_and(|process: u32| process > 1)
+        })
     };
-    let line = log.find(Logged::Ready).into_iter().chain(log.lines.last().map(String::as_str)).find(is_of_child);
+    let line = log
+        .find(Logged::Ready)
+        .into_iter()
+        .chain(log.lines.last().map(String::as_str))
+        .find(is_of_child);
     line.filter(|_| !log.has(Logged::Sigterm) && !log.has(Logged::ShutdownBegins))
 }
 
@@ -75,13 +85,22 @@ fn start(facts: &Facts<'_>, server: &Server) -> Option<Place> {
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
     let server = &facts.redis.server;
     let needs_last_save = facts.persistence() == Some((false, true)) && facts.is_persistent();
-    let is_child = needs_last_save && facts.scripts(server).last()?.parent_of_redis() == Some(Parent::Shell);
-    is_child.then(|| facts.warn("a shell may keep SIGTERM from Redis, which would then be killed without saving").at(start(facts, server)))
+    let is_child =
+        needs_last_save && facts.scripts(server).last()?.parent_of_redis() == Some(Parent::Shell);
+    is_child.then(|| {
+        facts
+            .warn("a shell may keep SIGTERM from Redis, which would then be killed without saving")
+            .at(start(facts, server))
+    })
 }
 
 fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     let mut edits = Vec::new();
-    for (line, place) in facts.script_lines(&facts.redis.server).into_iter().chain(facts.start_line(&facts.redis.server)) {
+    for (line, place) in facts
+        .script_lines(&facts.redis.server)
+        .into_iter()
+        .chain(facts.start_line(&facts.redis.server))
+    {
         let command = server_commands(&line).into_iter().next()?;
         let before = &line[..command.program.start];
         if before.rsplit([';', '&', '|']).next()?.split_whitespace().any(|word| word == "exec") {

@@ -17,15 +17,26 @@ pub(in crate::rules) const RULE: Rule = Rule {
 
 fn confirm(context: &Context<'_>) -> Option<Explanation> {
     context.restarted_shard().filter(|shard| !shard.persistence.append_only)?;
-    if context.observation.event?.spec().graceful || context.old_log().and_then(logs::final_save).is_some() {
+    if context.observation.event?.spec().graceful
+        || context.old_log().and_then(logs::final_save).is_some()
+    {
         return None;
     }
     let why = "appendonly is off: Redis loses what it has written since its last snapshot when it is killed";
-    Some(super::persistence_off::advise_append_only(context, context.explain(why).at(context.server().config.place_of("appendonly"))))
+    Some(super::persistence_off::advise_append_only(
+        context,
+        context.explain(why).at(context.server().config.place_of("appendonly")),
+    ))
 }
 
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
     let is_exposed = facts.persistence()? == (false, true) && facts.is_persistent();
-    is_exposed
-        .then(|| facts.warn_of("appendonly", "a kill would lose all writes since the last snapshot: appendonly is off").endangers_data())
+    is_exposed.then(|| {
+        facts
+            .warn_of(
+                "appendonly",
+                "a kill would lose all writes since the last snapshot: appendonly is off",
+            )
+            .endangers_data()
+    })
 }

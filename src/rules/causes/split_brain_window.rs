@@ -16,7 +16,14 @@ pub(super) const RULE: Rule = Rule {
 };
 
 fn inspect(facts: &Facts<'_>, observation: &Observation) -> Vec<Explanation> {
-    let (Some(view), Ok(setting)) = (observation.passing_split_brain(), bound(facts, observation)) else { return Vec::new() };
-    let why = format!("two masters were writable at the same time (split brain), which {setting} limits");
-    vec![Explanation { event: observation.event, ..about_master(facts, observation, setting, why).roles(view).hint_if(true) }]
+    let (Some(view), Ok(setting)) = (observation.passing_split_brain(), bound(facts, observation))
+    else {
+        return Vec::new();
+    };
+    let why =
+        format!("two masters were writable at the same time (split brain), which {setting} limits");
+    vec![Explanation {
+        event: observation.event,
+        ..about_master(facts, observation, setting, why).roles(view).hint_if(true)
+    }]
 }

@@ -25,11 +25,16 @@ pub(in crate::rules) const RULE: Rule = Rule {
 };
 
 fn confirm(context: &Context<'_>) -> Option<Explanation> {
-    let shard = context.shard().filter(|_| matches!(context.symptom.kind, SymptomKind::LostInFlight { two_masters: true, .. }))?;
+    let shard = context.shard().filter(|_| {
+        matches!(context.symptom.kind, SymptomKind::LostInFlight { two_masters: true, .. })
+    })?;
     context.observation.before.view.replicas().next()?;
     let why = "two masters took writes at the same time (split brain)";
-    let minimum =
-        shard.config.get("min-replicas-to-write").map(String::as_str).or_else(|| context.server().config.value("min-replicas-to-write"));
+    let minimum = shard
+        .config
+        .get("min-replicas-to-write")
+        .map(String::as_str)
+        .or_else(|| context.server().config.value("min-replicas-to-write"));
     Some(if context.observation.topology == Topology::Cluster {
         context
             .explain(why)
@@ -43,23 +48,35 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
     } else {
         advise(
             context.facts,
-            context.explain(format!("{why}, and min-replicas-to-write is 0")).at(context.server().config.place_of("min-replicas-to-write")),
+            context
+                .explain(format!("{why}, and min-replicas-to-write is 0"))
+                .at(context.server().config.place_of("min-replicas-to-write")),
         )
     })
 }
 
 /// Whether a client writes to the old master in that time is chance, so a lost write is not needed.
 fn inspect(facts: &Facts<'_>, observation: &Observation) -> Vec<Explanation> {
-    let (Some(view), Err(setting)) = (observation.passing_split_brain(), bound(facts, observation)) else { return Vec::new() };
+    let (Some(view), Err(setting)) = (observation.passing_split_brain(), bound(facts, observation))
+    else {
+        return Vec::new();
+    };
     if super::handover_without_pause::lossy_handover(facts, observation).is_some() {
         return Vec::new();
     }
-    let why = format!("two masters were writable at the same time (split brain), and {setting} is 0");
-    vec![Explanation { event: observation.event, ..advise(facts, about_master(facts, observation, setting, why)).roles(view) }]
+    let why =
+        format!("two masters were writable at the same time (split brain), and {setting} is 0");
+    vec![Explanation {
+        event: observation.event,
+        ..advise(facts, about_master(facts, observation, setting, why)).roles(view)
+    }]
 }
 
 /// The setting that limits how long an old master takes writes. The error is the one that turns the limit off.
-pub(super) fn bound(facts: &Facts<'_>, observation: &Observation) -> Result<&'static str, &'static str> {
+pub(super) fn bound(
+    facts: &Facts<'_>,
+    observation: &Observation,
+) -> Result<&'static str, &'static str> {
     let value = |name: &str| {
         let running = observation.shards.first().and_then(|shard| shard.config.get(name));
         running.map(String::as_str).or_else(|| facts.redis.server.config.value(name))
@@ -73,8 +90,18 @@ pub(super) fn bound(facts: &Facts<'_>, observation: &Observation) -> Result<&'st
 }
 
 /// Blames this setting of the first master, as a lost write would.
-pub(super) fn about_master(facts: &Facts<'_>, observation: &Observation, setting: &str, why: String) -> Explanation {
-    let server = observation.before.view.masters().next().map_or(&facts.redis.server, |(master, _)| facts.server_of(master));
+pub(super) fn about_master(
+    facts: &Facts<'_>,
+    observation: &Observation,
+    setting: &str,
+    why: String,
+) -> Explanation {
+    let server = observation
+        .before
+        .view
+        .masters()
+        .next()
+        .map_or(&facts.redis.server, |(master, _)| facts.server_of(master));
     Explanation::new(server, why).at(server.place_of_setting(setting))
 }
 
@@ -86,7 +113,11 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
 
 /// With one replica, the new master would refuse all writes after a failover.
 fn advise(facts: &Facts<'_>, explanation: Explanation) -> Explanation {
-    if facts.replicas() == Some(1) { explanation.fix("Add a second replica. Then set `min-replicas-to-write 1`.") } else { explanation }
+    if facts.replicas() == Some(1) {
+        explanation.fix("Add a second replica. Then set `min-replicas-to-write 1`.")
+    } else {
+        explanation
+    }
 }
 
 fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {

@@ -34,11 +34,14 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
 }
 
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
-    let wanted: u64 = facts.known("min-replicas-to-write", "0")?.parse().ok().filter(|wanted| *wanted > 0)?;
+    let wanted: u64 =
+        facts.known("min-replicas-to-write", "0")?.parse().ok().filter(|wanted| *wanted > 0)?;
     let replicas = facts.replicas()?;
     let why = match wanted.cmp(&replicas) {
         Ordering::Greater => {
-            format!("the master would refuse all writes: min-replicas-to-write is {wanted} and there are {replicas} replicas")
+            format!(
+                "the master would refuse all writes: min-replicas-to-write is {wanted} and there are {replicas} replicas"
+            )
         }
         Ordering::Equal if facts.is_watched() => {
             format!(
@@ -49,7 +52,10 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
     };
     let explanation = facts.warn_of("min-replicas-to-write", why);
     // The setting has no effect on pods that are all replicas, of a master in other files.
-    let has_master = Source::written_if(facts.known("replicaof", "") == Some(""), "one of these pods is the master");
+    let has_master = Source::written_if(
+        facts.known("replicaof", "") == Some(""),
+        "one of these pods is the master",
+    );
     let source = facts.scale_source(&facts.redis.server).max(facts.start_source()).max(has_master);
     Some(if wanted > replicas { explanation.fails(source) } else { explanation })
 }

@@ -17,8 +17,14 @@ pub(in crate::rules) const RULE: Rule = Rule {
 
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
     let sentinels = facts.sentinels();
-    let all = sentinels.iter().map(|sentinel| sentinel.server.replicas).sum::<Option<u64>>().filter(|all| *all < 3)?;
+    let all = sentinels
+        .iter()
+        .map(|sentinel| sentinel.server.replicas)
+        .sum::<Option<u64>>()
+        .filter(|all| *all < 3)?;
     let server = &sentinels.first()?.server;
-    let why = format!("the loss of one Sentinel would prevent a failover: the number of Sentinels is {all}");
+    let why = format!(
+        "the loss of one Sentinel would prevent a failover: the number of Sentinels is {all}"
+    );
     Some(Explanation::new(server, why).at(facts.workload_field(server, "/spec/replicas")))
 }

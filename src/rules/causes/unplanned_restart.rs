@@ -22,15 +22,21 @@ pub(super) const RULE: Rule = Rule {
 fn explain_sign(facts: &Facts<'_>, sign: &Sign<'_>) -> Option<Explanation> {
     let SignKind::Restarts(restarted) = &sign.kind else { return None };
     let ((reason, code), probe) = (&restarted.last_exit, sign.killing_probe());
-    let explain = |how: &str| sign.explain(facts, format!("{} restarted, and not by the fault: {how}", sign.who()));
+    let explain = |how: &str| {
+        sign.explain(facts, format!("{} restarted, and not by the fault: {how}", sign.who()))
+    };
     let explanation = if reason == "OOMKilled" {
-        explain("it ran out of memory").at(sign.field(facts, "/resources/limits/memory")).fix("Raise its memory limit.")
+        explain("it ran out of memory")
+            .at(sign.field(facts, "/resources/limits/memory"))
+            .fix("Raise its memory limit.")
     } else if let Some(probe) = probe {
         explain(&format!("its {probe} probe failed"))
             .at(sign.field(facts, &format!("/{probe}Probe")))
             .fix("Let the probe test only its own container, and not the master or another pod. Check the time that it allows.")
     } else {
-        let failed_start = sign.server().and(sign.logs().rfind(|log| !log.has(Logged::Ready) && !log.has(Logged::SentinelId)));
+        let failed_start = sign
+            .server()
+            .and(sign.logs().rfind(|log| !log.has(Logged::Ready) && !log.has(Logged::SentinelId)));
         explain(&format!("it exited with code {code}"))
             .quote(failed_start.and_then(|log| log.lines.last()).map(String::as_str))
             .hint_if(!sign.is_of_redis() && !sign.had_been_up(restarted))

@@ -19,15 +19,23 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
     let refused = context.observation.upgrade.as_ref()?.refused.get(update)?;
     let (object, field) = (&refused.object, refused.field.as_deref().unwrap_or_default());
     let why = match field {
-        "spec.storageClassName" if refused.depends_on_cluster => format!("{object} can name only the storage class that it got by default"),
-        _ if refused.depends_on_cluster => format!("{object} can grow only if its storage class has allowVolumeExpansion"),
+        "spec.storageClassName" if refused.depends_on_cluster => {
+            format!("{object} can name only the storage class that it got by default")
+        }
+        _ if refused.depends_on_cluster => {
+            format!("{object} can grow only if its storage class has allowVolumeExpansion")
+        }
         "" => format!("the API server refuses the update of {object}: {}", refused.reason),
-        field => format!("the API server refuses the update of {object}: {field} cannot be changed like this"),
+        field => format!(
+            "the API server refuses the update of {object}: {field} cannot be changed like this"
+        ),
     };
-    let explanation = Explanation { subject: object.clone(), ..context.explain(why).at(refused.place.clone()) };
+    let explanation =
+        Explanation { subject: object.clone(), ..context.explain(why).at(refused.place.clone()) };
     let recreate = "run `kubectl delete --cascade=orphan` on the StatefulSet and apply it again. Its pods and claims stay.";
-    let keeps_claims =
-        !field.contains("volumeClaimTemplates") || field.contains(".metadata.labels") || field.contains(".metadata.annotations");
+    let keeps_claims = !field.contains("volumeClaimTemplates")
+        || field.contains(".metadata.labels")
+        || field.contains(".metadata.annotations");
     Some(match object.split(' ').next() {
         _ if refused.depends_on_cluster => explanation.predicted().fix("Check the class with `kubectl get pvc,storageclass`."),
         _ if refused.reason.contains("spec.updateStrategy.rollingUpdate") => explanation

@@ -42,16 +42,24 @@ const VARIABLES: &[(&str, &str)] = &[
 fn ignored(facts: &Facts<'_>) -> Vec<(Variable, &'static str)> {
     let server = &facts.redis.server;
     let is_official = server.id.image.is_official();
-    let Some(container) = facts.container(server).filter(|_| is_official && facts.redis.hidden_start.is_none()) else { return Vec::new() };
-    let has_users = server.config.setting("aclfile").or_else(|| server.config.setting("user")).is_some();
+    let Some(container) =
+        facts.container(server).filter(|_| is_official && facts.redis.hidden_start.is_none())
+    else {
+        return Vec::new();
+    };
+    let has_users =
+        server.config.setting("aclfile").or_else(|| server.config.setting("user")).is_some();
     let with_setting = |variable: Variable| {
         let name = &variable.name;
         let suffix = name.strip_prefix("REDIS_").or_else(|| name.strip_prefix("VALKEY_"))?;
         let &(_, setting) = VARIABLES.iter().find(|(known, _)| *known == suffix)?;
         let is_default = matches!(variable.value.as_deref(), Some("" | "no" | "master" | "6379"));
-        let is_set =
-            server.config.setting(setting).is_some() || server.config.unknown(setting).is_some() || setting == "requirepass" && has_users;
-        let is_ignored = !is_default && !is_set && !facts.scripts(server).iter().any(|script| uses(container.workload, script, name));
+        let is_set = server.config.setting(setting).is_some()
+            || server.config.unknown(setting).is_some()
+            || setting == "requirepass" && has_users;
+        let is_ignored = !is_default
+            && !is_set
+            && !facts.scripts(server).iter().any(|script| uses(container.workload, script, name));
         is_ignored.then_some((variable, setting))
     };
     facts.set.environment(&container).into_iter().filter_map(with_setting).collect()
@@ -61,9 +69,15 @@ fn ignored(facts: &Facts<'_>) -> Vec<(Variable, &'static str)> {
 fn uses(workload: Workload<'_>, script: &Script, name: &str) -> bool {
     let Some(container) = script.container(workload) else { return false };
     let reference = format!("$({name})");
-    let mut words = ["command", "args"].into_iter().flat_map(|field| container.items(field)).filter_map(|(_, word)| word.as_str());
-    let mut variables = script.at_start().chain(&script.pre_stop).flat_map(|command| &command.variables);
-    words.any(|word| word.contains(&reference)) || variables.any(|variable| variable == name) || !script.lines_with(name).is_empty()
+    let mut words = ["command", "args"]
+        .into_iter()
+        .flat_map(|field| container.items(field))
+        .filter_map(|(_, word)| word.as_str());
+    let mut variables =
+        script.at_start().chain(&script.pre_stop).flat_map(|command| &command.variables);
+    words.any(|word| word.contains(&reference))
+        || variables.any(|variable| variable == name)
+        || !script.lines_with(name).is_empty()
 }
 
 fn predict(facts: &Facts<'_>) -> Vec<Explanation> {
@@ -75,29 +89,48 @@ fn predict(facts: &Facts<'_>) -> Vec<Explanation> {
         let place = entry
             .map(|(pointer, _)| container.workload.object.place_of(&format!("{pointer}/name")))
             .or_else(|| facts.field(server, "envFrom"));
-        let why = format!("Redis may run without {setting}: the official image ignores {name}, and no command or script refers to it");
-        let first = if setting == "appendonly" { " Run `CONFIG SET appendonly yes` first." } else { "" };
-        let explanation = Explanation::new(server, why).at(place).fix(format!("Pass `--{setting}` to `redis-server`.{first}"));
-        Some(Explanation { endangers_data: !matches!(setting, "requirepass" | "masterauth" | "port"), ..explanation })
+        let why = format!(
+            "Redis may run without {setting}: the official image ignores {name}, and no command or script refers to it"
+        );
+        let first =
+            if setting == "appendonly" { " Run `CONFIG SET appendonly yes` first." } else { "" };
+        let explanation = Explanation::new(server, why)
+            .at(place)
+            .fix(format!("Pass `--{setting}` to `redis-server`.{first}"));
+        Some(Explanation {
+            endangers_data: !matches!(setting, "requirepass" | "masterauth" | "port"),
+            ..explanation
+        })
     };
     ignored(facts).into_iter().filter_map(explain).collect()
 }
 
 /// Passes each variable on. No variable names the master of a replica.
 fn sketch(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
-    let all = Some(ignored(facts)).filter(|all| !all.is_empty() && all.iter().all(|(_, setting)| *setting != "replicaof"))?;
-    let words: Vec<String> = all.iter().flat_map(|(variable, setting)| [format!("--{setting}"), format!("$({})", variable.name)]).collect();
+    let all = Some(ignored(facts))
+        .filter(|all| !all.is_empty() && all.iter().all(|(_, setting)| *setting != "replicaof"))?;
+    let words: Vec<String> = all
+        .iter()
+        .flat_map(|(variable, setting)| [format!("--{setting}"), format!("$({})", variable.name)])
+        .collect();
     facts.add_arguments(&facts.redis.server, &Vec::from_iter(words.iter().map(String::as_str)))
 }
 
 /// A setting that Redis gets as the name of a variable of its container.
 fn unfilled(facts: &Facts<'_>) -> Option<Explanation> {
     let (server, config) = (&facts.redis.server, &facts.redis.server.config);
-    let settings = config.names().flat_map(|name| config.settings(name).iter().map(move |setting| (name, setting)));
-    let mut candidates = settings.filter(|(_, setting)| setting.values.iter().any(|value| value.starts_with('$'))).peekable();
-    candidates.peek().filter(|_| server.id.image.is_official() && facts.redis.hidden_start.is_none())?;
+    let settings = config
+        .names()
+        .flat_map(|name| config.settings(name).iter().map(move |setting| (name, setting)));
+    let mut candidates = settings
+        .filter(|(_, setting)| setting.values.iter().any(|value| value.starts_with('$')))
+        .peekable();
+    candidates
+        .peek()
+        .filter(|_| server.id.image.is_official() && facts.redis.hidden_start.is_none())?;
     let container = facts.container(server)?;
-    let (environment, mut files) = (facts.set.environment(&container), facts.set.mounted_files(&container));
+    let (environment, mut files) =
+        (facts.set.environment(&container), facts.set.mounted_files(&container));
     files.retain(|file| config.files.contains(&file.path));
     let has_script = facts.has_start_script();
     candidates.find_map(|(name, setting)| {

@@ -21,10 +21,14 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
     let (old, new) = context.upgraded_shard()?;
     let (source, server) = (old.persistence.source.as_ref()?, context.new_server());
     let (before, workload) = (&context.member()?.workload, context.facts.workload(server)?);
-    let is_moved = old.persistence.storage == Storage::Claim && !before.contains(&format!(" {}/", server.id.workload.namespace));
+    let is_moved = old.persistence.storage == Storage::Claim
+        && !before.contains(&format!(" {}/", server.id.workload.namespace));
     // Another pod of the same StatefulSet has a claim of its own, which is not new.
-    let is_same =
-        |other: &String| other == source || *before == server.id.workload.to_string() && other.replace(&new.pod, &old.pod) == *source;
+    let is_same = |other: &String| {
+        other == source
+            || *before == server.id.workload.to_string()
+                && other.replace(&new.pod, &old.pod) == *source
+    };
     if new.persistence.source.as_ref().is_some_and(is_same) && !is_moved {
         return None;
     }
@@ -37,14 +41,23 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
         (None, None) => format!("{}/volumeMounts", server.id.pointer),
     };
     let now = match &new.persistence.source {
-        Some(other) if is_moved => format!("starts on a new, empty {other} in namespace {}", server.id.workload.namespace),
+        Some(other) if is_moved => {
+            format!("starts on a new, empty {other} in namespace {}", server.id.workload.namespace)
+        }
         Some(other) => format!("starts on the new, empty {other}"),
         None => format!("has no claim under its data directory {}", new.persistence.directory),
     };
-    let verb = if context.observation.upgrade.as_ref()?.claim_deletion.is_some() { "was" } else { "stays" };
-    let explanation = context.explain(format!("Redis {now}; its data {verb} on {source}")).about(workload.object, &pointer);
+    let verb = if context.observation.upgrade.as_ref()?.claim_deletion.is_some() {
+        "was"
+    } else {
+        "stays"
+    };
+    let explanation = context
+        .explain(format!("Redis {now}; its data {verb} on {source}"))
+        .about(workload.object, &pointer);
     Some(if workload.object.is_of_compose() {
-        explanation.fix("Keep the volume's name and target, or copy the data to the new volume first.")
+        explanation
+            .fix("Keep the volume's name and target, or copy the data to the new volume first.")
     } else {
         explanation
     })

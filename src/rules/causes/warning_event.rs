@@ -17,6 +17,11 @@ pub(super) const RULE: Rule = Rule {
 
 fn explain_sign(facts: &Facts<'_>, sign: &Sign<'_>) -> Option<Explanation> {
     let SignKind::Event(warning) = sign.kind else { return None };
-    let explanation = sign.explain(facts, format!("Kubernetes reports {} for {}", warning.reason, warning.object));
-    Some(explanation.quote(warning.message.lines().next()).hint_if(sign.member.is_none() || warning.reason != "Evicted"))
+    let explanation = sign
+        .explain(facts, format!("Kubernetes reports {} for {}", warning.reason, warning.object));
+    Some(
+        explanation
+            .quote(warning.message.lines().next())
+            .hint_if(sign.member.is_none() || warning.reason != "Evicted"),
+    )
 }

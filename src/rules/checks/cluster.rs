@@ -17,16 +17,31 @@ impl<'a> Facts<'a> {
         if !self.redis.is_cluster() {
             return Vec::new();
         }
-        let near = self.set.all.workloads().filter(|workload| workload.object.namespace() == self.redis.server.id.workload.namespace);
-        let has_option = |line: &str| line.split_whitespace().any(|word| word == "--cluster" || word.eq_ignore_ascii_case("replicate"));
-        near.flat_map(|workload| workload.containers()).filter(|container| self.has_script_line(container, has_option)).collect()
+        let near = self.set.all.workloads().filter(|workload| {
+            workload.object.namespace() == self.redis.server.id.workload.namespace
+        });
+        let has_option = |line: &str| {
+            line.split_whitespace()
+                .any(|word| word == "--cluster" || word.eq_ignore_ascii_case("replicate"))
+        };
+        near.flat_map(|workload| workload.containers())
+            .filter(|container| self.has_script_line(container, has_option))
+            .collect()
     }
 
     /// Whether the command or a mounted file of a container has such a line.
-    pub(in crate::rules) fn has_script_line(&self, container: &Container<'_>, is_wanted: impl Fn(&str) -> bool) -> bool {
-        let words = ["command", "args"].into_iter().flat_map(|field| container.items(field)).filter_map(|(_, word)| word.as_str());
+    pub(in crate::rules) fn has_script_line(
+        &self,
+        container: &Container<'_>,
+        is_wanted: impl Fn(&str) -> bool,
+    ) -> bool {
+        let words = ["command", "args"]
+            .into_iter()
+            .flat_map(|field| container.items(field))
+            .filter_map(|(_, word)| word.as_str());
         let files = self.set.mounted_files(container);
-        words.flat_map(str::lines).any(&is_wanted) || files.iter().flat_map(|file| file.content.lines()).any(&is_wanted)
+        words.flat_map(str::lines).any(&is_wanted)
+            || files.iter().flat_map(|file| file.content.lines()).any(&is_wanted)
     }
 
     /// Whether it is a cluster in which every node is a master.
@@ -34,14 +49,22 @@ impl<'a> Facts<'a> {
         if !self.redis.is_cluster() {
             return false;
         }
-        let commands: Vec<Command> = self.cluster_setups().iter().flat_map(|setup| Script::all_commands(self.set, setup)).collect();
+        let commands: Vec<Command> = self
+            .cluster_setups()
+            .iter()
+            .flat_map(|setup| Script::all_commands(self.set, setup))
+            .collect();
         if commands.iter().any(Command::adds_replicas) {
             return false;
         }
 
         let namespace = &self.redis.server.id.workload.namespace;
-        let nodes = self.roles.redis.iter().filter(|redis| redis.is_cluster() && redis.server.id.workload.namespace == *namespace);
+        let nodes =
+            self.roles.redis.iter().filter(|redis| {
+                redis.is_cluster() && redis.server.id.workload.namespace == *namespace
+            });
         let count = nodes.map(|redis| redis.server.replicas).sum::<Option<u64>>();
-        commands.iter().any(Command::creates_only_masters) || count.is_some_and(|count| count < FEWEST_NODES_WITH_REPLICAS)
+        commands.iter().any(Command::creates_only_masters)
+            || count.is_some_and(|count| count < FEWEST_NODES_WITH_REPLICAS)
     }
 }

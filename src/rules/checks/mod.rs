@@ -13,28 +13,49 @@ use crate::{
         json, on_all_cores,
         roles::{Command, Redis, Server, commands_of},
     },
-    rules::{Facts, Rule, causes::sentinel_monitors_wrong_address, conclude, connections, draft::Draft, explanation::Explanation},
+    rules::{
+        Facts, Rule, causes::sentinel_monitors_wrong_address, conclude, connections, draft::Draft,
+        explanation::Explanation,
+    },
     verdicts::{finding::Finding, outlook::Outlook},
 };
 use serde_json::Value;
 
 /// The predictions for each Redis of a set.
-pub(crate) fn check(set: &Index<'_>, roles: &Roles, usage: impl Fn(&Redis) -> Usage) -> Vec<Finding> {
+pub(crate) fn check(
+    set: &Index<'_>,
+    roles: &Roles,
+    usage: impl Fn(&Redis) -> Usage,
+) -> Vec<Finding> {
     predict(set, roles, usage).0
 }
 
 /// The same, with what each Redis keeps and who reaches it.
-pub(crate) fn predict(set: &Index<'_>, roles: &Roles, usage: impl Fn(&Redis) -> Usage) -> (Vec<Finding>, Vec<Outlook>) {
-    let (ends, all) = (Ends::of(set, roles), Vec::from_iter(roles.redis.iter().map(|redis| (redis, usage(redis)))));
+pub(crate) fn predict(
+    set: &Index<'_>,
+    roles: &Roles,
+    usage: impl Fn(&Redis) -> Usage,
+) -> (Vec<Finding>, Vec<Outlook>) {
+    let (ends, all) = (
+        Ends::of(set, roles),
+        Vec::from_iter(roles.redis.iter().map(|redis| (redis, usage(redis)))),
+    );
     let of_each = on_all_cores(&all, |(redis, usage)| {
         let (facts, mut predicted) = (Facts::new(set, roles, redis, usage), Vec::new());
         let is_running = redis.server.replicas != Some(0);
         let loose = ends.loose(redis);
         for rule in Rule::all().filter(|_| is_running) {
             let of_ends = loose.iter().filter_map(|end| (rule.explain_end)(&facts, end));
-            predicted.extend((rule.predict)(&facts).into_iter().chain((rule.check)(&facts)).chain(of_ends).map(|found| (rule, found)));
+            predicted.extend(
+                (rule.predict)(&facts)
+                    .into_iter()
+                    .chain((rule.check)(&facts))
+                    .chain(of_ends)
+                    .map(|found| (rule, found)),
+            );
         }
-        let (outlook, mut drafts) = (facts.object().map(|object| outlook::of(&facts, object, &predicted)), Vec::new());
+        let (outlook, mut drafts) =
+            (facts.object().map(|object| outlook::of(&facts, object, &predicted)), Vec::new());
         for (rule, explanation) in predicted {
             Draft::new(rule, explanation.predicted()).add_to(&mut drafts);
         }
@@ -43,12 +64,19 @@ pub(crate) fn predict(set: &Index<'_>, roles: &Roles, usage: impl Fn(&Redis) -> 
     let (findings, outlooks): (Vec<_>, Vec<_>) = of_each.into_iter().unzip();
     let mut findings: Vec<Finding> = findings.into_iter().flatten().collect();
     if roles.redis.is_empty() {
-        let strays = roles.sentinels.iter().filter_map(|sentinel| sentinel_monitors_wrong_address::stray(set, sentinel));
-        findings.extend(strays.map(|stray| Draft::new(&sentinel_monitors_wrong_address::RULE, stray.predicted()).finish()));
+        let strays = roles
+            .sentinels
+            .iter()
+            .filter_map(|sentinel| sentinel_monitors_wrong_address::stray(set, sentinel));
+        findings.extend(strays.map(|stray| {
+            Draft::new(&sentinel_monitors_wrong_address::RULE, stray.predicted()).finish()
+        }));
     }
     // Several Redis may share their Sentinels.
     let mut seen = std::collections::BTreeSet::new();
-    findings.retain(|finding| seen.insert((finding.id.clone(), finding.subject.clone(), finding.place.clone())));
+    findings.retain(|finding| {
+        seen.insert((finding.id.clone(), finding.subject.clone(), finding.place.clone()))
+    });
     (findings, outlooks.into_iter().flatten().collect())
 }
 
@@ -112,8 +140,10 @@ impl<'a> Facts<'a> {
 
     /// How it is known that Redis starts with the settings that were read.
     pub(super) fn start_source(&self) -> Source {
-        let is_plain = self.redis.hidden_start.is_none() && !self.redis.server.config.has_unknown_lines();
-        Source::written_if(is_plain, "nothing changes its settings at the start").max(Self::image_source(&self.redis.server))
+        let is_plain =
+            self.redis.hidden_start.is_none() && !self.redis.server.config.has_unknown_lines();
+        Source::written_if(is_plain, "nothing changes its settings at the start")
+            .max(Self::image_source(&self.redis.server))
     }
 
     /// How it is known what the image of a server does.
@@ -123,12 +153,18 @@ impl<'a> Facts<'a> {
 
     /// How the number of pods of a server is known. Compose takes it from its command line too.
     pub(super) fn scale_source(&self, server: &Server) -> Source {
-        Source::written_if(!self.is_compose(server) && server.replicas > Some(1), "no more are started than these files name")
+        Source::written_if(
+            !self.is_compose(server) && server.replicas > Some(1),
+            "no more are started than these files name",
+        )
     }
 
     /// Whether it has a password or ACL users, or may have them.
     pub(super) fn has_login(&self) -> bool {
-        self.known("requirepass", "") != Some("") || ["user", "aclfile"].iter().any(|name| self.redis.server.config.setting(name).is_some())
+        self.known("requirepass", "") != Some("")
+            || ["user", "aclfile"]
+                .iter()
+                .any(|name| self.redis.server.config.setting(name).is_some())
     }
 
     /// Whether the append-only file and snapshots are on; `None` if only the running container knows.
@@ -140,13 +176,20 @@ impl<'a> Facts<'a> {
 
     /// Whether `shutdown-on-sigterm` has this flag, such as `nosave`.
     pub(super) fn has_shutdown_flag(&self, flag: &str) -> bool {
-        let values = self.redis.server.config.setting("shutdown-on-sigterm").into_iter().flat_map(|setting| &setting.values);
+        let values = self
+            .redis
+            .server
+            .config
+            .setting("shutdown-on-sigterm")
+            .into_iter()
+            .flat_map(|setting| &setting.values);
         values.flat_map(|value| value.split(' ')).any(|word| word == flag)
     }
 
     /// Whether it writes files to a volume that outlives the pod.
     pub(super) fn is_persistent(&self) -> bool {
-        self.redis.data.volume.outlives_the_pod() && self.persistence().is_some_and(|(append_only, saves)| append_only || saves)
+        self.redis.data.volume.outlives_the_pod()
+            && self.persistence().is_some_and(|(append_only, saves)| append_only || saves)
     }
 
     pub(super) fn pods(&self) -> u64 {
@@ -156,7 +199,10 @@ impl<'a> Facts<'a> {
     /// Whether a shell or an init container runs before Redis, and may write its files or its arguments.
     pub(super) fn has_start_script(&self) -> bool {
         let Some(container) = self.container(&self.redis.server) else { return true };
-        let mut words = ["command", "args"].into_iter().flat_map(|field| container.items(field)).filter_map(|(_, word)| word.as_str());
+        let mut words = ["command", "args"]
+            .into_iter()
+            .flat_map(|field| container.items(field))
+            .filter_map(|(_, word)| word.as_str());
         self.redis.hidden_start.is_some()
             || words.any(|word| word.ends_with("sh"))
             || container.workload.containers().any(|other| other.init)
@@ -164,7 +210,9 @@ impl<'a> Facts<'a> {
 
     /// Whether its workload has several pods in Kubernetes that hold copies of each other.
     pub(super) fn is_replicated(&self) -> bool {
-        let has_copies = self.redis.replicates || self.is_watched() || self.known("cluster-enabled", "no") == Some("yes");
+        let has_copies = self.redis.replicates
+            || self.is_watched()
+            || self.known("cluster-enabled", "no") == Some("yes");
         self.pods() > 1 && has_copies && !self.is_compose(&self.redis.server)
     }
 
@@ -172,7 +220,8 @@ impl<'a> Facts<'a> {
     pub(super) fn needs_pong(&self, probe: &str) -> Option<bool> {
         let commands = self.probe_commands(probe);
         let is_given = |word: &str| commands.iter().any(|command| command.is_given(word));
-        let ping = commands.iter().find(|command| command.is_redis_cli() && command.is_given("ping"));
+        let ping =
+            commands.iter().find(|command| command.is_redis_cli() && command.is_given("ping"));
         match ping.filter(|_| !is_given("LOADING")) {
             Some(ping) => Some(is_given("PONG") || ping.has_argument("-e")),
             None => self.value(probe)?.get("tcpSocket").map(|_| false),
@@ -180,6 +229,8 @@ impl<'a> Facts<'a> {
     }
 
     pub(super) fn probe_commands(&self, probe: &str) -> Vec<Command> {
-        self.value(probe).map(|probe| commands_of(json::list(probe, "/exec/command"))).unwrap_or_default()
+        self.value(probe)
+            .map(|probe| commands_of(json::list(probe, "/exec/command")))
+            .unwrap_or_default()
     }
 }

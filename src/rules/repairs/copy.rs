@@ -33,10 +33,15 @@ pub(crate) struct Shift {
 impl Shift {
     pub(crate) fn between(before: &ManifestSet, after: &ManifestSet) -> Vec<Self> {
         let mut shifts = Vec::new();
-        for (old, new) in before.objects.iter().zip(&after.objects).filter(|(old, new)| old.json != new.json) {
+        for (old, new) in
+            before.objects.iter().zip(&after.objects).filter(|(old, new)| old.json != new.json)
+        {
             for (pointer, above) in &old.places {
-                let Some((old, new)) = old.text_at(pointer).zip(new.text_at(pointer)) else { continue };
-                let same = old.lines().zip(new.lines()).take_while(|(old, new)| old == new).count() as u64;
+                let Some((old, new)) = old.text_at(pointer).zip(new.text_at(pointer)) else {
+                    continue;
+                };
+                let same =
+                    old.lines().zip(new.lines()).take_while(|(old, new)| old == new).count() as u64;
                 let (old, new) = (old.lines().count() as u64, new.lines().count() as u64);
                 if new > old {
                     shifts.push(Self {
@@ -53,7 +58,13 @@ impl Shift {
     /// The place as it was before. An added line becomes the one that it stands above.
     pub(crate) fn undo(&self, place: Place) -> Place {
         // Only a line within a text has no column.
-        let is_moved = place.file == self.after.file && place.column == 0 && (self.after.line + 1..=self.end).contains(&place.line);
-        if is_moved { Place { line: place.line.saturating_sub(self.added).max(self.after.line + 1), ..place } } else { place }
+        let is_moved = place.file == self.after.file
+            && place.column == 0
+            && (self.after.line + 1..=self.end).contains(&place.line);
+        if is_moved {
+            Place { line: place.line.saturating_sub(self.added).max(self.after.line + 1), ..place }
+        } else {
+            place
+        }
     }
 }

@@ -37,16 +37,22 @@ pub(crate) async fn advise_corrections(
 
 fn advised(facts: &Facts<'_>, asked: &Fix, place: Option<Place>) -> Option<Finding> {
     // If the files have the value, something else changes it at run time.
-    if asked.corrections.iter().any(|correction| has(facts, correction) || !guard::understands(correction)) {
+    if asked
+        .corrections
+        .iter()
+        .any(|correction| has(facts, correction) || !guard::understands(correction))
+    {
         return None;
     }
     let subject = facts.redis.server.id.workload.to_string();
     let mut fix = asked.clone();
-    let finding = Finding { fix: Some(asked.clone()), ..Finding::warning("", subject, String::new(), place) };
+    let finding =
+        Finding { fix: Some(asked.clone()), ..Finding::warning("", subject, String::new(), place) };
     if let Some(cause) = cause_elsewhere(facts, &finding) {
         return Some(cause);
     }
-    let sentences: Option<Vec<String>> = asked.corrections.iter().map(|correction| sentence(facts, correction)).collect();
+    let sentences: Option<Vec<String>> =
+        asked.corrections.iter().map(|correction| sentence(facts, correction)).collect();
     fix.text = format!("{} {}", asked.text, sentences?.join(" ")).trim().to_owned();
     match Proposal::of(facts.set.all, facts, &finding) {
         Some(proposal) => {
@@ -54,7 +60,8 @@ fn advised(facts: &Facts<'_>, asked: &Fix, place: Option<Place>) -> Option<Findi
             fix.caution(passed.cautions(), passed.preparations);
         }
         // Scripts often write the options of Sentinel from variables. The guard protects none of them.
-        None if matches!(&asked.corrections[..], [Correction::Setting { name, .. }] if is_of_sentinel(name)) => {}
+        None if matches!(&asked.corrections[..], [Correction::Setting { name, .. }] if is_of_sentinel(name)) =>
+            {}
         None => return None,
     }
     Some(Finding { fix: Some(fix), ..finding })
@@ -66,7 +73,9 @@ fn cause_elsewhere(facts: &Facts<'_>, wanted: &Finding) -> Option<Finding> {
         if cause.subject != wanted.subject || !causes::is_about_ignored_setting(&cause.id) {
             continue;
         }
-        if Proposal::of(facts.set.all, facts, &cause).is_some_and(|proposal| has_all(&proposal.after, facts, wanted)) {
+        if Proposal::of(facts.set.all, facts, &cause)
+            .is_some_and(|proposal| has_all(&proposal.after, facts, wanted))
+        {
             cause.fix.as_mut()?.text.insert_str(0, &format!("{} ", cause.text));
             return Some(cause);
         }
@@ -81,7 +90,9 @@ fn sentence(facts: &Facts<'_>, correction: &Correction) -> Option<String> {
     };
     let field = pointer::dotted(&facts.set.get(object)?.json, at);
     Some(match value {
-        Some(Value::String(text)) if is_plain(text) => format!("Set `{field}` of {object} to `{text}`."),
+        Some(Value::String(text)) if is_plain(text) => {
+            format!("Set `{field}` of {object} to `{text}`.")
+        }
         Some(value) => format!("Set `{field}` of {object} to `{value}`."),
         None => format!("Remove `{field}` from {object}."),
     })
@@ -94,7 +105,8 @@ fn is_plain(text: &str) -> bool {
 
 fn setting_sentence(facts: &Facts<'_>, name: &str, value: &str) -> Option<String> {
     Some(if name == "quorum" {
-        let sentinels: u64 = facts.sentinels().iter().map(|sentinel| sentinel.server.replicas.unwrap_or(1)).sum();
+        let sentinels: u64 =
+            facts.sentinels().iter().map(|sentinel| sentinel.server.replicas.unwrap_or(1)).sum();
         // A quorum of all Sentinels is lost with the first of them.
         let highest = if sentinels >= 3 { sentinels - 1 } else { sentinels };
         let quorum = value.parse::<u64>().ok().filter(|quorum| (1..=highest).contains(quorum))?;
@@ -156,7 +168,11 @@ spec:
     }
 
     fn field(pointer: &str, value: Value) -> Correction {
-        let object = ObjectKey { kind: "StatefulSet".into(), namespace: "default".into(), name: "redis".into() };
+        let object = ObjectKey {
+            kind: "StatefulSet".into(),
+            namespace: "default".into(),
+            name: "redis".into(),
+        };
         Correction::Field { object, pointer: pointer.into(), value: Some(value) }
     }
 
@@ -166,7 +182,12 @@ spec:
         let index = Index::of(&set);
         let usage = Usage::default();
         let facts = Facts::new(&index, &roles, &roles.redis[0], &usage);
-        advised(&facts, &Fix { corrections: vec![correction], ..Fix::advice(String::new(), true) }, None)?.fix
+        advised(
+            &facts,
+            &Fix { corrections: vec![correction], ..Fix::advice(String::new(), true) },
+            None,
+        )?
+        .fix
     }
 
     #[rstest]
@@ -180,7 +201,11 @@ spec:
     #[case(field(LIMIT, json!("2Gi")), "containers[0].resources.limits.memory", "")]
     #[case(field(LIMIT, json!("128Mi")), "128Mi", "below 128 MiB")]
     #[case(field("/spec/volumeClaimTemplates/0/spec/resources/requests/storage", json!("2Gi")), "2Gi", "--cascade=orphan")]
-    fn a_caution_comes_from_the_edit(#[case] correction: Correction, #[case] text: &str, #[case] caution: &str) {
+    fn a_caution_comes_from_the_edit(
+        #[case] correction: Correction,
+        #[case] text: &str,
+        #[case] caution: &str,
+    ) {
         let fix = advice(MANIFESTS, correction).expect("advice");
         assert!(fix.text.contains(text) && fix.steps.concat().contains(caution), "{fix:?}");
         assert_eq!(fix.safe_for_existing_data, caution.is_empty(), "{fix:?}");
@@ -216,7 +241,11 @@ spec:
     #[test]
     fn the_line_of_a_setting_is_its_own_or_that_of_its_config_file() {
         let roles = Roles::of(&ManifestSet::parse(MANIFESTS, "a.yaml").expect("manifests"));
-        assert_eq!(["maxmemory", "appendonly"].map(|name| roles.redis[0].server.place_of_setting(name).line), [7, 5]);
+        assert_eq!(
+            ["maxmemory", "appendonly"]
+                .map(|name| roles.redis[0].server.place_of_setting(name).line),
+            [7, 5]
+        );
         assert_eq!(roles.sentinels[0].server.place_of_setting("quorum").line, 9);
     }
 }

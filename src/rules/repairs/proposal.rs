@@ -21,14 +21,20 @@ impl Proposal {
             return Some(Self { edits, after });
         }
         let rule = Rule::with_id(&finding.id)?;
-        let edits = edits_of(rule.repair.or(rule.sketch)?, &Index::under(&set, facts.set.root), facts.usage, finding)?;
+        let edits = edits_of(
+            rule.repair.or(rule.sketch)?,
+            &Index::under(&set, facts.set.root),
+            facts.usage,
+            finding,
+        )?;
         Some(Self { after: set.edited(&edits)?, edits })
     }
 }
 
 /// Its rule, if a report may show its advice. `--require` shows an observed hint.
 fn rule_if_shown(finding: &Finding) -> Option<&'static Rule> {
-    let is_shown = (!finding.is_hint || finding.basis == Basis::Observed) && finding.severity != Severity::Untested;
+    let is_shown = (!finding.is_hint || finding.basis == Basis::Observed)
+        && finding.severity != Severity::Untested;
     is_shown.then(|| Rule::with_id(&finding.id))?
 }
 
@@ -50,16 +56,22 @@ pub(super) fn is_sketched(finding: &Finding) -> bool {
 /// Adds to the advice what the guard says of its repair.
 pub(in crate::rules) fn add_cautions(facts: &Facts<'_>, finding: &mut Finding) {
     // A sketch may invent a value, so it only tells which of the risks that its rule fears are real.
-    let is_feared = finding.fix.as_ref().is_some_and(|fix| !fix.safe_for_existing_data) && is_sketched(finding);
+    let is_feared =
+        finding.fix.as_ref().is_some_and(|fix| !fix.safe_for_existing_data) && is_sketched(finding);
     if facts.usage.needs_no_advice || !is_feared && !is_advised(finding) {
         return;
     }
-    let servers = [&facts.redis.server].into_iter().chain(facts.sentinels().into_iter().map(|sentinel| &sentinel.server));
+    let servers = [&facts.redis.server]
+        .into_iter()
+        .chain(facts.sentinels().into_iter().map(|sentinel| &sentinel.server));
     let workloads = servers.filter_map(|server| facts.set.get(&server.id.workload));
-    let claim = (!facts.redis.data.volume.outlives_the_pod()).then(|| facts.meant_claim(&facts.redis.server)).flatten();
+    let claim = (!facts.redis.data.volume.outlives_the_pod())
+        .then(|| facts.meant_claim(&facts.redis.server))
+        .flatten();
     let objects = with_references(facts.set, workloads.chain(claim));
     let set = ManifestSet { objects: objects.into_iter().cloned().collect(), remarks: Vec::new() };
-    let judged = Proposal::of(&set, facts, finding).map(|proposal| guard::judge(&set, &proposal.after, &finding.subject));
+    let judged = Proposal::of(&set, facts, finding)
+        .map(|proposal| guard::judge(&set, &proposal.after, &finding.subject));
     if let (Some(Ok(passed)), Some(fix)) = (judged, &mut finding.fix) {
         fix.safe_for_existing_data |= is_feared;
         fix.caution(passed.cautions(), passed.preparations);
@@ -67,13 +79,26 @@ pub(in crate::rules) fn add_cautions(facts: &Facts<'_>, finding: &mut Finding) {
 }
 
 /// The workloads with the ConfigMaps, Secrets and claims that they name.
-pub(super) fn with_references<'s>(set: &Index<'s>, workloads: impl IntoIterator<Item = &'s Object>) -> Vec<&'s Object> {
+pub(super) fn with_references<'s>(
+    set: &Index<'s>,
+    workloads: impl IntoIterator<Item = &'s Object>,
+) -> Vec<&'s Object> {
     let mut all = BTreeMap::new();
     for workload in workloads {
         let mut names = Vec::new();
         every_text(&workload.json["spec"], &mut names);
-        let named = |name| ["ConfigMap", "Secret", "PersistentVolumeClaim"].map(|kind| set.named(kind, workload.namespace(), name));
-        all.extend(names.into_iter().flat_map(named).flatten().chain([workload]).map(|object| (object.key(), object)));
+        let named = |name| {
+            ["ConfigMap", "Secret", "PersistentVolumeClaim"]
+                .map(|kind| set.named(kind, workload.namespace(), name))
+        };
+        all.extend(
+            names
+                .into_iter()
+                .flat_map(named)
+                .flatten()
+                .chain([workload])
+                .map(|object| (object.key(), object)),
+        );
     }
     all.into_values().collect()
 }
@@ -83,11 +108,21 @@ impl Fix {
         self.safe_for_existing_data &= risks.is_empty();
         self.steps.clear();
         // A rule's own text may have a step already.
-        let is_said =
-            |step: &String| ["CONFIG SET appendonly yes", "--cascade=orphan"].iter().any(|it| step.contains(it) && self.text.contains(it));
+        let is_said = |step: &String| {
+            ["CONFIG SET appendonly yes", "--cascade=orphan"]
+                .iter()
+                .any(|it| step.contains(it) && self.text.contains(it))
+        };
         let risks: Vec<String> = risks.into_iter().filter(|step| !is_said(step)).collect();
         // Steps replace the general caution.
-        let general = self.general_caution().filter(|_| risks.is_empty() && !preparations.is_empty()).map(str::to_owned);
-        risks.into_iter().chain(general).chain(preparations).for_each(|step| push_new(&mut self.steps, step));
+        let general = self
+            .general_caution()
+            .filter(|_| risks.is_empty() && !preparations.is_empty())
+            .map(str::to_owned);
+        risks
+            .into_iter()
+            .chain(general)
+            .chain(preparations)
+            .for_each(|step| push_new(&mut self.steps, step));
     }
 }

@@ -17,7 +17,10 @@ const SMALL_REQUESTS: [u64; 2] = [450, 3 << 29];
 impl Case {
     /// Whether it only reads the manifests.
     pub(crate) fn reads_only_files(&self) -> bool {
-        self.scenario.steps.with_roles().all(|(step, role)| role == StepType::Then || Property::OnlyReads.is_of(step))
+        self.scenario
+            .steps
+            .with_roles()
+            .all(|(step, role)| role == StepType::Then || Property::OnlyReads.is_of(step))
     }
 
     /// Whether a step needs more nodes than the manifests show.
@@ -34,7 +37,10 @@ impl Case {
         if self.asks_for_nodes() {
             return false;
         }
-        if self.mutant.is_some() || self.subject.old().await.is_some() || self.subject.redis().await.is_empty() {
+        if self.mutant.is_some()
+            || self.subject.old().await.is_some()
+            || self.subject.redis().await.is_empty()
+        {
             return false;
         }
         let set = if self.tests_one_redis() && !self.runs_applications() {
@@ -52,21 +58,30 @@ fn fits_few_nodes(set: &ManifestSet, servers: u64) -> bool {
     let (mut apart, mut requests) = (0_u64, [0_u64; 2]);
     for workload in set.workloads() {
         // A DaemonSet has as many pods as there are nodes, and a port of a node keeps the pods of other scenarios away too.
-        let Some(pods) = workload.replicas().filter(|_| !takes_a_host_port(workload)) else { return false };
+        let Some(pods) = workload.replicas().filter(|_| !takes_a_host_port(workload)) else {
+            return false;
+        };
         if has(workload, "affinity/podAntiAffinity") || has(workload, "topologySpreadConstraints") {
             // A rolling update starts the new pod first.
-            apart = apart.saturating_add(pods).saturating_add((workload.object.kind() == "Deployment").into());
+            apart = apart
+                .saturating_add(pods)
+                .saturating_add((workload.object.kind() == "Deployment").into());
         }
         for container in workload.containers() {
             let own = [request(&container, "cpu").millis(), request(&container, "memory").units()];
-            requests = [0, 1].map(|index| requests[index].saturating_add(own[index].saturating_mul(pods)));
+            requests =
+                [0, 1].map(|index| requests[index].saturating_add(own[index].saturating_mul(pods)));
         }
     }
-    apart <= FEW_WORKERS as u64 && requests.iter().zip(SMALL_REQUESTS).all(|(sum, most)| *sum <= most * servers)
+    apart <= FEW_WORKERS as u64
+        && requests.iter().zip(SMALL_REQUESTS).all(|(sum, most)| *sum <= most * servers)
 }
 
 fn has(workload: Workload<'_>, field: &str) -> bool {
-    workload.object.at(&format!("{}/{field}", workload.pod_spec())).is_some_and(|value| value != false)
+    workload
+        .object
+        .at(&format!("{}/{field}", workload.pod_spec()))
+        .is_some_and(|value| value != false)
 }
 
 fn takes_a_host_port(workload: Workload<'_>) -> bool {
@@ -76,7 +91,9 @@ fn takes_a_host_port(workload: Workload<'_>) -> bool {
 
 /// Without a request, the limit is one.
 fn request(container: &Container<'_>, resource: &str) -> Quantity {
-    let stated = ["requests", "limits"].into_iter().find_map(|kind| Quantity::of(&container.json["resources"][kind][resource]).ok());
+    let stated = ["requests", "limits"]
+        .into_iter()
+        .find_map(|kind| Quantity::of(&container.json["resources"][kind][resource]).ok());
     stated.unwrap_or_default()
 }
 
@@ -90,7 +107,8 @@ pub(crate) struct Demand {
 impl Demand {
     /// `jobs` is the number of Redis and Sentinel pods at which no further case begins.
     pub(crate) async fn of(cases: &[Case], jobs: usize) -> Self {
-        let most = jobs * if cases.iter().any(Case::tests_one_redis) { PODS_OF_AN_EVENT } else { 1 };
+        let most =
+            jobs * if cases.iter().any(Case::tests_one_redis) { PODS_OF_AN_EVENT } else { 1 };
         let (mut large, mut pods) = (BTreeSet::new(), 0);
         for (index, case) in cases.iter().enumerate().filter(|(_, case)| !case.reads_only_files()) {
             pods += case.subject.weight().await;
@@ -121,8 +139,14 @@ mod tests {
     const APART: &str = "affinity: {podAntiAffinity: {}}";
 
     /// A case with these steps, of a Redis with these fields in its pod and its container.
-    fn case(folder: &Path, (kind, replicas): (&str, u64), (pod, container): (&str, &str), steps: &[&str]) -> Case {
-        let manifests = folder.join(format!("{}.yaml", folder.read_dir().expect("a folder").count()));
+    fn case(
+        folder: &Path,
+        (kind, replicas): (&str, u64),
+        (pod, container): (&str, &str),
+        steps: &[&str],
+    ) -> Case {
+        let manifests =
+            folder.join(format!("{}.yaml", folder.read_dir().expect("a folder").count()));
         let text = format!(
             "apiVersion: apps/v1
 kind: {kind}
@@ -166,14 +190,22 @@ spec:
         #[case] is_small: bool,
     ) {
         let folder = tempfile::tempdir().expect("a folder");
-        assert_eq!(case(folder.path(), workload, fields, &["Given Redis runs", step]).is_small().await, is_small);
+        assert_eq!(
+            case(folder.path(), workload, fields, &["Given Redis runs", step]).is_small().await,
+            is_small
+        );
     }
 
     #[tokio::test]
     async fn few_nodes_are_enough_once_the_large_cases_are_over_and_unless_too_many_run_at_once() {
         let folder = tempfile::tempdir().expect("a folder");
         let of = |replicas, step| case(folder.path(), ("StatefulSet", replicas), ("", ""), &[step]);
-        let cases = [of(3, "Given Redis runs"), of(5, "Given Redis runs"), of(5, "Given the manifests"), of(3, "Given Redis runs")];
+        let cases = [
+            of(3, "Given Redis runs"),
+            of(5, "Given Redis runs"),
+            of(5, "Given the manifests"),
+            of(3, "Given Redis runs"),
+        ];
         for (jobs, fits) in [(8, true), (16, false)] {
             let mut demand = Demand::of(&cases, jobs).await;
             demand.finish(0);

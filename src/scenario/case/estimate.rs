@@ -38,7 +38,11 @@ pub(crate) async fn expected_time(case: &Case) -> Duration {
         _ => Duration::ZERO,
     };
     // A rollout starts each pod again.
-    let rollouts = count(case.injected().filter(|event| event.traits().replacement == Some(Replacement::ByStrategy)).count());
+    let rollouts = count(
+        case.injected()
+            .filter(|event| event.traits().replacement == Some(Replacement::ByStrategy))
+            .count(),
+    );
     let waits: Duration = steps.iter().filter_map(stated_wait).sum();
     let long = if case.is_tagged("long") { LONG } else { Duration::ZERO };
     start + STEP * count(steps.len()) + ACTION * actions + pods * rollouts + waits.max(long)
@@ -76,7 +80,10 @@ mod tests {
     #[case("Redis is ready within 60 seconds", None)]
     #[case("two masters accepted writes for at most 2 seconds", None)]
     fn a_wait_counts_and_a_limit_does_not(#[case] text: &str, #[case] milliseconds: Option<u64>) {
-        assert_eq!(stated_wait(&step(StepType::When, text)), milliseconds.map(Duration::from_millis));
+        assert_eq!(
+            stated_wait(&step(StepType::When, text)),
+            milliseconds.map(Duration::from_millis)
+        );
     }
 
     #[tokio::test]
@@ -94,8 +101,14 @@ mod tests {
         for (tag, steps) in rising {
             let case = Case::sample("a", &[tag]);
             times.push(
-                expected_time(&Case { scenario: Arc::new(Scenario { steps: steps.into(), ..case.scenario.as_ref().clone() }), ..case })
-                    .await,
+                expected_time(&Case {
+                    scenario: Arc::new(Scenario {
+                        steps: steps.into(),
+                        ..case.scenario.as_ref().clone()
+                    }),
+                    ..case
+                })
+                .await,
             );
         }
         assert!(times.is_sorted_by(|one, next| one < next), "{times:?}");

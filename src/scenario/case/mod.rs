@@ -135,12 +135,20 @@ pub struct Case {
 
 impl Case {
     /// Every case of the subjects that `selected` takes, in the order of the features.
-    pub fn of(subjects: &[Arc<Subject>], repeat: usize, selected: impl Fn(&str, &Scenario) -> bool) -> Vec<Self> {
+    pub fn of(
+        subjects: &[Arc<Subject>],
+        repeat: usize,
+        selected: impl Fn(&str, &Scenario) -> bool,
+    ) -> Vec<Self> {
         let mut cases = Vec::new();
         for subject in subjects {
             for document in &subject.system.documents {
                 for guarantee in &document.guarantees {
-                    for scenario in guarantee.scenarios.iter().filter(|scenario| selected(&guarantee.id, scenario)) {
+                    for scenario in guarantee
+                        .scenarios
+                        .iter()
+                        .filter(|scenario| selected(&guarantee.id, scenario))
+                    {
                         cases.extend((1..=repeat).map(|repetition| Self {
                             subject: Arc::clone(subject),
                             feature: document.name.clone(),
@@ -162,7 +170,9 @@ impl Case {
     pub async fn known_to_compose(cases: Vec<Self>) -> Vec<Self> {
         let mut known = Vec::new();
         for case in cases {
-            if case.tagged_event().is_none_or(|event| event.in_compose().is_some()) || !case.subject.is_of_compose().await {
+            if case.tagged_event().is_none_or(|event| event.in_compose().is_some())
+                || !case.subject.is_of_compose().await
+            {
                 known.push(case);
             }
         }
@@ -175,13 +185,17 @@ impl Case {
     pub async fn for_each_redis(cases: Vec<Self>) -> Vec<Self> {
         let mut all = Vec::new();
         for case in passwords::hide_in_names(cases).await {
-            let names = if case.tests_one_redis() { case.subject.redis().await } else { Vec::new() };
+            let names =
+                if case.tests_one_redis() { case.subject.redis().await } else { Vec::new() };
             if names.len() < 2 {
                 all.push(case);
                 continue;
             }
             all.extend(names.into_iter().enumerate().map(|(index, name)| {
-                let scenario = Scenario { name: format!("{} — {name}", case.scenario.name), ..case.scenario.as_ref().clone() };
+                let scenario = Scenario {
+                    name: format!("{} — {name}", case.scenario.name),
+                    ..case.scenario.as_ref().clone()
+                };
                 Self { redis: Some(index), scenario: Arc::new(scenario), ..case.clone() }
             }));
         }
@@ -199,7 +213,9 @@ impl Case {
             return false;
         }
 
-        let sets = subject.sets.get_or_init(|| sets::Sets::of(&Index::of(&set), |redis| subject.config.usage(&applications, redis)));
+        let sets = subject.sets.get_or_init(|| {
+            sets::Sets::of(&Index::of(&set), |redis| subject.config.usage(&applications, redis))
+        });
         for remark in &sets.remarks {
             subject.remark(remark);
         }
@@ -208,13 +224,19 @@ impl Case {
 
     /// The other members of its set for which it stands.
     pub(crate) fn represented(&self) -> Vec<ContainerId> {
-        let (Some(sets), Some((redis, event))) = (self.subject.sets.get(), self.redis.zip(self.tagged_event())) else { return Vec::new() };
+        let (Some(sets), Some((redis, event))) =
+            (self.subject.sets.get(), self.redis.zip(self.tagged_event()))
+        else {
+            return Vec::new();
+        };
         sets.represented_by(redis, event)
     }
 
     /// The cases of [`Self::for_each_redis`] without those of these workloads. One always stays, so that there is a report.
     pub(crate) fn without_redis(mut cases: Vec<Self>, workloads: &[String]) -> Vec<Self> {
-        let is_skipped = |case: &mut Self| workloads.iter().any(|name| case.scenario.name.ends_with(&format!(" — {name}")));
+        let is_skipped = |case: &mut Self| {
+            workloads.iter().any(|name| case.scenario.name.ends_with(&format!(" — {name}")))
+        };
         let skipped: Vec<Self> = cases.extract_if(.., is_skipped).collect();
         if cases.is_empty() { skipped.into_iter().take(1).collect() } else { cases }
     }
@@ -223,14 +245,23 @@ impl Case {
     pub(crate) async fn applicable(cases: Vec<Self>) -> Vec<Self> {
         let mut applicable = Vec::new();
         for case in Self::known_to_compose(cases).await {
-            if let Some(event) = case.tagged_event().filter(|event| !matches!(event.spec().needs, Needs::Any | Needs::Request)) {
+            if let Some(event) = case
+                .tagged_event()
+                .filter(|event| !matches!(event.spec().needs, Needs::Any | Needs::Request))
+            {
                 // The other events report why a set cannot be read.
                 let Ok((set, _)) = case.subject.needed().await else { continue };
                 let (roles, index) = (Roles::of(&set), case.redis.unwrap_or(0));
-                let is_new = |old: Rendered| old.is_ok_and(|old| old.counterpart(&set, index).is_none());
-                if roles.redis.get(index).is_none_or(|redis| unmet_need(&roles, redis, event).is_some())
-                    || event.spec().needs == Needs::Restore && !case.subject.applications().await.restores(&roles.redis[index])
-                    || event.spec().needs == Needs::OldManifests && case.subject.old().await.is_none_or(is_new)
+                let is_new =
+                    |old: Rendered| old.is_ok_and(|old| old.counterpart(&set, index).is_none());
+                if roles
+                    .redis
+                    .get(index)
+                    .is_none_or(|redis| unmet_need(&roles, redis, event).is_some())
+                    || event.spec().needs == Needs::Restore
+                        && !case.subject.applications().await.restores(&roles.redis[index])
+                    || event.spec().needs == Needs::OldManifests
+                        && case.subject.old().await.is_none_or(is_new)
                 {
                     continue;
                 }
@@ -247,7 +278,8 @@ impl Case {
 
     /// Whether the first thing that the scenario does is to start Redis.
     pub(crate) fn begins_with_start(&self) -> bool {
-        let first = self.scenario.steps.iter().find(|step| !Property::BeginsRecommendations.is_of(step));
+        let first =
+            self.scenario.steps.iter().find(|step| !Property::BeginsRecommendations.is_of(step));
         first.is_some_and(|step| Property::StartsRedis.is_of(step))
     }
 
@@ -275,7 +307,12 @@ impl Case {
 
     /// The same, and those of which a step injects only the last fault.
     fn injected_at_least_in_part(&self) -> impl Iterator<Item = survival::Event> {
-        self.injected().chain(self.scenario.steps.arguments(Property::InjectsEndOfEvent).filter_map(|name| name.parse().ok()))
+        self.injected().chain(
+            self.scenario
+                .steps
+                .arguments(Property::InjectsEndOfEvent)
+                .filter_map(|name| name.parse().ok()),
+        )
     }
 
     /// Whether the scenario has that tag.
@@ -297,7 +334,11 @@ impl Case {
 
     /// The built-in system whose guarantee this is.
     pub(crate) fn built_in(&self) -> Option<&'static BuiltIn> {
-        self.subject.config.built_ins.find(&self.subject.system.name).filter(|system| self.guarantee.starts_with(system.id_prefix))
+        self.subject
+            .config
+            .built_ins
+            .find(&self.subject.system.name)
+            .filter(|system| self.guarantee.starts_with(system.id_prefix))
     }
 
     /// What happens to Redis in the scenario, as its tags say.

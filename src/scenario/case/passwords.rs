@@ -5,7 +5,8 @@ use crate::{base::redact::Redactor, plan::spec::Scenario};
 use std::sync::Arc;
 
 /// Steps use these as passwords that must fail. A hole in "a wrong password is refused" would hide nothing.
-const ADJECTIVES: [&str; 8] = ["wrong", "bad", "invalid", "incorrect", "old", "new", "other", "another"];
+const ADJECTIVES: [&str; 8] =
+    ["wrong", "bad", "invalid", "incorrect", "old", "new", "other", "another"];
 
 /// The same cases. The names of a team's own have no password of their features or manifests.
 pub(super) async fn hide_in_names(mut cases: Vec<Case>) -> Vec<Case> {
@@ -38,8 +39,13 @@ fn hide(case: &mut Case, redactor: &Redactor) {
         return;
     }
     // Only the password may have told it from the other scenarios of its Rule.
-    let mut guarantees = case.subject.system.documents.iter().flat_map(|document| &document.guarantees);
-    let siblings = guarantees.find(|guarantee| guarantee.id == case.guarantee).into_iter().flat_map(|guarantee| &guarantee.scenarios);
+    let mut guarantees =
+        case.subject.system.documents.iter().flat_map(|document| &document.guarantees);
+    let siblings = guarantees
+        .find(|guarantee| guarantee.id == case.guarantee)
+        .into_iter()
+        .flat_map(|guarantee| &guarantee.scenarios);
     let number = 1 + siblings.take_while(|sibling| sibling.name != *written).count();
-    case.scenario = Arc::new(Scenario { name: format!("{name} ({number})"), ..case.scenario.as_ref().clone() });
+    case.scenario =
+        Arc::new(Scenario { name: format!("{name} ({number})"), ..case.scenario.as_ref().clone() });
 }

@@ -32,7 +32,10 @@ impl Case {
     #[must_use]
     pub fn manner(&self) -> Manner {
         let has_disturbing_step = self.scenario.steps.have(Property::DisturbsCluster);
-        if self.is_tagged(DISRUPTIVE) || has_disturbing_step || self.injected_at_least_in_part().any(|event| event.spec().disruptive) {
+        if self.is_tagged(DISRUPTIVE)
+            || has_disturbing_step
+            || self.injected_at_least_in_part().any(|event| event.spec().disruptive)
+        {
             Manner::Disturbs
         } else if self.is_tagged(SHARED) {
             Manner::Looks
@@ -54,7 +57,11 @@ impl Deployment {
     /// `None` for a case that has a place of its own.
     pub(super) fn of(case: &Case) -> Option<Self> {
         let mutant = case.mutant.map(|mutant| (mutant.guarantee, mutant.name));
-        (case.manner() == Manner::Looks).then(|| Self { system: case.subject.system.name.clone(), mutant, repetition: case.repetition })
+        (case.manner() == Manner::Looks).then(|| Self {
+            system: case.subject.system.name.clone(),
+            mutant,
+            repetition: case.repetition,
+        })
     }
 }
 
@@ -111,7 +118,9 @@ impl Places {
             return self.provider.start(&case.slug(), case.manner() == Manner::Disturbs).await;
         };
         let cell = self.common().get(&deployment).map(|common| Arc::clone(&common.target));
-        let cell = cell.ok_or_else(|| TargetError::Missing(format!("place of {}, which was given back", case.slug())))?;
+        let cell = cell.ok_or_else(|| {
+            TargetError::Missing(format!("place of {}, which was given back", case.slug()))
+        })?;
         let name = case.slug();
         cell.get_or_try_init(|| self.provider.start(&name, false)).await.cloned()
     }
@@ -126,14 +135,21 @@ impl Places {
     /// The record of what is done to start the deployment of a case. Cases that share a place get the same one.
     pub(crate) fn interventions(&self, case: &Case) -> SharedInterventions {
         let Some(deployment) = Deployment::of(case) else { return Arc::default() };
-        self.common().get(&deployment).map(|common| Arc::clone(&common.interventions)).unwrap_or_default()
+        self.common()
+            .get(&deployment)
+            .map(|common| Arc::clone(&common.interventions))
+            .unwrap_or_default()
     }
 
     /// The case needs its place no more: what is its own goes down, what it shares when it was the last.
     ///
     /// # Errors
     /// Something of it stays.
-    pub async fn give_back(&self, case: &Case, target: Option<Arc<dyn Target>>) -> Result<(), TargetError> {
+    pub async fn give_back(
+        &self,
+        case: &Case,
+        target: Option<Arc<dyn Target>>,
+    ) -> Result<(), TargetError> {
         if case.manner() == Manner::Disturbs {
             self.disturbing.fetch_sub(1, Ordering::Relaxed);
         }
@@ -176,13 +192,20 @@ pub(crate) async fn order_on(cases: &[Case], remove_nodes: bool) -> Vec<(usize, 
     let mut keyed = Vec::with_capacity(cases.len());
     for (index, case) in cases.iter().enumerate() {
         let weight = case.subject.weight().await;
-        let weight = if case.tests_one_redis() { weight.div_ceil(PODS_OF_AN_EVENT) } else { weight };
+        let weight =
+            if case.tests_one_redis() { weight.div_ceil(PODS_OF_AN_EVENT) } else { weight };
         let deployment = Deployment::of(case);
         let rank = match &deployment {
             Some(_) => 2,
             None if case.manner() == Manner::Disturbs => 0,
             // A rollout waits for the probes of one pod after the other.
-            None if case.is_tagged("long") || case.injected().any(|event| event.traits().replacement == Some(Replacement::ByStrategy)) => 1,
+            None if case.is_tagged("long")
+                || case
+                    .injected()
+                    .any(|event| event.traits().replacement == Some(Replacement::ByStrategy)) =>
+            {
+                1
+            }
             None => 3,
         };
         let stage = match rank {
@@ -224,7 +247,10 @@ impl Case {
             };
             Step::builder().keyword(format!("{keyword} ")).ty(ty).value(text.into()).build()
         };
-        let scenario = crate::plan::spec::Scenario { steps: steps.iter().map(step).collect(), ..self.scenario.as_ref().clone() };
+        let scenario = crate::plan::spec::Scenario {
+            steps: steps.iter().map(step).collect(),
+            ..self.scenario.as_ref().clone()
+        };
         Self { scenario: Arc::new(scenario), ..self }
     }
 
@@ -235,14 +261,24 @@ impl Case {
             plan::spec::{Scenario, System},
             scenario::case::Subject,
         };
-        let system = System { name: "shop".into(), documents: Vec::new(), tree: "k8s".into(), manifests: "k8s".into() };
+        let system = System {
+            name: "shop".into(),
+            documents: Vec::new(),
+            tree: "k8s".into(),
+            manifests: "k8s".into(),
+        };
         let tags = tags.iter().map(|tag| (*tag).to_owned()).collect();
         Self {
             subject: Subject::new(system),
             feature: "A document".into(),
             guarantee: "A-1".into(),
             promise: "A promise".into(),
-            scenario: Arc::new(Scenario { name: scenario.into(), place: Place::default(), steps: Vec::new().into(), tags }),
+            scenario: Arc::new(Scenario {
+                name: scenario.into(),
+                place: Place::default(),
+                steps: Vec::new().into(),
+                tags,
+            }),
             redis: None,
             mutant: None,
             repetition: 1,
@@ -273,7 +309,12 @@ mod tests {
 
     impl Counting {
         fn downs(&self) -> Vec<usize> {
-            self.given.lock().expect("free").iter().map(|target| target.downs.load(Ordering::Relaxed)).collect()
+            self.given
+                .lock()
+                .expect("free")
+                .iter()
+                .map(|target| target.downs.load(Ordering::Relaxed))
+                .collect()
         }
     }
 
@@ -292,15 +333,26 @@ mod tests {
 
     #[tokio::test]
     async fn who_only_looks_shares_a_place_which_goes_with_the_last() {
-        let cases = [case("a", 1, &["shared"]), case("b", 1, &["shared"]), case("c", 1, &[]), case("a", 2, &["shared"])];
+        let cases = [
+            case("a", 1, &["shared"]),
+            case("b", 1, &["shared"]),
+            case("c", 1, &[]),
+            case("a", 2, &["shared"]),
+        ];
         let provider = Arc::new(Counting::default());
         let places = Places::of(provider.clone(), &cases);
         let mut taken = Vec::new();
         for case in &cases {
             taken.push(places.take(case).await.expect("a place"));
         }
-        assert_eq!(provider.downs(), [0, 0, 0], "one for two cases, and one for each of the others");
-        let [Some(a), Some(b), None, Some(again)] = [0, 1, 2, 3].map(|index: usize| places.applied(&cases[index])) else {
+        assert_eq!(
+            provider.downs(),
+            [0, 0, 0],
+            "one for two cases, and one for each of the others"
+        );
+        let [Some(a), Some(b), None, Some(again)] =
+            [0, 1, 2, 3].map(|index: usize| places.applied(&cases[index]))
+        else {
             panic!("those that share a place apply once, and the other by itself")
         };
         assert!(Arc::ptr_eq(&a, &b) && !Arc::ptr_eq(&a, &again));
@@ -327,9 +379,14 @@ mod tests {
 
     #[tokio::test]
     async fn who_needs_the_cluster_comes_first_and_who_shares_follows_each_other() {
-        let tags: [&[&str]; 7] = [&[], &["shared"], &["long"], &["shared"], &[], &["long", "disruptive"], &["shared"]];
+        let tags: [&[&str]; 7] =
+            [&[], &["shared"], &["long"], &["shared"], &[], &["long", "disruptive"], &["shared"]];
         let repetitions = [1, 1, 1, 2, 1, 1, 1];
-        let cases: Vec<Case> = tags.iter().zip(repetitions).map(|(tags, repetition)| case("a", repetition, tags)).collect();
+        let cases: Vec<Case> = tags
+            .iter()
+            .zip(repetitions)
+            .map(|(tags, repetition)| case("a", repetition, tags))
+            .collect();
         let order: Vec<usize> = order(&cases).await.into_iter().map(|(index, _)| index).collect();
         assert_eq!(order, [5, 2, 1, 6, 3, 0, 4]);
     }
@@ -351,10 +408,20 @@ spec:
         std::fs::write(&manifests, three).expect("written");
         let heavy = |tags: &[&str]| {
             let case = case("a", 1, tags);
-            let system = System { name: "cache".into(), manifests: manifests.clone(), ..case.subject.system.clone() };
+            let system = System {
+                name: "cache".into(),
+                manifests: manifests.clone(),
+                ..case.subject.system.clone()
+            };
             Case { subject: Subject::new(system), ..case }
         };
-        let cases = [case("a", 1, &[]), heavy(&[]), heavy(&["shared"]), heavy(&["shared"]), heavy(&["long", "waits"])];
+        let cases = [
+            case("a", 1, &[]),
+            heavy(&[]),
+            heavy(&["shared"]),
+            heavy(&["shared"]),
+            heavy(&["long", "waits"]),
+        ];
         assert_eq!(order(&cases).await, [(4, 0), (2, 3), (3, 1), (1, 3), (0, 1)]);
 
         let steps: [&[&str]; 5] = [

@@ -51,9 +51,13 @@ impl Tries {
     fn certain_failure(&self) -> Option<&FailedStart> {
         let crash = |start: &FailedStart| start.cause.as_ref().map(|cause| cause.text.clone());
         let is_repeated = |start: &FailedStart| {
-            start.cause.is_some() && self.failed.iter().filter(|other| crash(other) == crash(start)).count() >= SAME_CRASHES
+            start.cause.is_some()
+                && self.failed.iter().filter(|other| crash(other) == crash(start)).count()
+                    >= SAME_CRASHES
         };
-        self.failed.iter().find(|start| !self.has_succeeded && (start.is_written || is_repeated(start)))
+        self.failed
+            .iter()
+            .find(|start| !self.has_succeeded && (start.is_written || is_repeated(start)))
     }
 }
 
@@ -98,7 +102,8 @@ impl Starts {
     pub(crate) async fn certain_failure(&self, key: &StartKey) -> FailedStart {
         let mut tries = self.tries.subscribe();
         loop {
-            let known = tries.borrow_and_update().get(key).and_then(Tries::certain_failure).cloned();
+            let known =
+                tries.borrow_and_update().get(key).and_then(Tries::certain_failure).cloned();
             if let Some(failed) = known {
                 return failed;
             }
@@ -109,7 +114,10 @@ impl Starts {
     }
 
     pub(crate) fn record_error(&self, finding: Finding, cause: Option<Cause>) {
-        let finding = Finding { place: finding.place.clone().map(|place| self.original_place(place)), ..finding };
+        let finding = Finding {
+            place: finding.place.clone().map(|place| self.original_place(place)),
+            ..finding
+        };
         lock(&self.errors).push((finding, cause));
     }
 
@@ -124,11 +132,17 @@ impl Starts {
 
     /// Keeps the repair of this finding for the next round, if its rule knows one that fits the manifests.
     pub(crate) fn propose_repair(&self, manifests: &Arc<ManifestSet>, finding: &Finding) {
-        let finding = Finding { place: finding.place.clone().map(|place| self.original_place(place)), ..finding.clone() };
+        let finding = Finding {
+            place: finding.place.clone().map(|place| self.original_place(place)),
+            ..finding.clone()
+        };
         let mut repairs = lock(&self.repairs);
         // A repair that has not helped may have moved the finding to another line.
         let advice = |finding: &Finding| finding.fix.as_ref().map(|fix| fix.text.clone());
-        let is_same = |known: &Finding| known.has_cause_of(&finding) && (known.place == finding.place || advice(known) == advice(&finding));
+        let is_same = |known: &Finding| {
+            known.has_cause_of(&finding)
+                && (known.place == finding.place || advice(known) == advice(&finding))
+        };
         let is_known = repairs.all.iter().any(|known| is_same(&known.finding));
         if !repairs.are_allowed || is_known || repairs.all.len() >= MOST_REPAIRS {
             return;
@@ -176,8 +190,14 @@ impl Starts {
     pub(crate) fn repaired_faults_behind(&self, crash: &Cause) -> Vec<Finding> {
         let mut faults = self.repaired_faults();
         let tries = self.tries.borrow();
-        let is_alike = |start: &&FailedStart| start.cause.as_ref().is_some_and(|cause| cause.text == crash.text);
-        let causes = tries.values().flat_map(|tries| &tries.failed).filter(is_alike).flat_map(|start| &start.findings);
+        let is_alike = |start: &&FailedStart| {
+            start.cause.as_ref().is_some_and(|cause| cause.text == crash.text)
+        };
+        let causes = tries
+            .values()
+            .flat_map(|tries| &tries.failed)
+            .filter(is_alike)
+            .flat_map(|start| &start.findings);
         faults.retain(|fault| causes.clone().any(|cause| cause.has_cause_of(fault)));
         faults
     }
@@ -185,12 +205,18 @@ impl Starts {
     /// The line in the user's files, for one of this round's copy.
     pub(crate) fn original_place(&self, place: Place) -> Place {
         let repairs = lock(&self.repairs);
-        repairs.all[..repairs.adopted].iter().rev().flat_map(|repair| &repair.shifts).fold(place, |place, shift| shift.undo(place))
+        repairs.all[..repairs.adopted]
+            .iter()
+            .rev()
+            .flat_map(|repair| &repair.shifts)
+            .fold(place, |place, shift| shift.undo(place))
     }
 }
 
 fn with_repairs(set: Arc<ManifestSet>, repairs: &[Repair]) -> Arc<ManifestSet> {
-    repairs.iter().fold(set, |set, repair| rules::repaired(&set, &repair.finding).map_or(set, Arc::new))
+    repairs
+        .iter()
+        .fold(set, |set, repair| rules::repaired(&set, &repair.finding).map_or(set, Arc::new))
 }
 
 #[cfg(test)]
@@ -201,7 +227,10 @@ mod tests {
     use rstest::rstest;
 
     fn crash(text: &str) -> FailedStart {
-        FailedStart { cause: Some(Cause { text: text.into(), ..Cause::default() }), ..FailedStart::default() }
+        FailedStart {
+            cause: Some(Cause { text: text.into(), ..Cause::default() }),
+            ..FailedStart::default()
+        }
     }
 
     fn written() -> FailedStart {
@@ -215,7 +244,11 @@ mod tests {
     #[case::three_that_differ(vec![crash("a"), crash("b"), crash("a")], false, false)]
     #[case::timeouts(vec![FailedStart::default(); 5], false, false)]
     #[case::it_has_started_before(vec![written(), crash("a"), crash("a")], true, false)]
-    fn only_a_certain_failure_is_passed_on(#[case] failed: Vec<FailedStart>, #[case] has_started: bool, #[case] is_certain: bool) {
+    fn only_a_certain_failure_is_passed_on(
+        #[case] failed: Vec<FailedStart>,
+        #[case] has_started: bool,
+        #[case] is_certain: bool,
+    ) {
         let (starts, key) = (Starts::default(), StartKey::default());
         if has_started {
             starts.record_success(key.clone());
@@ -263,14 +296,17 @@ spec:
 
     fn predicted(set: &ManifestSet, id: &str) -> Option<Finding> {
         let applications = Applications::of_set(set);
-        let findings = rules::check(&Index::of(set), &Roles::of(set), |redis| applications.usage(redis, None, false));
+        let findings = rules::check(&Index::of(set), &Roles::of(set), |redis| {
+            applications.usage(redis, None, false)
+        });
         findings.into_iter().find(|finding| finding.id == id)
     }
 
     #[test]
     fn the_copy_changes_between_rounds_and_its_findings_name_the_original_lines() {
         let set = Arc::new(ManifestSet::parse(UNRESOLVED, "redis.yaml").expect("manifests"));
-        let (starts, fault) = (Starts::default(), predicted(&set, "sentinel-cannot-resolve").expect("a finding"));
+        let (starts, fault) =
+            (Starts::default(), predicted(&set, "sentinel-cannot-resolve").expect("a finding"));
         starts.propose_repair(&set, &fault);
         assert!(!starts.has_new_repairs(), "gate and fix test the manifests as they are");
         starts.allow_repairs();
@@ -281,11 +317,22 @@ spec:
         assert!(starts.has_new_repairs() && Arc::ptr_eq(&starts.repaired(Arc::clone(&set)), &set));
 
         starts.adopt_repairs();
-        starts.propose_repair(&set, &Finding { place: fault.place.clone().map(|place| Place { line: 1, ..place }), ..fault.clone() });
+        starts.propose_repair(
+            &set,
+            &Finding {
+                place: fault.place.clone().map(|place| Place { line: 1, ..place }),
+                ..fault.clone()
+            },
+        );
         assert!(!starts.has_new_repairs(), "the same change is tried once");
         let copy = starts.repaired(Arc::clone(&set));
         assert_eq!(predicted(&copy, &fault.id), None);
-        let next = predicted(&copy, "sentinel-setting-refused").and_then(|finding| finding.place).expect("a line");
-        assert_eq!((next.line, starts.original_place(next).to_string()), (8, "redis.yaml:7".into()));
+        let next = predicted(&copy, "sentinel-setting-refused")
+            .and_then(|finding| finding.place)
+            .expect("a line");
+        assert_eq!(
+            (next.line, starts.original_place(next).to_string()),
+            (8, "redis.yaml:7".into())
+        );
     }
 }

@@ -5,7 +5,8 @@ use crate::{
     base::{redact::Redactor, root::Under as _},
     config_file::Config,
     manifest::{
-        BuildRepair, Index, LoadOptions, ManifestError, ManifestSet, Object, Place, Releases, Roles, Untested,
+        BuildRepair, Index, LoadOptions, ManifestError, ManifestSet, Object, Place, Releases,
+        Roles, Untested,
         applications::{Applications, RunApplications, Workers},
         compose,
         inventory::{Candidate, Kind, OnBuildError},
@@ -127,13 +128,26 @@ impl Subject {
         options: LoadOptions,
         parts: Parts,
     ) -> Arc<Self> {
-        Arc::new(Self { run_applications, parts, ..Self::unrendered(system, with, old, config, options) })
+        Arc::new(Self {
+            run_applications,
+            parts,
+            ..Self::unrendered(system, with, old, config, options)
+        })
     }
 
     /// The same system with these sets in place of what its files hold.
-    pub(super) fn with_sets(&self, set: ManifestSet, old_set: Option<ManifestSet>, untested: Vec<Untested>) -> Arc<Self> {
+    pub(super) fn with_sets(
+        &self,
+        set: ManifestSet,
+        old_set: Option<ManifestSet>,
+        untested: Vec<Untested>,
+    ) -> Arc<Self> {
         let old = self.old.clone().map(|old| OldManifests { is_supplied: true, ..old });
-        let rendered = old.iter().zip(old_set).map(|(old, set)| (old.path.clone(), Ok(Arc::new(set)))).collect();
+        let rendered = old
+            .iter()
+            .zip(old_set)
+            .map(|(old, set)| (old.path.clone(), Ok(Arc::new(set))))
+            .collect();
         Arc::new(Self {
             supplied: OnceCell::from(Ok(Arc::new(set))),
             rendered: Mutex::new(rendered),
@@ -142,11 +156,23 @@ impl Subject {
             run_applications: self.run_applications.clone(),
             parts: self.parts.clone(),
             remarks: BTreeSet::from_iter(self.remarks()).into(),
-            ..Self::unrendered(self.system.clone(), self.with.clone(), old, self.config.clone(), self.options.clone())
+            ..Self::unrendered(
+                self.system.clone(),
+                self.with.clone(),
+                old,
+                self.config.clone(),
+                self.options.clone(),
+            )
         })
     }
 
-    fn unrendered(system: System, with: Vec<PathBuf>, old: Option<OldManifests>, config: Config, options: LoadOptions) -> Self {
+    fn unrendered(
+        system: System,
+        with: Vec<PathBuf>,
+        old: Option<OldManifests>,
+        config: Config,
+        options: LoadOptions,
+    ) -> Self {
         Self {
             untested: None,
             system,
@@ -186,13 +212,26 @@ impl Subject {
     /// Remembers a crash, so that later scenarios can leave the exporter out.
     pub(crate) fn record_crash(&self, crash: Crash) {
         let mut crashes = self.crashes.lock().unwrap_or_else(PoisonError::into_inner);
-        if !crashes.iter().any(|known| (&known.manifests, &known.exporter) == (&crash.manifests, &crash.exporter)) {
+        if !crashes
+            .iter()
+            .any(|known| (&known.manifests, &known.exporter) == (&crash.manifests, &crash.exporter))
+        {
             crashes.push(crash);
         }
     }
 
-    pub(crate) fn first_start(&self, redis: Option<usize>, repetition: usize) -> Arc<Mutex<FirstStart>> {
-        Arc::clone(self.first_starts.lock().unwrap_or_else(PoisonError::into_inner).entry((redis, repetition)).or_default())
+    pub(crate) fn first_start(
+        &self,
+        redis: Option<usize>,
+        repetition: usize,
+    ) -> Arc<Mutex<FirstStart>> {
+        Arc::clone(
+            self.first_starts
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner)
+                .entry((redis, repetition))
+                .or_default(),
+        )
     }
 
     /// The crashes that were recorded.
@@ -202,7 +241,10 @@ impl Subject {
 
     /// The set that is applied.
     pub async fn manifests(&self) -> Rendered {
-        self.supplied.get_or_init(|| async { self.supply(self.render(&self.system.manifests).await?).await }).await.clone()
+        self.supplied
+            .get_or_init(|| async { self.supply(self.render(&self.system.manifests).await?).await })
+            .await
+            .clone()
     }
 
     /// The set with the objects of `--with`. They replace those of the same name, unless the set is a variant that changes them.
@@ -210,11 +252,16 @@ impl Subject {
         if self.with.is_empty() {
             return Ok(set);
         }
-        let (base, mut supplied) = (self.render(&self.system.manifests).await?, set.as_ref().clone());
+        let (base, mut supplied) =
+            (self.render(&self.system.manifests).await?, set.as_ref().clone());
         for path in &self.with {
             for object in &self.render_beside(path, &set).await?.objects {
                 let key = object.key();
-                if set.get(&key).zip(base.get(&key)).is_some_and(|(variant, base)| variant.json != base.json) {
+                if set
+                    .get(&key)
+                    .zip(base.get(&key))
+                    .is_some_and(|(variant, base)| variant.json != base.json)
+                {
                     continue;
                 }
                 match supplied.objects.iter_mut().find(|known| known.key() == key) {
@@ -240,7 +287,9 @@ impl Subject {
 
     /// Infers the namespace of a set with the objects of `--with`: the host names may be in a supplied ConfigMap.
     fn infer_namespace(&self, set: &mut ManifestSet) {
-        let has_releases = self.releases().is_some_and(|releases| !releases.is_empty() || !releases.declared.is_empty());
+        let has_releases = self
+            .releases()
+            .is_some_and(|releases| !releases.is_empty() || !releases.declared.is_empty());
         if !self.with.is_empty() && !has_releases && self.options.charts.namespace.is_none() {
             set.infer_namespace(self.releases().is_some_and(|releases| releases.is_kustomized));
         }
@@ -271,21 +320,37 @@ impl Subject {
 
     /// The applications that the user lets run; none if the set cannot be read.
     pub(crate) async fn workers(&self) -> Arc<Workers> {
-        let find = async || Some(Workers::find(self.manifests().await.ok()?.as_ref(), self.run_applications.as_ref()?));
-        Arc::clone(self.workers.get_or_init(async || Arc::new(find().await.unwrap_or_default())).await)
+        let find = async || {
+            Some(Workers::find(
+                self.manifests().await.ok()?.as_ref(),
+                self.run_applications.as_ref()?,
+            ))
+        };
+        Arc::clone(
+            self.workers.get_or_init(async || Arc::new(find().await.unwrap_or_default())).await,
+        )
     }
 
     /// The applications of the whole set; none if it cannot be read.
     pub(crate) async fn applications(&self) -> Arc<Applications> {
-        let read = async || Arc::new(self.manifests().await.map(|set| Applications::of_set(&set)).unwrap_or_default());
+        let read = async || {
+            Arc::new(
+                self.manifests().await.map(|set| Applications::of_set(&set)).unwrap_or_default(),
+            )
+        };
         Arc::clone(self.applications.get_or_init(read).await)
     }
 
     /// What `check` finds in the set that is applied; nothing if it cannot be read.
     pub(crate) async fn predictions(&self) -> &[Finding] {
         let predict = async || {
-            let (Ok(set), applications) = (self.manifests().await, self.applications().await) else { return Vec::new() };
-            rules::check(&Index::of(&set), &Roles::of(&set), |redis| self.config.usage(&applications, redis))
+            let (Ok(set), applications) = (self.manifests().await, self.applications().await)
+            else {
+                return Vec::new();
+            };
+            rules::check(&Index::of(&set), &Roles::of(&set), |redis| {
+                self.config.usage(&applications, redis)
+            })
         };
         self.predictions.get_or_init(predict).await
     }
@@ -293,24 +358,46 @@ impl Subject {
     /// The set that is applied, for advice to be tried on; `None` if it cannot be read.
     pub(crate) async fn reader(&self, redactor: &Redactor) -> Option<rules::Reader> {
         let (set, applications) = (self.manifests().await.ok()?, self.applications().await);
-        let (name, releases) = (self.system.name.clone(), self.releases.get().cloned().unwrap_or_default());
-        Some(rules::Reader { name, roles: Roles::of(&set), set, applications, releases, redactor: redactor.clone() })
+        let (name, releases) =
+            (self.system.name.clone(), self.releases.get().cloned().unwrap_or_default());
+        Some(rules::Reader {
+            name,
+            roles: Roles::of(&set),
+            set,
+            applications,
+            releases,
+            redactor: redactor.clone(),
+        })
     }
 
     /// What Redis needs after an upgrade to the same manifests; `None` if that is [`Self::needed`].
     /// It is empty if a chart refuses: the event `upgrade` reports why.
     pub(crate) async fn upgraded(&self) -> Option<ManifestSet> {
-        let set = self.upgraded_over(self.manifests().await.ok()?.as_ref()).await.transpose()?.unwrap_or_default();
+        let set = self
+            .upgraded_over(self.manifests().await.ok()?.as_ref())
+            .await
+            .transpose()?
+            .unwrap_or_default();
         Some(set.relevant(&Roles::of(&set)).set)
     }
 
     /// The whole set as an upgrade over `old` applies it; `None` if that is [`Self::manifests`].
-    pub(crate) async fn upgraded_over(&self, old: &ManifestSet) -> Result<Option<ManifestSet>, String> {
-        let (Ok(set), Ok((needed, _)), Some(releases)) = (self.manifests().await, self.needed().await, self.releases()) else {
+    pub(crate) async fn upgraded_over(
+        &self,
+        old: &ManifestSet,
+    ) -> Result<Option<ManifestSet>, String> {
+        let (Ok(set), Ok((needed, _)), Some(releases)) =
+            (self.manifests().await, self.needed().await, self.releases())
+        else {
             return Ok(None);
         };
         let applications = self.applications().await;
-        let keys: BTreeSet<_> = needed.objects.iter().map(Object::key).chain(applications.client_objects(&set)).collect();
+        let keys: BTreeSet<_> = needed
+            .objects
+            .iter()
+            .map(Object::key)
+            .chain(applications.client_objects(&set))
+            .collect();
         Box::pin(releases.upgraded(&set, old, |object| keys.contains(&object.key()))).await
     }
 
@@ -342,9 +429,19 @@ impl Subject {
     /// The Redis of the set that is applied, in its order, each by a name of its own; none where the set cannot be read.
     pub async fn redis(&self) -> Vec<String> {
         let Ok((set, _)) = self.needed().await else { return Vec::new() };
-        let all: Vec<ContainerId> = Roles::of(&set).redis.into_iter().map(|redis| redis.server.id).collect();
-        let several = |id: &ContainerId| all.iter().filter(|other| other.workload == id.workload).count() > 1;
-        all.iter().map(|id| if several(id) { format!("{}, container {}", id.workload, id.name) } else { id.workload.to_string() }).collect()
+        let all: Vec<ContainerId> =
+            Roles::of(&set).redis.into_iter().map(|redis| redis.server.id).collect();
+        let several =
+            |id: &ContainerId| all.iter().filter(|other| other.workload == id.workload).count() > 1;
+        all.iter()
+            .map(|id| {
+                if several(id) {
+                    format!("{}, container {}", id.workload, id.name)
+                } else {
+                    id.workload.to_string()
+                }
+            })
+            .collect()
     }
 
     /// How many pods have Redis or a Sentinel, at least one: so much of a machine a scenario takes that deploys it.
@@ -356,7 +453,8 @@ impl Subject {
         let Ok((set, _)) = self.needed().await else { return 1 };
         let roles = Roles::of(&set);
         // Several may be in the same pod.
-        let pods: BTreeMap<_, _> = roles.servers().map(|server| (&server.id.workload, server.replicas)).collect();
+        let pods: BTreeMap<_, _> =
+            roles.servers().map(|server| (&server.id.workload, server.replicas)).collect();
         let all: u64 = pods.into_values().map(|replicas| replicas.unwrap_or(1)).sum();
         usize::try_from(all).unwrap_or(usize::MAX).max(1)
     }
@@ -364,14 +462,21 @@ impl Subject {
     /// Whether it is one release, chart or kustomization.
     pub(crate) fn is_applied_at_once(&self) -> bool {
         match self.releases().map_or(0, |releases| releases.declared.len()) {
-            0 => matches!(Candidate::named(&self.system.manifests, &self.options).kind, Kind::Chart | Kind::Kustomization),
+            0 => matches!(
+                Candidate::named(&self.system.manifests, &self.options).kind,
+                Kind::Chart | Kind::Kustomization
+            ),
             releases => releases == 1,
         }
     }
 
     /// The paths of its manifests, as `verify` takes them.
     pub(crate) fn paths(&self) -> &[PathBuf] {
-        if self.parts.paths.is_empty() { std::slice::from_ref(&self.system.manifests) } else { &self.parts.paths }
+        if self.parts.paths.is_empty() {
+            std::slice::from_ref(&self.system.manifests)
+        } else {
+            &self.parts.paths
+        }
     }
 
     /// Makes the secrets among its Helm values known, and those of its variants, as far as they are rendered.
@@ -397,7 +502,14 @@ impl Subject {
             .flatten()
             .filter(|entry| entry.path().is_dir());
         let overlays = folders.map(|entry| entry.file_name().to_string_lossy().into_owned());
-        self.parts.variants.keys().cloned().chain(overlays).collect::<BTreeSet<_>>().into_iter().collect()
+        self.parts
+            .variants
+            .keys()
+            .cloned()
+            .chain(overlays)
+            .collect::<BTreeSet<_>>()
+            .into_iter()
+            .collect()
     }
 
     /// The variant of that name in the config file, or else the overlay, if the tree has one.
@@ -420,12 +532,19 @@ impl Subject {
         if rendered.is_ok() || self.build_repairs().is_empty() {
             return rendered;
         }
-        let is_reported = |repair: &BuildRepair| self.build_repairs().iter().any(|known| known.place == repair.place);
+        let is_reported = |repair: &BuildRepair| {
+            self.build_repairs().iter().any(|known| known.place == repair.place)
+        };
         let options = &self.options;
-        let loaded =
-            Box::pin(async { Candidate::named(path, options).load(options).await.repaired(OnBuildError::RepairCopy, options).await })
+        let loaded = Box::pin(async {
+            Candidate::named(path, options)
+                .load(options)
                 .await
-                .loaded;
+                .repaired(OnBuildError::RepairCopy, options)
+                .await
+        })
+        .await
+        .loaded;
         if loaded.as_ref().is_ok_and(|(_, releases)| releases.repaired.iter().all(is_reported)) {
             self.take(path, loaded).await;
         }
@@ -446,15 +565,22 @@ impl Subject {
     /// The Compose file beside the manifests. Services that it builds run the images of the manifests.
     async fn compose_project(&self) -> Option<Variant> {
         let root = self.options.root();
-        let folder = neighbourhood(&self.system.tree, root)
-            .into_iter()
-            .find(|folder| folder.under(root).is_dir() && !compose::files_of(folder, root).is_empty())?;
+        let folder = neighbourhood(&self.system.tree, root).into_iter().find(|folder| {
+            folder.under(root).is_dir() && !compose::files_of(folder, root).is_empty()
+        })?;
         let set = self.manifests().await.unwrap_or_default();
         let mut images = BTreeMap::new();
         for container in set.workloads().flat_map(|workload| workload.containers()) {
-            images.extend(container.ports().into_iter().filter_map(|port| Some((port, container.json["image"].as_str()?.to_owned()))));
+            images.extend(
+                container
+                    .ports()
+                    .into_iter()
+                    .filter_map(|port| Some((port, container.json["image"].as_str()?.to_owned()))),
+            );
         }
-        let project = compose::load(&compose::files_of(&folder, root), &images, &self.options.trust).transpose()?;
+        let project =
+            compose::load(&compose::files_of(&folder, root), &images, &self.options.trust)
+                .transpose()?;
         Some(Variant::Overlay(folder, project.map(|(set, _)| Arc::new(set)).map_err(Arc::new)))
     }
 
@@ -465,7 +591,10 @@ impl Subject {
 
     /// What may be a Redis and cannot run.
     pub(crate) fn untested(&self) -> &[Untested] {
-        self.untested.as_ref().or(self.releases().map(|releases| &releases.untested)).map_or(&[], Vec::as_slice)
+        self.untested
+            .as_ref()
+            .or(self.releases().map(|releases| &releases.untested))
+            .map_or(&[], Vec::as_slice)
     }
 
     /// A set given by its path.
@@ -489,15 +618,25 @@ impl Subject {
     }
 
     /// Takes what the inventory has loaded for a path.
-    pub(crate) async fn take(&self, path: &Path, loaded: Result<(ManifestSet, Releases), ManifestError>) {
+    pub(crate) async fn take(
+        &self,
+        path: &Path,
+        loaded: Result<(ManifestSet, Releases), ManifestError>,
+    ) {
         self.rendered.lock().await.insert(path.to_owned(), self.keep_releases(path, loaded));
     }
 
-    fn keep_releases(&self, path: &Path, loaded: Result<(ManifestSet, Releases), ManifestError>) -> Rendered {
+    fn keep_releases(
+        &self,
+        path: &Path,
+        loaded: Result<(ManifestSet, Releases), ManifestError>,
+    ) -> Rendered {
         let has_other_forms = self.parts.is_variant || !self.parts.variants.is_empty();
         let (set, releases) = match loaded {
             // Values may turn off all that a chart has.
-            Err(ManifestError::Empty { .. }) if has_other_forms && Candidate::named(path, &self.options).kind == Kind::Chart => {
+            Err(ManifestError::Empty { .. })
+                if has_other_forms && Candidate::named(path, &self.options).kind == Kind::Chart =>
+            {
                 (ManifestSet::default(), Releases::default())
             }
             loaded => loaded.map_err(Arc::new)?,

@@ -4,8 +4,7 @@ use super::{Sample, query::Labels};
 use crate::plan::built_in::BuiltIns;
 use std::{collections::BTreeMap, str::FromStr, time::Duration};
 
-const OWN_METRIC: &str =
-    "For any other metric write `When the metric \"NAME\" is 600` and `Then the alert \"NAME\" fires within 5 minutes`";
+const OWN_METRIC: &str = "For any other metric write `When the metric \"NAME\" is 600` and `Then the alert \"NAME\" fires within 5 minutes`";
 
 /// Something with a threshold, in the words and the unit of features.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,9 +53,14 @@ impl FromStr for Measure {
     type Err = String;
 
     fn from_str(words: &str) -> Result<Self, String> {
-        Self::ALL.iter().find(|(known, _)| *known == words).map(|(_, found)| *found).ok_or_else(|| {
-            format!("nothing measures {words:?}; the run simulates: {}. {OWN_METRIC}", Self::ALL.map(|(known, _)| known).join(", "))
-        })
+        Self::ALL.iter().find(|(known, _)| *known == words).map(|(_, found)| *found).ok_or_else(
+            || {
+                format!(
+                    "nothing measures {words:?}; the run simulates: {}. {OWN_METRIC}",
+                    Self::ALL.map(|(known, _)| known).join(", ")
+                )
+            },
+        )
     }
 }
 
@@ -73,9 +77,14 @@ impl FromStr for Trouble {
     type Err = String;
 
     fn from_str(words: &str) -> Result<Self, String> {
-        Self::ALL.iter().find(|(known, _)| *known == words).map(|(_, found)| *found).ok_or_else(|| {
-            format!("{words:?} is no trouble; the run simulates: {}. {OWN_METRIC}", Self::ALL.map(|(known, _)| known).join(", "))
-        })
+        Self::ALL.iter().find(|(known, _)| *known == words).map(|(_, found)| *found).ok_or_else(
+            || {
+                format!(
+                    "{words:?} is no trouble; the run simulates: {}. {OWN_METRIC}",
+                    Self::ALL.map(|(known, _)| known).join(", ")
+                )
+            },
+        )
     }
 }
 
@@ -99,8 +108,16 @@ struct State {
 }
 
 /// A cache without a care.
-const WELL: State =
-    State { memory: 0.5, latency: 0.0001, connections: 20.0, rejections: 0.0, evictions: 0.0, lag: 0.0, hits: 0.95, trouble: None };
+const WELL: State = State {
+    memory: 0.5,
+    latency: 0.0001,
+    connections: 20.0,
+    rejections: 0.0,
+    evictions: 0.0,
+    lag: 0.0,
+    hits: 0.95,
+    trouble: None,
+};
 
 /// The bytes that the master has sent to its replicas.
 const OFFSET: f64 = 1e10;
@@ -142,7 +159,11 @@ impl Course {
 
     /// Gives a series this value from the change on, or from the start.
     pub(crate) fn state(&mut self, sample: Sample, value: Value, from_start: bool) {
-        let earlier = self.series.extract_if(.., |(series, ..)| *series == sample).next().and_then(|(_, before, _)| before);
+        let earlier = self
+            .series
+            .extract_if(.., |(series, ..)| *series == sample)
+            .next()
+            .and_then(|(_, before, _)| before);
         self.series.push((sample, if from_start { Some(value) } else { earlier }, Some(value)));
     }
 
@@ -152,13 +173,23 @@ impl Course {
     }
 
     /// A measure that has this value from the beginning.
-    pub(crate) fn constant(built_ins: BuiltIns, pods: &[Labels], measure: Measure, value: f64) -> Self {
+    pub(crate) fn constant(
+        built_ins: BuiltIns,
+        pods: &[Labels],
+        measure: Measure,
+        value: f64,
+    ) -> Self {
         let state = WELL.with(measure, value);
         Self::of(built_ins, pods, state, state)
     }
 
     /// All is well, then a measure has this value.
-    pub(crate) fn changing(built_ins: BuiltIns, pods: &[Labels], measure: Measure, value: f64) -> Self {
+    pub(crate) fn changing(
+        built_ins: BuiltIns,
+        pods: &[Labels],
+        measure: Measure,
+        value: f64,
+    ) -> Self {
         Self::of(built_ins, pods, WELL, WELL.with(measure, value))
     }
 
@@ -169,23 +200,44 @@ impl Course {
 
     /// Each failure at its worst. An alert that fires in none of them probably cannot fire.
     pub(crate) fn worst_cases(built_ins: BuiltIns, pods: &[Labels]) -> Vec<Self> {
-        let overloaded =
-            State { memory: 1.1, latency: 60.0, connections: 1e5, rejections: 1e5, evictions: 1e6, lag: OFFSET, hits: 0.0, trouble: None };
+        let overloaded = State {
+            memory: 1.1,
+            latency: 60.0,
+            connections: 1e5,
+            rejections: 1e5,
+            evictions: 1e6,
+            lag: OFFSET,
+            hits: 0.0,
+            trouble: None,
+        };
         let idle = State { connections: 0.0, ..WELL };
         // With one replica, its loss is the loss of all.
         let groups = [pods, &pods[..pods.len().min(2)], &pods[..pods.len().min(1)]];
-        let troubles = groups.into_iter().flat_map(|pods| Trouble::ALL.map(|(_, trouble)| Self::failing(built_ins, pods, trouble)));
-        [overloaded, idle].into_iter().map(|state| Self::of(built_ins, pods, WELL, state)).chain(troubles).collect()
+        let troubles = groups.into_iter().flat_map(|pods| {
+            Trouble::ALL.map(|(_, trouble)| Self::failing(built_ins, pods, trouble))
+        });
+        [overloaded, idle]
+            .into_iter()
+            .map(|state| Self::of(built_ins, pods, WELL, state))
+            .chain(troubles)
+            .collect()
     }
 
     fn of(built_ins: BuiltIns, pods: &[Labels], before: State, after: State) -> Self {
-        let then: BTreeMap<String, Value> =
-            after.shown(built_ins, pods).into_iter().map(|(series, value)| (series.to_string(), value)).collect();
+        let then: BTreeMap<String, Value> = after
+            .shown(built_ins, pods)
+            .into_iter()
+            .map(|(series, value)| (series.to_string(), value))
+            .collect();
         let with_then = |(series, value): (Sample, Value)| {
             let then = then.get(&series.to_string()).copied();
             (series, Some(value), then)
         };
-        Self { series: before.shown(built_ins, pods).into_iter().map(with_then).collect(), rest: Self::REST, watched_from: Duration::ZERO }
+        Self {
+            series: before.shown(built_ins, pods).into_iter().map(with_then).collect(),
+            rest: Self::REST,
+            watched_from: Duration::ZERO,
+        }
     }
 
     /// The series that do not go on as they began.
@@ -195,7 +247,10 @@ impl Course {
 
     /// The series that change and are not gone. One that is gone makes no comparison true.
     pub(crate) fn with_new_value(&self) -> impl Iterator<Item = &Sample> {
-        self.series.iter().filter(|(_, before, after)| after.is_some() && after != before).map(|(series, ..)| series)
+        self.series
+            .iter()
+            .filter(|(_, before, after)| after.is_some() && after != before)
+            .map(|(series, ..)| series)
     }
 
     /// Whether this series falls to 0.
@@ -205,9 +260,9 @@ impl Course {
 
     /// The same course for a client that reports its hit rate in percent.
     pub(crate) fn with_hit_rate_in_percent(mut self, built_ins: BuiltIns) -> Self {
-        for (_, before, after) in
-            self.series.iter_mut().filter(|(series, ..)| built_ins.client_metrics().any(|client| client.hit_rate == series.name()))
-        {
+        for (_, before, after) in self.series.iter_mut().filter(|(series, ..)| {
+            built_ins.client_metrics().any(|client| client.hit_rate == series.name())
+        }) {
             for Is(value) | Grows(value) in before.iter_mut().chain(after) {
                 *value *= 100.0;
             }
@@ -238,7 +293,11 @@ impl Course {
                 Some(Is(value)) => format!("{value}+0x{rest}"),
                 Some(Grows(rate)) => format!("{}+{}x{rest}", grown + rate * step, rate * step),
             };
-            let begins = if before.is_some() { format!("{start}+{slope}x{first}") } else { format!("_x{}", first + 1) };
+            let begins = if before.is_some() {
+                format!("{start}+{slope}x{first}")
+            } else {
+                format!("_x{}", first + 1)
+            };
             (series.to_string(), format!("{begins} {then}"))
         })
     }
@@ -263,8 +322,13 @@ impl State {
         let mut shown = Vec::new();
         for (at, pod) in pods.iter().enumerate() {
             let trouble = self.trouble.filter(|_| at + 1 == pods.len());
-            let mut add = |name: &str, labels: &[(&str, &str)], value: Value| shown.push((Sample::made(name, labels).at(pod), value));
-            let (reached, answers) = (trouble != Some(Trouble::Gone), !matches!(trouble, Some(Trouble::Gone | Trouble::Silent)));
+            let mut add = |name: &str, labels: &[(&str, &str)], value: Value| {
+                shown.push((Sample::made(name, labels).at(pod), value))
+            };
+            let (reached, answers) = (
+                trouble != Some(Trouble::Gone),
+                !matches!(trouble, Some(Trouble::Gone | Trouble::Silent)),
+            );
             add("up", &[], Is(f64::from(u8::from(reached))));
             if reached {
                 add("redis_up", &[], Is(f64::from(u8::from(answers))));
@@ -280,8 +344,15 @@ impl State {
         }
         for client in built_ins.client_metrics() {
             let labels = Labels::from([("job".to_owned(), client.job.to_owned())]);
-            let values = [Is(self.hits), Grows(ASKED * self.hits), Grows(ASKED - ASKED * self.hits)];
-            shown.extend(client.names().into_iter().map(|name| Sample::made(name, &[]).at(&labels)).zip(values));
+            let values =
+                [Is(self.hits), Grows(ASKED * self.hits), Grows(ASKED - ASKED * self.hits)];
+            shown.extend(
+                client
+                    .names()
+                    .into_iter()
+                    .map(|name| Sample::made(name, &[]).at(&labels))
+                    .zip(values),
+            );
         }
         shown
     }
@@ -297,7 +368,11 @@ impl State {
         add("redis_commands_total", &[get], Grows(COMMANDS));
         add("redis_commands_duration_seconds_total", &[get], Grows(COMMANDS * self.latency));
         for quantile in ["50", "99", "99.9"] {
-            add("redis_latency_percentiles_usec", &[get, ("quantile", quantile)], Is(self.latency * 1_000_000.0));
+            add(
+                "redis_latency_percentiles_usec",
+                &[get, ("quantile", quantile)],
+                Is(self.latency * 1_000_000.0),
+            );
         }
         add("redis_connected_clients", &[], Is(self.connections));
         add("redis_config_maxclients", &[], Is(10000.0));
@@ -311,10 +386,15 @@ impl State {
         add("redis_master_repl_offset", &[], Is(OFFSET));
         // A Redis that does not answer Prometheus may well follow its master.
         let linked = replicas - usize::from(self.trouble == Some(Trouble::Unlinked)).min(replicas);
-        add("redis_connected_slaves", &[], Is(f64::from(u32::try_from(linked).unwrap_or(u32::MAX))));
+        add(
+            "redis_connected_slaves",
+            &[],
+            Is(f64::from(u32::try_from(linked).unwrap_or(u32::MAX))),
+        );
         for replica in 0..linked {
             let address = format!("10.0.0.{}", replica + 2);
-            let labels = [("slave_ip", address.as_str()), ("slave_port", "6379"), ("slave_state", "online")];
+            let labels =
+                [("slave_ip", address.as_str()), ("slave_port", "6379"), ("slave_state", "online")];
             add("redis_connected_slave_offset_bytes", &labels, Is(OFFSET - self.lag));
             add("redis_connected_slave_lag_seconds", &labels, Is(self.lag / BYTES_PER_SECOND));
         }
@@ -344,21 +424,33 @@ mod tests {
     #[test]
     fn a_counter_goes_on_from_where_it_was() {
         let course = Course::to(&pods(), Measure::Evictions, 100.0);
-        assert_eq!(values(&course, "redis_evicted_keys_total{pod=\"redis-0\"}").as_deref(), Some("0+0x39 1500+1500x240"));
-        assert_eq!(values(&course, "redis_commands_processed_total{pod=\"redis-0\"}").as_deref(), Some("0+15000x39 600000+15000x240"));
+        assert_eq!(
+            values(&course, "redis_evicted_keys_total{pod=\"redis-0\"}").as_deref(),
+            Some("0+0x39 1500+1500x240")
+        );
+        assert_eq!(
+            values(&course, "redis_commands_processed_total{pod=\"redis-0\"}").as_deref(),
+            Some("0+15000x39 600000+15000x240")
+        );
     }
 
     #[test]
     fn a_redis_that_does_not_answer_shows_nothing_but_that() {
         let course = Course::into_trouble(&pods(), Trouble::Silent);
         assert_eq!(values(&course, "redis_up{pod=\"redis-1\"}").as_deref(), Some("1+0x39 0+0x240"));
-        assert_eq!(values(&course, "redis_connected_clients{pod=\"redis-1\"}").as_deref(), Some("20+0x39 stale"));
+        assert_eq!(
+            values(&course, "redis_connected_clients{pod=\"redis-1\"}").as_deref(),
+            Some("20+0x39 stale")
+        );
         assert!(course.changed().all(|series| series.label("pod") == "redis-1"));
     }
 
     #[test]
     fn a_stated_series_begins_at_the_change_unless_it_has_an_earlier_value() {
-        let (mut course, named) = (Course::stated().lasting(Duration::from_secs(7200)), |name: &str| Sample::made(name, &[]));
+        let (mut course, named) =
+            (Course::stated().lasting(Duration::from_secs(7200)), |name: &str| {
+                Sample::made(name, &[])
+            });
         course.state(named("errors"), Is(5.0), true);
         course.state(named("errors"), Grows(2.0), false);
         course.state(named("jobs"), Is(600.0), false);

@@ -43,7 +43,9 @@ impl Dashboard {
         let mut all = Vec::new();
         for map in set.of_kind("ConfigMap") {
             for (name, text) in map.json["data"].as_object().into_iter().flatten() {
-                let Some(Ok(json)) = text.as_str().map(serde_json::from_str::<Value>) else { continue };
+                let Some(Ok(json)) = text.as_str().map(serde_json::from_str::<Value>) else {
+                    continue;
+                };
                 all.extend(Self::of(&json, map.place_of(&pointer::join("/data", name))));
             }
         }
@@ -53,14 +55,23 @@ impl Dashboard {
     /// The dashboard in this JSON, which may be wrapped as for Grafana's HTTP API.
     pub(crate) fn of(json: &Value, place: Place) -> Option<Self> {
         let json = json.get("dashboard").unwrap_or(json);
-        json["panels"].is_array().then(|| Self { uid: json["uid"].as_str().unwrap_or_default().to_owned(), panels: panels(json), place })
+        json["panels"].is_array().then(|| Self {
+            uid: json["uid"].as_str().unwrap_or_default().to_owned(),
+            panels: panels(json),
+            place,
+        })
     }
 
     /// The document's dashboard file nearest to these manifests. The search does not leave their repository.
     pub(crate) fn file_near(manifests: &Path) -> Option<PathBuf> {
         let absolute = manifests.canonicalize().ok()?;
-        let levels = absolute.ancestors().position(|folder| folder.join(".git").exists()).unwrap_or(DEPTH);
-        let tails = |folder: &Path| [0, 1, 2].map(|skipped| folder.join(Path::new(FILE).iter().skip(skipped).collect::<PathBuf>()));
+        let levels =
+            absolute.ancestors().position(|folder| folder.join(".git").exists()).unwrap_or(DEPTH);
+        let tails = |folder: &Path| {
+            [0, 1, 2].map(|skipped| {
+                folder.join(Path::new(FILE).iter().skip(skipped).collect::<PathBuf>())
+            })
+        };
         absolute.ancestors().take(levels + 1).flat_map(tails).find(|file| file.is_file())
     }
 
@@ -74,7 +85,10 @@ impl Dashboard {
     /// # Errors
     /// The panel's title and the parser's words where a query is none.
     pub fn selectors(&self) -> Result<Vec<(&str, Selector)>, String> {
-        let queries = self.panels.iter().flat_map(|panel| panel.queries.iter().map(move |query| (panel.title.as_str(), query)));
+        let queries = self
+            .panels
+            .iter()
+            .flat_map(|panel| panel.queries.iter().map(move |query| (panel.title.as_str(), query)));
         let mut all = Vec::new();
         for (title, query) in queries {
             let selectors = Selector::of(query).map_err(|words| format!("{title}: {words}"))?;
@@ -102,10 +116,15 @@ fn panels(dashboard: &Value) -> Vec<Panel> {
     // `$name` begins `$namespace`.
     variables.sort_by_key(|(name, _)| std::cmp::Reverse(name.len()));
     // A row that is folded holds its panels.
-    let rows = list(dashboard, "/panels").iter().flat_map(|panel| std::iter::once(panel).chain(list(panel, "/panels")));
+    let rows = list(dashboard, "/panels")
+        .iter()
+        .flat_map(|panel| std::iter::once(panel).chain(list(panel, "/panels")));
     rows.map(|panel| Panel {
         title: panel["title"].as_str().unwrap_or_default().to_owned(),
-        queries: list(panel, "/targets").iter().filter_map(|target| Some(filled(target["expr"].as_str()?, &variables))).collect(),
+        queries: list(panel, "/targets")
+            .iter()
+            .filter_map(|target| Some(filled(target["expr"].as_str()?, &variables)))
+            .collect(),
     })
     .filter(|panel| !panel.queries.is_empty())
     .collect()
@@ -119,9 +138,9 @@ fn first_value(variable: &Value) -> &str {
 
 /// The query with values in the place of `$name` and `${name}`.
 fn filled(query: &str, variables: &[(&str, &str)]) -> String {
-    variables
-        .iter()
-        .fold(query.to_owned(), |query, (name, value)| query.replace(&format!("${{{name}}}"), value).replace(&format!("${name}"), value))
+    variables.iter().fold(query.to_owned(), |query, (name, value)| {
+        query.replace(&format!("${{{name}}}"), value).replace(&format!("${name}"), value)
+    })
 }
 
 #[cfg(test)]
@@ -144,18 +163,27 @@ mod tests {
         let map = json!({ "apiVersion": "v1", "kind": "ConfigMap", "metadata": { "name": "a" }, "data": { "a.json": dashboard.to_string(), "b": "{}" } });
         let set = ManifestSet::parse(&map.to_string(), "a.json").expect("manifests");
         let [dashboard] = &Dashboard::all(&set)[..] else { panic!("there is one") };
-        let panel = |title: &str, query: &str| Panel { title: title.into(), queries: vec![query.into()] };
-        let expected = [panel("Up", "redis_up{namespace=\"cache\"}"), panel("Commands", "rate(redis_commands_total[5m])")];
+        let panel =
+            |title: &str, query: &str| Panel { title: title.into(), queries: vec![query.into()] };
+        let expected = [
+            panel("Up", "redis_up{namespace=\"cache\"}"),
+            panel("Commands", "rate(redis_commands_total[5m])"),
+        ];
         assert_eq!((dashboard.uid.as_str(), &dashboard.panels[..]), ("a", &expected[..]));
-        let names: Vec<_> =
-            dashboard.selectors().expect("queries").into_iter().map(|(title, selector)| format!("{title} {}", selector.name())).collect();
+        let names: Vec<_> = dashboard
+            .selectors()
+            .expect("queries")
+            .into_iter()
+            .map(|(title, selector)| format!("{title} {}", selector.name()))
+            .collect();
         assert_eq!(names, ["Up redis_up", "Commands redis_commands_total"]);
     }
 
     #[test]
     fn the_file_is_found_in_a_neighbouring_folder_but_not_outside_the_repository() {
         let root = tempfile::tempdir().expect("a folder");
-        let (manifests, file) = (root.path().join("infrastructure/kubernetes/redis"), root.path().join(FILE));
+        let (manifests, file) =
+            (root.path().join("infrastructure/kubernetes/redis"), root.path().join(FILE));
         for folder in [&manifests, file.parent().expect("a folder")] {
             std::fs::create_dir_all(folder).expect("created");
         }
@@ -169,8 +197,17 @@ mod tests {
     fn a_variable_without_a_value_matches_any_series() {
         let panel = json!({ "targets": [{ "expr": "redis_up{pod=~\"${pod}\",job=\"a\"}" }] });
         let json = json!({ "dashboard": { "templating": { "list": [{ "name": "pod" }] }, "panels": [panel] } });
-        let (_, selector) = Dashboard::of(&json, Place::default()).expect("a dashboard").selectors().expect("queries").remove(0);
-        let finds = |job| selector.finds(&crate::scenario::monitoring::Sample::made("redis_up", &[("pod", "redis-0"), ("job", job)]));
+        let (_, selector) = Dashboard::of(&json, Place::default())
+            .expect("a dashboard")
+            .selectors()
+            .expect("queries")
+            .remove(0);
+        let finds = |job| {
+            selector.finds(&crate::scenario::monitoring::Sample::made(
+                "redis_up",
+                &[("pod", "redis-0"), ("job", job)],
+            ))
+        };
         assert!(finds("a") && !finds("b"));
     }
 }

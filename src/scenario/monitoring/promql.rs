@@ -5,7 +5,9 @@
 use regex::Regex;
 
 /// Words between two operands, and those that may follow them.
-const OPERATORS: [&str; 16] = ["==", "!=", "<=", ">=", "<", ">", "+", "-", "*", "/", "%", "^", "and", "or", "unless", "atan2"];
+const OPERATORS: [&str; 16] = [
+    "==", "!=", "<=", ">=", "<", ">", "+", "-", "*", "/", "%", "^", "and", "or", "unless", "atan2",
+];
 const MATCHING: [&str; 4] = ["on", "ignoring", "group_left", "group_right"];
 
 /// A selector: `redis_up{namespace="cache"}`.
@@ -73,7 +75,9 @@ impl<'q> Reader<'q> {
     fn peek(&mut self) -> Option<char> {
         loop {
             self.rest = self.rest.trim_start();
-            let Some(comment) = self.rest.strip_prefix('#') else { return self.rest.chars().next() };
+            let Some(comment) = self.rest.strip_prefix('#') else {
+                return self.rest.chars().next();
+            };
             self.rest = comment.split_once('\n').map_or("", |(_, next)| next);
         }
     }
@@ -81,13 +85,21 @@ impl<'q> Reader<'q> {
     fn expected(&self, what: &str) -> String {
         let at = self.query.len() - self.rest.len();
         let next: String = self.rest.chars().take(20).collect();
-        format!("expected {what} at character {} ({})", at + 1, if next.is_empty() { "its end" } else { &next })
+        format!(
+            "expected {what} at character {} ({})",
+            at + 1,
+            if next.is_empty() { "its end" } else { &next }
+        )
     }
 
     fn takes(&mut self, sign: &str) -> bool {
         self.peek();
         let word = sign.starts_with(|letter: char| letter.is_ascii_alphabetic());
-        let found = if word { self.rest[..name(self.rest)].eq_ignore_ascii_case(sign) } else { self.rest.starts_with(sign) };
+        let found = if word {
+            self.rest[..name(self.rest)].eq_ignore_ascii_case(sign)
+        } else {
+            self.rest.starts_with(sign)
+        };
         if found {
             self.rest = &self.rest[sign.len()..];
         }
@@ -130,7 +142,9 @@ impl<'q> Reader<'q> {
         }
         loop {
             if self.takes("[") {
-                let Some((_, next)) = self.rest.split_once(']') else { return Err(self.expected("]")) };
+                let Some((_, next)) = self.rest.split_once(']') else {
+                    return Err(self.expected("]"));
+                };
                 self.rest = next;
             } else if self.takes("offset") || self.takes("@") {
                 self.takes("-");
@@ -149,7 +163,9 @@ impl<'q> Reader<'q> {
     fn number(&mut self) {
         let mut before = ' ';
         let end = self.rest.find(|letter: char| {
-            let goes_on = letter.is_ascii_alphanumeric() || letter == '.' || matches!((before, letter), ('e' | 'E', '+' | '-'));
+            let goes_on = letter.is_ascii_alphanumeric()
+                || letter == '.'
+                || matches!((before, letter), ('e' | 'E', '+' | '-'));
             before = letter;
             !goes_on
         });
@@ -202,7 +218,11 @@ impl<'q> Reader<'q> {
 
     fn selector(&mut self) -> Result<(), String> {
         let start = self.rest;
-        let mut selector = Selector { text: String::new(), name: start[..name(start)].to_owned(), matchers: Vec::new() };
+        let mut selector = Selector {
+            text: String::new(),
+            name: start[..name(start)].to_owned(),
+            matchers: Vec::new(),
+        };
         self.rest = &start[selector.name.len()..];
         let mut end = self.rest;
         if self.takes("{") {
@@ -229,7 +249,9 @@ impl<'q> Reader<'q> {
         if !quoted {
             self.rest = &self.rest[label.len()..];
         }
-        let pattern = |text: String| Regex::new(&format!("^(?s:{text})$")).map_err(|error| format!("{text:?}: {error}"));
+        let pattern = |text: String| {
+            Regex::new(&format!("^(?s:{text})$")).map_err(|error| format!("{text:?}: {error}"))
+        };
         let asks = if self.takes("=~") {
             Asks::Like(pattern(self.string()?)?)
         } else if self.takes("!~") {
@@ -247,7 +269,10 @@ impl<'q> Reader<'q> {
     }
 
     fn string(&mut self) -> Result<String, String> {
-        let quote = self.peek().filter(|letter| matches!(letter, '"' | '\'' | '`')).ok_or_else(|| self.expected("a text in quotes"))?;
+        let quote = self
+            .peek()
+            .filter(|letter| matches!(letter, '"' | '\'' | '`'))
+            .ok_or_else(|| self.expected("a text in quotes"))?;
         let (mut text, mut letters) = (String::new(), self.rest[1..].chars());
         while let Some(letter) = letters.next() {
             match letter {
@@ -256,7 +281,10 @@ impl<'q> Reader<'q> {
                     return Ok(text);
                 }
                 '\\' if quote != '`' => {
-                    text.push(escaped(&mut letters).ok_or_else(|| self.expected("a text without unknown escapes"))?);
+                    text.push(
+                        escaped(&mut letters)
+                            .ok_or_else(|| self.expected("a text without unknown escapes"))?,
+                    );
                 }
                 _ => text.push(letter),
             }
@@ -336,14 +364,20 @@ mod tests {
     /// A query, and the selectors in it.
     fn any_query() -> impl Strategy<Value = (String, Vec<String>)> {
         const LABELS: &[&str] = &["", "{a=\"b) or c\"}", "{a!=\"\",b=~'x.*'}"];
-        const CALLS: &[(&str, &str)] = &[("(", ")"), ("rate(", "[5m:1m])"), ("sum by (pod) (", ")")];
+        const CALLS: &[(&str, &str)] =
+            &[("(", ")"), ("rate(", "[5m:1m])"), ("sum by (pod) (", ")")];
         const OPERATORS: &[&str] = &[" + ", "-", " == bool ", " and on(a) ", " or "];
         let number = (0..1000u32).prop_map(|number| (number.to_string(), Vec::new()));
-        let selector = ("m[0-9]{1,2}", select(LABELS)).prop_map(|(name, labels)| name + labels).prop_map(|text| (text.clone(), vec![text]));
+        let selector = ("m[0-9]{1,2}", select(LABELS))
+            .prop_map(|(name, labels)| name + labels)
+            .prop_map(|text| (text.clone(), vec![text]));
         prop_oneof![1 => number, 2 => selector].prop_recursive(5, 32, 2, |inner| {
-            let call = (inner.clone(), select(CALLS)).prop_map(|((query, all), (open, close))| (format!("{open}{query}{close}"), all));
-            let operation = (inner.clone(), select(OPERATORS), inner)
-                .prop_map(|(left, operator, right)| (left.0 + operator + &right.0, [left.1, right.1].concat()));
+            let call = (inner.clone(), select(CALLS))
+                .prop_map(|((query, all), (open, close))| (format!("{open}{query}{close}"), all));
+            let operation =
+                (inner.clone(), select(OPERATORS), inner).prop_map(|(left, operator, right)| {
+                    (left.0 + operator + &right.0, [left.1, right.1].concat())
+                });
             prop_oneof![call, operation]
         })
     }

@@ -33,7 +33,9 @@ pub enum Otherwise {
 #[derive(Debug, thiserror::Error)]
 pub enum PromtoolError {
     /// There is none.
-    #[error("there is no promtool in PATH (Debian, Ubuntu: apt-get install prometheus, and keep its service from starting)")]
+    #[error(
+        "there is no promtool in PATH (Debian, Ubuntu: apt-get install prometheus, and keep its service from starting)"
+    )]
     Missing,
     /// It does not run, or its files cannot be written.
     #[error("promtool cannot be asked")]
@@ -56,26 +58,42 @@ impl Promtool {
     ///
     /// # Errors
     /// [`PromtoolError`] where it gave no result.
-    pub async fn check<'q>(&self, queries: impl IntoIterator<Item = (&'q str, &'q str)>) -> Result<Result<(), String>, PromtoolError> {
+    pub async fn check<'q>(
+        &self,
+        queries: impl IntoIterator<Item = (&'q str, &'q str)>,
+    ) -> Result<Result<(), String>, PromtoolError> {
         // A group a query, since errors name the group.
         let groups = queries.into_iter().enumerate().map(
             |(at, (title, query))| json!({ "name": format!("{title} ({})", at + 1), "rules": [{ "record": "query", "expr": query }] }),
         );
-        self.run(&["check", "rules", "rules.yaml"], &[("rules.yaml", json!({ "groups": groups.collect::<Vec<_>>() }))]).await
+        self.run(
+            &["check", "rules", "rules.yaml"],
+            &[("rules.yaml", json!({ "groups": groups.collect::<Vec<_>>() }))],
+        )
+        .await
     }
 
     /// Lets Prometheus evaluate the rules while the course goes on.
     ///
     /// # Errors
     /// [`PromtoolError`] where it gave no result.
-    pub async fn test(&self, rules: &[Rule], course: &Course, expected: Expected) -> Result<Result<(), Otherwise>, PromtoolError> {
+    pub async fn test(
+        &self,
+        rules: &[Rule],
+        course: &Course,
+        expected: Expected,
+    ) -> Result<Result<(), Otherwise>, PromtoolError> {
         let (Expected::Silence(end) | Expected::Alarm(end)) = expected;
         let watched = end.saturating_sub(course.watched_from).as_secs().max(1);
         let (end, step) = (format!("{}s", end.as_secs()), format!("{}s", Course::STEP.as_secs()));
-        let fired = format!("count by (alertname) (count_over_time(ALERTS{{alertstate=\"firing\"}}[{watched}s]))");
+        let fired = format!(
+            "count by (alertname) (count_over_time(ALERTS{{alertstate=\"firing\"}}[{watched}s]))"
+        );
         let (query, samples) = match expected {
             Expected::Silence(_) => (fired, json!([])),
-            Expected::Alarm(_) => (format!("count({fired}) > bool 0"), json!([{ "labels": "{}", "value": 1 }])),
+            Expected::Alarm(_) => {
+                (format!("count({fired}) > bool 0"), json!([{ "labels": "{}", "value": 1 }]))
+            }
         };
         let test = json!({
             "rule_files": ["rules.yaml"],
@@ -87,7 +105,9 @@ impl Promtool {
             }],
         });
         let files = [("rules.yaml", rules::file(rules, course)), ("test.yaml", test)];
-        let Err(words) = self.run(&["test", "rules", "test.yaml"], &files).await? else { return Ok(Ok(())) };
+        let Err(words) = self.run(&["test", "rules", "test.yaml"], &files).await? else {
+            return Ok(Ok(()));
+        };
         if let Err(words) = self.run(&["check", "rules", "rules.yaml"], &files[..1]).await? {
             return Ok(Err(Otherwise::Refused(words)));
         }
@@ -96,18 +116,28 @@ impl Promtool {
     }
 
     /// JSON is YAML too.
-    async fn run(&self, arguments: &[&str], files: &[(&str, Value)]) -> Result<Result<(), String>, PromtoolError> {
+    async fn run(
+        &self,
+        arguments: &[&str],
+        files: &[(&str, Value)],
+    ) -> Result<Result<(), String>, PromtoolError> {
         let folder = tempfile::tempdir()?;
         for (name, content) in files {
             fs::write(folder.path().join(name), content.to_string())?;
         }
         let mut command = tokio::process::Command::new(&self.0);
         command.args(arguments).current_dir(folder.path()).stdin(Stdio::null()).kill_on_drop(true);
-        let output = tokio::time::timeout(LIMIT, command.output()).await.map_err(|_| PromtoolError::Hangs(LIMIT))??;
+        let output = tokio::time::timeout(LIMIT, command.output())
+            .await
+            .map_err(|_| PromtoolError::Hangs(LIMIT))??;
         if output.status.success() {
             return Ok(Ok(()));
         }
-        Ok(Err([output.stdout, output.stderr].map(|text| String::from_utf8_lossy(&text).trim().to_owned()).join("\n").trim().to_owned()))
+        Ok(Err([output.stdout, output.stderr]
+            .map(|text| String::from_utf8_lossy(&text).trim().to_owned())
+            .join("\n")
+            .trim()
+            .to_owned()))
     }
 }
 
@@ -128,9 +158,15 @@ mod tests {
                 { "alert": "Elsewhere", "expr": "absent(other_up)" },
             ] }] },
         });
-        let rules = Rule::all(&ManifestSet::parse(&object.to_string(), "a.json").expect("manifests")).expect("rules");
+        let rules =
+            Rule::all(&ManifestSet::parse(&object.to_string(), "a.json").expect("manifests"))
+                .expect("rules");
         let course = Course::into_trouble(&[Labels::new()], Trouble::Silent);
-        Promtool::find().expect("promtool").test(&rules, &course, expected).await.expect("an answer")
+        Promtool::find()
+            .expect("promtool")
+            .test(&rules, &course, expected)
+            .await
+            .expect("an answer")
     }
 
     #[tokio::test]
@@ -138,18 +174,30 @@ mod tests {
         let due = Course::CHANGE + Duration::from_secs(300);
         assert_eq!(tested("down", Expected::Silence(due - Course::STEP)).await, Ok(()));
         assert_eq!(tested("down", Expected::Alarm(due)).await, Ok(()));
-        assert_eq!(tested("down", Expected::Alarm(due - Course::STEP)).await, Err(Otherwise::Seen("nil".into())));
-        let Err(Otherwise::Seen(seen)) = tested("down", Expected::Silence(due)).await else { panic!("it fires") };
+        assert_eq!(
+            tested("down", Expected::Alarm(due - Course::STEP)).await,
+            Err(Otherwise::Seen("nil".into()))
+        );
+        let Err(Otherwise::Seen(seen)) = tested("down", Expected::Silence(due)).await else {
+            panic!("it fires")
+        };
         assert!(seen.contains("alertname=\"Down\""), "{seen}");
     }
 
     #[tokio::test]
     async fn what_prometheus_would_not_load_is_reported_in_its_words() {
         let refused = tested("{{ $labels.pod", Expected::Silence(Course::CHANGE)).await;
-        assert!(matches!(&refused, Err(Otherwise::Refused(words)) if words.contains("template")), "{refused:?}");
+        assert!(
+            matches!(&refused, Err(Otherwise::Refused(words)) if words.contains("template")),
+            "{refused:?}"
+        );
         let promtool = Promtool::find().expect("promtool");
         assert_eq!(promtool.check([("Up", "redis_up")]).await.expect("an answer"), Ok(()));
-        let words = promtool.check([("Up", "redis_up"), ("Rate", "rate(redis_up)")]).await.expect("an answer").expect_err("no query");
+        let words = promtool
+            .check([("Up", "redis_up"), ("Rate", "rate(redis_up)")])
+            .await
+            .expect("an answer")
+            .expect_err("no query");
         assert!(words.contains("Rate (2)"), "{words}");
     }
 }

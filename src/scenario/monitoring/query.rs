@@ -37,20 +37,34 @@ impl Selector {
     }
 
     /// The labels, with their values, by which it misses the nearest series of its name. Empty if it finds one, or none has its name.
-    pub(super) fn missed_labels<'s>(&self, series: impl Iterator<Item = &'s Sample>) -> Vec<(&str, &'s str)> {
+    pub(super) fn missed_labels<'s>(
+        &self,
+        series: impl Iterator<Item = &'s Sample>,
+    ) -> Vec<(&str, &'s str)> {
         let missed = |sample: &'s Sample| -> Vec<(&str, &'s str)> {
-            let unmet = self.matchers.iter().filter(|matcher| !matcher.asks.holds(sample.label(&matcher.label)));
+            let unmet = self
+                .matchers
+                .iter()
+                .filter(|matcher| !matcher.asks.holds(sample.label(&matcher.label)));
             unmet.map(|matcher| (matcher.label.as_str(), sample.label(&matcher.label))).collect()
         };
-        series.filter(|sample| sample.name() == self.name()).map(missed).min_by_key(Vec::len).unwrap_or_default()
+        series
+            .filter(|sample| sample.name() == self.name())
+            .map(missed)
+            .min_by_key(Vec::len)
+            .unwrap_or_default()
     }
 }
 
 /// As a query names it: `redis_up{pod="redis-0"}`.
 impl fmt::Display for Sample {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let labels: Vec<String> =
-            self.labels.iter().filter(|(name, _)| *name != NAME).map(|(name, value)| format!("{name}={value:?}")).collect();
+        let labels: Vec<String> = self
+            .labels
+            .iter()
+            .filter(|(name, _)| *name != NAME)
+            .map(|(name, value)| format!("{name}={value:?}"))
+            .collect();
         write!(f, "{}{{{}}}", self.name(), labels.join(","))
     }
 }
@@ -67,7 +81,8 @@ impl Sample {
     /// # Errors
     /// The first line that is none of that format.
     pub fn all(text: &str) -> Result<Vec<Self>, String> {
-        let lines = text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'));
+        let lines =
+            text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'));
         lines.map(|line| Self::of(line).ok_or_else(|| line.to_owned())).collect()
     }
 
@@ -94,7 +109,11 @@ impl Sample {
 
     /// A series that nobody scraped.
     pub(super) fn made(name: &str, labels: &[(&str, &str)]) -> Self {
-        let labels = labels.iter().copied().chain([(NAME, name)]).map(|(name, value)| (name.to_owned(), value.to_owned()));
+        let labels = labels
+            .iter()
+            .copied()
+            .chain([(NAME, name)])
+            .map(|(name, value)| (name.to_owned(), value.to_owned()));
         Self { labels: labels.collect(), value: 0.0 }
     }
 
@@ -129,8 +148,18 @@ mod tests {
     fn every_line_of_a_scrape_is_a_series() {
         let samples = Sample::all(SCRAPE).expect("a scrape");
         let values: Vec<_> = samples.iter().map(|sample| (sample.name(), sample.value)).collect();
-        assert_eq!(values, [("redis_up", 1.0), ("redis_commands_total", 2.5e6), ("redis_errors_total", f64::INFINITY)]);
-        assert_eq!((samples[1].label("cmd"), samples[2].label("err")), ("client|setname", "a \"b\" } c"));
+        assert_eq!(
+            values,
+            [
+                ("redis_up", 1.0),
+                ("redis_commands_total", 2.5e6),
+                ("redis_errors_total", f64::INFINITY)
+            ]
+        );
+        assert_eq!(
+            (samples[1].label("cmd"), samples[2].label("err")),
+            ("client|setname", "a \"b\" } c")
+        );
         assert_eq!(Sample::all("redis_up 1\n<html>\n"), Err("<html>".to_owned()));
     }
 
@@ -146,7 +175,8 @@ mod tests {
         let target = Labels::from([("namespace".to_owned(), "aikernel".to_owned())]);
         let selectors = Selector::of(query).expect("a query");
         assert_eq!(selectors.len(), 1);
-        let samples = Sample::all(SCRAPE).expect("a scrape").into_iter().map(|sample| sample.at(&target));
+        let samples =
+            Sample::all(SCRAPE).expect("a scrape").into_iter().map(|sample| sample.at(&target));
         assert_eq!(samples.filter(|sample| selectors[0].finds(sample)).count() == 1, expected);
     }
 
@@ -166,7 +196,8 @@ mod tests {
     #[test]
     fn a_query_has_all_its_selectors() {
         let lag = "redis_master_repl_offset - on (instance) group_right redis_connected_slave_offset_bytes > 33554432";
-        let both = Selector::of(&format!("max_over_time(({lag})[10m:1m]) or {{__name__=\"up\"}}")).expect("a query");
+        let both = Selector::of(&format!("max_over_time(({lag})[10m:1m]) or {{__name__=\"up\"}}"))
+            .expect("a query");
         let names: Vec<&str> = both.iter().map(Selector::name).collect();
         assert_eq!(names, ["redis_master_repl_offset", "redis_connected_slave_offset_bytes", "up"]);
         assert!(Selector::of("rate(redis_up").is_err());

@@ -41,17 +41,31 @@ impl Rule {
         let mut rules = Vec::new();
         for object in &set.objects {
             for (groups, place) in groups(object) {
-                for (group, rule) in
-                    groups.iter().enumerate().flat_map(|(at, group)| (0..list(group, "/rules").len()).map(move |rule| (at, rule)))
-                {
+                for (group, rule) in groups.iter().enumerate().flat_map(|(at, group)| {
+                    (0..list(group, "/rules").len()).map(move |rule| (at, rule))
+                }) {
                     let json = &groups[group]["rules"][rule];
-                    let query = json["expr"].as_str().map_or_else(|| json["expr"].to_string(), ToOwned::to_owned);
-                    let place = place.clone().unwrap_or_else(|| object.place_of(&format!("/spec/groups/{group}/rules/{rule}/expr")));
+                    let query = json["expr"]
+                        .as_str()
+                        .map_or_else(|| json["expr"].to_string(), ToOwned::to_owned);
+                    let place = place.clone().unwrap_or_else(|| {
+                        object.place_of(&format!("/spec/groups/{group}/rules/{rule}/expr"))
+                    });
                     let (alert, record) = (json["alert"].as_str(), json["record"].as_str());
                     let selectors = Selector::of(&query).map_err(|words| (place.clone(), words))?;
                     let name = alert.or(record).unwrap_or_default().to_owned();
-                    let long_interval = groups[group]["interval"].as_str().and_then(duration).filter(|time| *time > DEFAULT_INTERVAL);
-                    rules.push(Self { name, is_alert: alert.is_some(), selectors, place, json: json.clone(), long_interval });
+                    let long_interval = groups[group]["interval"]
+                        .as_str()
+                        .and_then(duration)
+                        .filter(|time| *time > DEFAULT_INTERVAL);
+                    rules.push(Self {
+                        name,
+                        is_alert: alert.is_some(),
+                        selectors,
+                        place,
+                        json: json.clone(),
+                        long_interval,
+                    });
                 }
             }
         }
@@ -60,8 +74,15 @@ impl Rule {
 
     /// Whether it takes the client's hit rate for a percentage. The document gives no unit.
     pub(crate) fn expects_percent(&self, built_ins: BuiltIns) -> bool {
-        let Some((left, right)) = self.json["expr"].as_str().and_then(|query| query.split_once('<')) else { return false };
-        let bound = right.split(['=', ' ', ')', '\n']).find(|word| !word.is_empty()).and_then(|word| word.parse::<f64>().ok());
+        let Some((left, right)) =
+            self.json["expr"].as_str().and_then(|query| query.split_once('<'))
+        else {
+            return false;
+        };
+        let bound = right
+            .split(['=', ' ', ')', '\n'])
+            .find(|word| !word.is_empty())
+            .and_then(|word| word.parse::<f64>().ok());
         built_ins.client_metrics().any(|client| left.contains(client.hit_rate))
             && !left.contains("100")
             && !right.contains('/')
@@ -87,9 +108,9 @@ impl Rule {
 
     /// Whether its query can be true because a series is missing.
     pub(super) fn reacts_to_absence(&self) -> bool {
-        self.json["expr"]
-            .as_str()
-            .is_some_and(|query| ["absent", "unless", "vector"].iter().any(|word| query.to_lowercase().contains(word)))
+        self.json["expr"].as_str().is_some_and(|query| {
+            ["absent", "unless", "vector"].iter().any(|word| query.to_lowercase().contains(word))
+        })
     }
 
     /// A copy in which an alert has this name. A recording rule keeps its own.
@@ -110,10 +131,20 @@ impl Rule {
 
 /// Reads a time of Prometheus, such as `1h30m`.
 fn duration(written: &str) -> Option<Duration> {
-    const UNITS: [(&str, u64); 7] = [("ms", 0), ("s", 1), ("m", 60), ("h", 3600), ("d", 86_400), ("w", 604_800), ("y", 31_536_000)];
+    const UNITS: [(&str, u64); 7] = [
+        ("ms", 0),
+        ("s", 1),
+        ("m", 60),
+        ("h", 3600),
+        ("d", 86_400),
+        ("w", 604_800),
+        ("y", 31_536_000),
+    ];
     let numbers = written.split(char::is_alphabetic).filter(|part| !part.is_empty());
     let mut seconds: u64 = 0;
-    for (number, unit) in numbers.zip(written.split(char::is_numeric).filter(|part| !part.is_empty())) {
+    for (number, unit) in
+        numbers.zip(written.split(char::is_numeric).filter(|part| !part.is_empty()))
+    {
         let (_, factor) = UNITS.iter().find(|(name, _)| *name == unit)?;
         seconds = seconds.saturating_add(number.parse::<u64>().ok()?.saturating_mul(*factor));
     }
@@ -126,9 +157,19 @@ fn groups(object: &Object) -> Vec<(Vec<Value>, Option<Place>)> {
         "PrometheusRule" => vec![(list(&object.json, "/spec/groups").to_vec(), None)],
         "ConfigMap" => {
             let files = object.json["data"].as_object().into_iter().flatten();
-            let rules =
-                |text: &str| manifest::embedded(text).map(|file| list(&file, "/groups").to_vec()).filter(|groups| !groups.is_empty());
-            files.filter_map(|(name, text)| Some((rules(text.as_str()?)?, Some(object.place_of(&pointer::join("/data", name)))))).collect()
+            let rules = |text: &str| {
+                manifest::embedded(text)
+                    .map(|file| list(&file, "/groups").to_vec())
+                    .filter(|groups| !groups.is_empty())
+            };
+            files
+                .filter_map(|(name, text)| {
+                    Some((
+                        rules(text.as_str()?)?,
+                        Some(object.place_of(&pointer::join("/data", name))),
+                    ))
+                })
+                .collect()
         }
         _ => Vec::new(),
     }
@@ -137,9 +178,14 @@ fn groups(object: &Object) -> Vec<(Vec<Value>, Option<Place>)> {
 /// A file for Prometheus with the rules that have something to look at in this course, in one group, so that each sees what those before it
 /// recorded. Others would miss what is not there.
 pub(super) fn file(rules: &[Rule], course: &Course) -> Value {
-    let is_recorded = |selector: &Selector| rules.iter().any(|rule| !rule.is_alert && rule.name == selector.name());
-    let has_something =
-        |rule: &&Rule| rule.selectors.iter().any(|selector| is_recorded(selector) || course.series().any(|series| selector.finds(series)));
+    let is_recorded = |selector: &Selector| {
+        rules.iter().any(|rule| !rule.is_alert && rule.name == selector.name())
+    };
+    let has_something = |rule: &&Rule| {
+        rule.selectors.iter().any(|selector| {
+            is_recorded(selector) || course.series().any(|series| selector.finds(series))
+        })
+    };
     let rules: Vec<&Value> = rules.iter().filter(has_something).map(|rule| &rule.json).collect();
     json!({ "groups": [{ "name": "manifests", "rules": rules }] })
 }
@@ -173,14 +219,17 @@ data:
 
     #[test]
     fn rules_are_found_in_objects_of_the_operator_and_in_files() {
-        let rules = Rule::all(&ManifestSet::parse(SET, "a.yaml").expect("manifests")).expect("rules");
-        let seen: Vec<_> = rules.iter().map(|rule| (rule.name.as_str(), rule.is_alert, rule.place.line)).collect();
+        let rules =
+            Rule::all(&ManifestSet::parse(SET, "a.yaml").expect("manifests")).expect("rules");
+        let seen: Vec<_> =
+            rules.iter().map(|rule| (rule.name.as_str(), rule.is_alert, rule.place.line)).collect();
         assert_eq!(seen, [("clients", false, 8), ("Full", true, 10), ("Down", true, 18)]);
     }
 
     #[test]
     fn a_query_that_is_none_is_named_with_its_place() {
-        let set = ManifestSet::parse(&SET.replace("clients > 5000", "clients >"), "a.yaml").expect("manifests");
+        let set = ManifestSet::parse(&SET.replace("clients > 5000", "clients >"), "a.yaml")
+            .expect("manifests");
         let (place, _) = Rule::all(&set).expect_err("no query");
         assert_eq!(place.line, 10);
     }
@@ -193,6 +242,9 @@ data:
     fn the_threshold_shows_the_unit_of_the_hit_rate(#[case] query: &str, #[case] percent: bool) {
         let mut set = ManifestSet::default();
         set.add(json!({ "kind": "PrometheusRule", "spec": { "groups": [{ "rules": [{ "alert": "A", "expr": query }] }] } }));
-        assert_eq!(Rule::all(&set).expect("rules")[0].expects_percent(crate::systems::BUILT_INS), percent);
+        assert_eq!(
+            Rule::all(&set).expect("rules")[0].expects_percent(crate::systems::BUILT_INS),
+            percent
+        );
     }
 }

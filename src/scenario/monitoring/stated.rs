@@ -20,9 +20,17 @@ impl<'r> Inputs<'r> {
         let of = |alert: &'r Rule| {
             let parts = with_recordings(alert, rules);
             let selectors = parts.iter().copied().flat_map(|rule| &rule.selectors);
-            let scraped = selectors.filter(|selector| parts.iter().all(|rule| rule.is_alert || rule.name != selector.name()));
-            let (found, missed) = scraped.partition(|selector| course.series().any(|series| selector.finds(series)));
-            Self { alert, found, missed, fires_on_absence: parts.iter().any(|rule| rule.reacts_to_absence()) }
+            let scraped = selectors.filter(|selector| {
+                parts.iter().all(|rule| rule.is_alert || rule.name != selector.name())
+            });
+            let (found, missed) =
+                scraped.partition(|selector| course.series().any(|series| selector.finds(series)));
+            Self {
+                alert,
+                found,
+                missed,
+                fires_on_absence: parts.iter().any(|rule| rule.reacts_to_absence()),
+            }
         };
         rules.iter().filter(|rule| rule.is_alert).map(of).collect()
     }
@@ -47,7 +55,10 @@ impl<'r> Inputs<'r> {
             let labels = selector.missed_labels(course.series());
             !labels.is_empty() && labels.iter().all(|(_, value)| value.is_empty())
         };
-        self.missed.iter().copied().find(|selector| !self.found.is_empty() || lacks_labels(selector))
+        self.missed
+            .iter()
+            .copied()
+            .find(|selector| !self.found.is_empty() || lacks_labels(selector))
     }
 }
 
@@ -72,11 +83,22 @@ mod tests {
         #[case] unstated: Option<&str>,
     ) {
         let (mut set, mut course) = (ManifestSet::default(), Course::stated());
-        let rules = json!([{ "record": "all_jobs", "expr": "sum(jobs)" }, { "alert": "A", "expr": query }]);
+        let rules =
+            json!([{ "record": "all_jobs", "expr": "sum(jobs)" }, { "alert": "A", "expr": query }]);
         set.add(json!({ "kind": "PrometheusRule", "spec": { "groups": [{ "rules": rules }] } }));
-        course.state(Sample::named(series).expect("a series"), crate::scenario::monitoring::Value::Is(6.0), false);
+        course.state(
+            Sample::named(series).expect("a series"),
+            crate::scenario::monitoring::Value::Is(6.0),
+            false,
+        );
         let rules = Rule::all(&set).expect("rules");
         let inputs = Inputs::all(&rules, &course).remove(0);
-        assert_eq!((inputs.fires_only_by_them(), inputs.unstated(&course).map(ToString::to_string).as_deref()), (is_tried, unstated));
+        assert_eq!(
+            (
+                inputs.fires_only_by_them(),
+                inputs.unstated(&course).map(ToString::to_string).as_deref()
+            ),
+            (is_tried, unstated)
+        );
     }
 }

@@ -53,7 +53,10 @@ pub(crate) struct Ended {
 
 impl Call<'_> {
     /// Runs it to its end, and passes on the outcome of each test as it comes. Dropping the future kills the child.
-    pub(crate) async fn run(self, mut on_test: impl FnMut(String, TestOutcome)) -> anyhow::Result<Ended> {
+    pub(crate) async fn run(
+        self,
+        mut on_test: impl FnMut(String, TestOutcome),
+    ) -> anyhow::Result<Ended> {
         let on_result = |message| {
             if let Message::Test { name, outcome } = message {
                 on_test(name, outcome);
@@ -63,9 +66,18 @@ impl Call<'_> {
     }
 
     /// Passes on each [`Message::Test`] and [`Message::Scenario`]. At `stop` the child is interrupted, and cleans up before this returns.
-    pub(crate) async fn run_until(self, stop: &CancellationToken, on_result: impl FnMut(Message)) -> anyhow::Result<Ended> {
-        let mut command = Command::new(env::current_exe().context("this program cannot be started again")?);
-        command.arg0(PROGRAM).arg("verify").arg(self.request.argument().context("the request cannot be written")?).args(self.arguments);
+    pub(crate) async fn run_until(
+        self,
+        stop: &CancellationToken,
+        on_result: impl FnMut(Message),
+    ) -> anyhow::Result<Ended> {
+        let mut command =
+            Command::new(env::current_exe().context("this program cannot be started again")?);
+        command
+            .arg0(PROGRAM)
+            .arg("verify")
+            .arg(self.request.argument().context("the request cannot be written")?)
+            .args(self.arguments);
         if let Some(environment) = self.trust.environment() {
             command.env_clear().envs(environment);
         }
@@ -82,7 +94,8 @@ async fn converse(
 ) -> anyhow::Result<Ended> {
     command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true);
     let mut child = command.spawn().context("this program cannot be started again")?;
-    let (stdout, stderr) = child.stdout.take().zip(child.stderr.take()).context("verify has no output")?;
+    let (stdout, stderr) =
+        child.stdout.take().zip(child.stderr.take()).context("verify has no output")?;
     let (mut ended, mut log) = (Ended::default(), Vec::new());
     let reply = each_line(stdout, |line| ended.receive(line, shows_log, &mut on_result));
     let progress = each_line(stderr, |line| {
@@ -112,9 +125,14 @@ async fn terminate_at(stop: &CancellationToken, child: &Child) -> Infallible {
     std::future::pending().await
 }
 
-async fn each_line(stream: impl AsyncRead + Unpin, mut take: impl FnMut(String) -> anyhow::Result<()>) -> anyhow::Result<()> {
+async fn each_line(
+    stream: impl AsyncRead + Unpin,
+    mut take: impl FnMut(String) -> anyhow::Result<()>,
+) -> anyhow::Result<()> {
     let mut lines = BufReader::new(stream).split(b'\n');
-    while let Some(line) = lines.next_segment().await.context("the output of verify cannot be read")? {
+    while let Some(line) =
+        lines.next_segment().await.context("the output of verify cannot be read")?
+    {
         take(String::from_utf8_lossy(&line).into_owned())?;
     }
     Ok(())
@@ -127,7 +145,12 @@ fn show(line: &str) {
 }
 
 impl Ended {
-    fn receive(&mut self, line: String, shows_log: bool, on_result: &mut impl FnMut(Message)) -> anyhow::Result<()> {
+    fn receive(
+        &mut self,
+        line: String,
+        shows_log: bool,
+        on_result: &mut impl FnMut(Message),
+    ) -> anyhow::Result<()> {
         match decode(&line) {
             Ok(Message::Waiting(text)) => show(&text),
             Ok(message @ (Message::Test { .. } | Message::Scenario(_))) => on_result(message),
@@ -135,7 +158,9 @@ impl Ended {
             Ok(Message::Finished { results, reason }) => self.results = Some((results, reason)),
             // Later errors follow from the first.
             Ok(Message::Failed(error)) => self.error = self.error.take().or(Some(error)),
-            Ok(Message::Accepted | Message::Remarks(_) | Message::Reply(_)) => anyhow::bail!("verify takes its caller for a fixture"),
+            Ok(Message::Accepted | Message::Remarks(_) | Message::Reply(_)) => {
+                anyhow::bail!("verify takes its caller for a fixture")
+            }
             // Steps in Rust and `--report json=/dev/stdout` write here too.
             Err(DecodeError::Foreign) => {
                 if shows_log {
@@ -154,8 +179,13 @@ impl Ended {
             return error.clone();
         }
         // A panic that was caught may be anywhere in the log.
-        let first = if self.exit == Some(Exit::Bug) { 0 } else { self.log.len().saturating_sub(LAST_LINES) };
-        let lines = ["it gave no report"].into_iter().chain(self.log[first..].iter().map(String::as_str));
+        let first = if self.exit == Some(Exit::Bug) {
+            0
+        } else {
+            self.log.len().saturating_sub(LAST_LINES)
+        };
+        let lines =
+            ["it gave no report"].into_iter().chain(self.log[first..].iter().map(String::as_str));
         lines.collect::<Vec<_>>().join("\n")
     }
 }
@@ -168,24 +198,42 @@ mod tests {
     async fn printing(stdout: &[String], stderr: &str) -> (anyhow::Result<Ended>, Vec<Message>) {
         let (mut command, mut tests) = (Command::new("sh"), Vec::new());
         command.args(["-c", r#"printf '%s\n' "$@"; echo "$0" >&2; exit 3"#, stderr]).args(stdout);
-        (converse(command, false, &CancellationToken::new(), |message| tests.push(message)).await, tests)
+        (
+            converse(command, false, &CancellationToken::new(), |message| tests.push(message))
+                .await,
+            tests,
+        )
     }
 
     #[tokio::test]
     async fn only_messages_decide_and_the_first_error_is_kept() {
-        let test = Message::Test { name: "a".into(), outcome: TestOutcome::Passed { notes: Vec::new() } };
-        let messages = [test, Message::Failed("no disk\n  because: full".into()), Message::Failed("later".into())];
-        let lines: Vec<String> = messages.iter().map(|message| message.line().unwrap()).chain(["{}".into()]).collect();
+        let test =
+            Message::Test { name: "a".into(), outcome: TestOutcome::Passed { notes: Vec::new() } };
+        let messages = [
+            test,
+            Message::Failed("no disk\n  because: full".into()),
+            Message::Failed("later".into()),
+        ];
+        let lines: Vec<String> =
+            messages.iter().map(|message| message.line().unwrap()).chain(["{}".into()]).collect();
         let (ended, tests) = printing(&lines, "error: of a pod").await;
         let ended = ended.unwrap();
-        assert_eq!((ended.exit, ended.failure().as_str()), (Some(Exit::Unusable), "no disk\n  because: full"));
+        assert_eq!(
+            (ended.exit, ended.failure().as_str()),
+            (Some(Exit::Unusable), "no disk\n  because: full")
+        );
         assert!(matches!(&tests[..], [Message::Test { name, .. }] if name == "a"), "{tests:?}");
     }
 
     #[tokio::test]
     async fn without_a_reply_the_log_is_shown() {
         let ended = printing(&[], "error: unexpected argument").await.0.unwrap();
-        assert!(ended.results.is_none() && ended.error.is_none() && ended.failure().ends_with("\nerror: unexpected argument"), "{ended:?}");
+        assert!(
+            ended.results.is_none()
+                && ended.error.is_none()
+                && ended.failure().ends_with("\nerror: unexpected argument"),
+            "{ended:?}"
+        );
     }
 
     #[rstest::rstest]
@@ -193,7 +241,8 @@ mod tests {
     #[case(crate::scenario::protocol::VERSION, "another build")]
     #[tokio::test]
     async fn another_program_is_recognised(#[case] version: &str, #[case] words: &str) {
-        let line = serde_json::json!({ "redis-conformance": version, "body": { "New": 1 } }).to_string();
+        let line =
+            serde_json::json!({ "redis-conformance": version, "body": { "New": 1 } }).to_string();
         assert!(line.parse::<Request>().unwrap_err().to_string().contains(words));
         assert!(printing(&[line], "").await.0.unwrap_err().to_string().contains(words));
     }

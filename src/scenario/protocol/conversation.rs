@@ -84,7 +84,10 @@ impl Refusal {
     pub(crate) fn explained(message: &str, findings: &[Finding], is_violation: bool) -> Self {
         let mut lines = vec![message.to_owned()];
         for finding in findings {
-            lines.extend((!message.contains(&finding.text)).then(|| format!("{}: {}", finding.label(), finding.text)));
+            lines.extend(
+                (!message.contains(&finding.text))
+                    .then(|| format!("{}: {}", finding.label(), finding.text)),
+            );
             lines.extend(finding.place.iter().map(|place| format!("  --> {place}")));
             lines.extend(finding.fix.iter().map(|fix| format!("  fix: {}", fix.text)));
         }

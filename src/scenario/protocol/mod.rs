@@ -12,7 +12,9 @@ mod served;
 
 use crate::base::build::VERSION;
 pub(crate) use child::{Call, Ended, PROGRAM};
-pub(crate) use conversation::{Answered, Ask, Hidden, ParsedStep, Question, Refusal, Replied, Reply, answer};
+pub(crate) use conversation::{
+    Answered, Ask, Hidden, ParsedStep, Question, Refusal, Replied, Reply, answer,
+};
 pub(crate) use reply::{Message, Remark, RemarkKind, Results, TestOutcome};
 pub(crate) use request::{Comparison, Request, TestFilter};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
@@ -33,7 +35,9 @@ pub(crate) enum DecodeError {
     Foreign,
     #[error("it is from redis-conformance {0}, and this is {VERSION}; use one build for both")]
     OtherVersion(String),
-    #[error("it is from another build of redis-conformance {VERSION} ({0}); use one build for both")]
+    #[error(
+        "it is from another build of redis-conformance {VERSION} ({0}); use one build for both"
+    )]
     OtherBuild(serde_json::Error),
 }
 
@@ -44,7 +48,9 @@ fn encode(body: &impl Serialize) -> serde_json::Result<String> {
 fn decode<T: DeserializeOwned>(line: &str) -> Result<T, DecodeError> {
     // A step in Rust may have printed the start of a line.
     let line = &line[line.find(r#"{"redis-conformance":"#).unwrap_or(0)..];
-    let Ok(Envelope { version, body }) = serde_json::from_str::<Envelope<Value>>(line) else { return Err(DecodeError::Foreign) };
+    let Ok(Envelope { version, body }) = serde_json::from_str::<Envelope<Value>>(line) else {
+        return Err(DecodeError::Foreign);
+    };
     if version != VERSION {
         return Err(DecodeError::OtherVersion(version));
     }

@@ -75,7 +75,12 @@ pub(crate) struct Results {
 impl Results {
     pub(crate) fn into_verdict(self) -> Verdict {
         let remarks = self.remarks.into_iter().map(|remark| remark.text).collect();
-        Verdict { scenarios: self.scenarios, remarks, interrupted: self.interrupted, ..Verdict::default() }
+        Verdict {
+            scenarios: self.scenarios,
+            remarks,
+            interrupted: self.interrupted,
+            ..Verdict::default()
+        }
     }
 }
 

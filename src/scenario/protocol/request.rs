@@ -35,7 +35,11 @@ impl TestFilter {
     /// gives way to a shorter one of the selected tests.
     pub(crate) fn new(selected: Vec<String>, skipped: Vec<String>) -> Self {
         let is_long = skipped.iter().map(String::len).sum::<usize>() > 64 * 1024;
-        if is_long && selected.len() < skipped.len() { Self::Only(selected) } else { Self::Skip(skipped) }
+        if is_long && selected.len() < skipped.len() {
+            Self::Only(selected)
+        } else {
+            Self::Skip(skipped)
+        }
     }
 
     pub(crate) fn selects(&self, name: &String) -> bool {
@@ -92,7 +96,8 @@ mod tests {
 
     #[rstest::rstest]
     fn a_request_for_one_or_all_but_one_of_many_tests_is_short(#[values(1, 9_999)] count: usize) {
-        let names: Vec<String> = (0..10_000).map(|number| format!("local::deploy-{number}::pod-deleted")).collect();
+        let names: Vec<String> =
+            (0..10_000).map(|number| format!("local::deploy-{number}::pod-deleted")).collect();
         let filter = TestFilter::new(names[..count].to_vec(), names[count..].to_vec());
         assert!(filter.selects(&names[0]) && !filter.selects(&names[9_999]));
         assert!(Request::Tests(filter).argument().unwrap().len() < 200);

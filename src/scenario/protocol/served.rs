@@ -52,17 +52,37 @@ impl Served {
         mut questions: UnboundedReceiver<Question>,
     ) -> Result<Self, Refusal> {
         let name = program.display().to_string();
-        let refusal = |error: io::Error| Refusal::no_verdict(format!("the program {name} cannot be started: {error}\n{}", installation()));
+        let refusal = |error: io::Error| {
+            Refusal::no_verdict(format!(
+                "the program {name} cannot be started: {error}\n{}",
+                installation()
+            ))
+        };
         let mut command = Command::new(program);
-        command.arg("verify").arg(Request::Serve.argument().map_err(|error| refusal(error.into()))?).args(arguments);
+        command
+            .arg("verify")
+            .arg(Request::Serve.argument().map_err(|error| refusal(error.into()))?)
+            .args(arguments);
         // It must outlive a signal to the test's group, or it could not clean up.
         command.process_group(0);
-        let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().map_err(refusal)?;
-        let (stdout, mut stderr) = child.stdout.take().zip(child.stderr.take()).ok_or_else(|| refusal(io::ErrorKind::BrokenPipe.into()))?;
+        let mut child = command
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
+            .spawn()
+            .map_err(refusal)?;
+        let (stdout, mut stderr) = child
+            .stdout
+            .take()
+            .zip(child.stderr.take())
+            .ok_or_else(|| refusal(io::ErrorKind::BrokenPipe.into()))?;
         let input = Arc::new(Mutex::new(child.stdin.take()));
         let log = thread::Builder::new().spawn(move || {
             let mut bytes = Vec::new();
-            stderr.read_to_end(&mut bytes).map_or_else(|error| error.to_string(), |_| String::from_utf8_lossy(&bytes).into_owned())
+            stderr.read_to_end(&mut bytes).map_or_else(
+                |error| error.to_string(),
+                |_| String::from_utf8_lossy(&bytes).into_owned(),
+            )
         });
         let (output, log) = (BufReader::new(stdout), Some(log.map_err(refusal)?));
         let mut program = Program {
@@ -103,7 +123,12 @@ impl Program {
     /// The reply, or why the program has ended without one.
     fn ask(&mut self, ask: &Ask) -> Replied {
         let line = ask.line().map_err(|error| Refusal::no_verdict(error.to_string()))? + "\n";
-        let written = self.input.lock().unwrap_or_else(PoisonError::into_inner).as_mut().map(|input| input.write_all(line.as_bytes()));
+        let written = self
+            .input
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .as_mut()
+            .map(|input| input.write_all(line.as_bytes()));
         if let Some(Err(error)) = written {
             tracing::debug!(%error, "the program has ended, and its output says why");
         }
@@ -115,7 +140,8 @@ impl Program {
             match decode(&String::from_utf8_lossy(&line)) {
                 Ok(Message::Accepted) => self.has_accepted = true,
                 Ok(Message::Remarks(all)) => {
-                    all.difference(&self.remarks).for_each(|remark| eprintln!("note: {}", inert(remark)));
+                    all.difference(&self.remarks)
+                        .for_each(|remark| eprintln!("note: {}", inert(remark)));
                     self.remarks.extend(all);
                 }
                 Ok(Message::Reply(replied)) if self.has_accepted => return Some(replied),
@@ -125,7 +151,10 @@ impl Program {
                 // It is of another build, so no later reply counts. It would wait for the next question.
                 Err(error) => {
                     close(&self.input);
-                    (self.error, self.has_accepted) = (Some(format!("the reply of {} cannot be read: {error}", self.name)), false);
+                    (self.error, self.has_accepted) = (
+                        Some(format!("the reply of {} cannot be read: {error}", self.name)),
+                        false,
+                    );
                 }
             }
         }
@@ -137,7 +166,9 @@ impl Program {
             let log = self.log.take().and_then(|log| log.join().ok()).unwrap_or_default();
             let lines: Vec<&str> = log.lines().collect();
             let last = lines[lines.len().saturating_sub(LAST_LINES)..].join("\n");
-            self.error = Some(format!("{} has ended without a reply\n{last}", self.name).trim_end().to_owned());
+            self.error = Some(
+                format!("{} has ended without a reply\n{last}", self.name).trim_end().to_owned(),
+            );
         }
         let remedy = (!self.has_accepted).then(installation);
         self.error.iter().cloned().chain(remedy).collect::<Vec<_>>().join("\n")
@@ -157,7 +188,11 @@ impl Program {
 /// Cargo keeps the source of this library, and a program that is built from it speaks the same protocol.
 fn installation() -> String {
     let enabled = build::target_features();
-    let features = if enabled.is_empty() { String::new() } else { format!(" --features {}", enabled.join(",")) };
+    let features = if enabled.is_empty() {
+        String::new()
+    } else {
+        format!(" --features {}", enabled.join(","))
+    };
     let command = format!("cargo install --locked --path '{SOURCE}'{features}");
     let main = "fn main() -> std::process::ExitCode { redis_conformance::cli::main() }";
     format!(

@@ -47,7 +47,12 @@ enum Teardown<'r> {
 
 impl Runner {
     /// Gives the result of the case, or the attempt for the next round.
-    pub(super) async fn case(&self, attempt: &Attempt, case: &Case, round: &Round<'_>) -> Result<ScenarioResult, Attempt> {
+    pub(super) async fn case(
+        &self,
+        attempt: &Attempt,
+        case: &Case,
+        round: &Round<'_>,
+    ) -> Result<ScenarioResult, Attempt> {
         let places = &round.places;
         let index = attempt.index;
         if awaits_repair(case) {
@@ -59,7 +64,9 @@ impl Runner {
         self.emit(Event::ScenarioStarted { index });
         let mut world = match self.store.scenario(&case.guarantee, &case.slug(), case.repetition) {
             Ok(evidence) => World::of(case.clone(), Arc::clone(places), evidence),
-            Err(error) => return Ok(self.finish_without_evidence(index, case, places, error).await),
+            Err(error) => {
+                return Ok(self.finish_without_evidence(index, case, places, error).await);
+            }
         };
 
         // Find the outcome.
@@ -80,7 +87,10 @@ impl Runner {
 
         // Write the result.
         require_mutation(case, &world, &mut end);
-        let mut result = ScenarioResult { retried: attempt.reason.clone(), ..self.result(case, end.outcome.clone(), began) };
+        let mut result = ScenarioResult {
+            retried: attempt.reason.clone(),
+            ..self.result(case, end.outcome.clone(), began)
+        };
         complete_result(case, &mut world, end, &mut result);
         self.close_evidence(world.evidence(), &mut result).await;
         attempt.keep_what_was_seen_earlier(&mut result);
@@ -143,8 +153,17 @@ impl Runner {
         }
     }
 
-    async fn tear_down(&self, case: &Case, places: &Places, world: &mut World, end: &mut End, is_last_attempt: bool) -> Teardown<'_> {
-        if is_last_attempt && self.keeping.takes(case, &end.outcome, world.stands(), places.are_waited_for()) {
+    async fn tear_down(
+        &self,
+        case: &Case,
+        places: &Places,
+        world: &mut World,
+        end: &mut End,
+        is_last_attempt: bool,
+    ) -> Teardown<'_> {
+        if is_last_attempt
+            && self.keeping.takes(case, &end.outcome, world.stands(), places.are_waited_for())
+        {
             return Teardown::Kept;
         }
         if let Some(worlds) = self.keeping.interrupted().filter(|_| self.cancel.is_cancelled()) {
@@ -168,7 +187,10 @@ impl Runner {
     /// Leaves an attempt that has not begun to the next round.
     async fn postpone(&self, attempt: &Attempt, case: &Case, places: &Places) -> Attempt {
         give_back_unused(places, case).await;
-        self.emit(Event::StepStarted { index: attempt.index, text: Retry::OnRepairedCopy.status().to_owned() });
+        self.emit(Event::StepStarted {
+            index: attempt.index,
+            text: Retry::OnRepairedCopy.status().to_owned(),
+        });
         attempt.clone()
     }
 
@@ -177,7 +199,13 @@ impl Runner {
         attempt.next(retry, result)
     }
 
-    fn finish(&self, index: usize, result: ScenarioResult, world: World, teardown: &Teardown<'_>) -> ScenarioResult {
+    fn finish(
+        &self,
+        index: usize,
+        result: ScenarioResult,
+        world: World,
+        teardown: &Teardown<'_>,
+    ) -> ScenarioResult {
         self.emit(Event::ScenarioFinished { index, result: Box::new(result.clone()) });
         match teardown {
             Teardown::Done => {}
@@ -187,8 +215,18 @@ impl Runner {
         result
     }
 
-    async fn finish_without_evidence(&self, index: usize, case: &Case, places: &Places, error: EvidenceError) -> ScenarioResult {
-        let result = self.result(case, left_alone(places, case, without_evidence("", error)).await, Instant::now());
+    async fn finish_without_evidence(
+        &self,
+        index: usize,
+        case: &Case,
+        places: &Places,
+        error: EvidenceError,
+    ) -> ScenarioResult {
+        let result = self.result(
+            case,
+            left_alone(places, case, without_evidence("", error)).await,
+            Instant::now(),
+        );
         self.emit(Event::ScenarioFinished { index, result: Box::new(result.clone()) });
         result
     }
@@ -218,7 +256,11 @@ fn all_records(world: &mut World, result: &ScenarioResult) -> Vec<Assumption> {
         world.stage.assumed.extend(finding.assumed.iter().cloned());
     }
     if let Some(why) = &result.retried {
-        world.stage.assumed.add(Assumption::harmless(Kind::Repeated, "attempt", format!("the scenario ran again: {why}")));
+        world.stage.assumed.add(Assumption::harmless(
+            Kind::Repeated,
+            "attempt",
+            format!("the scenario ran again: {why}"),
+        ));
     }
     assumed::records(&world.stage)
 }

@@ -31,7 +31,11 @@ use std::{
 ///
 /// # Errors
 /// The features cannot be read again.
-pub(crate) async fn dry_run(subject: &Subject, cases: &[Case], coverage: &Coverage) -> Result<Vec<String>, SpecError> {
+pub(crate) async fn dry_run(
+    subject: &Subject,
+    cases: &[Case],
+    coverage: &Coverage,
+) -> Result<Vec<String>, SpecError> {
     let own = definitions::of(&subject.system.documents, Root::CURRENT)?;
     let mut run = DryRun {
         subject,
@@ -64,19 +68,32 @@ pub(crate) async fn dry_run(subject: &Subject, cases: &[Case], coverage: &Covera
     run.remark_on_start();
     for definition in &own {
         let steps = as_meant(definition.steps.clone(), &own);
-        for step in steps.iter().filter(|step| Definition::is_constant(step) && !own.iter().any(|other| other.matches(step))) {
+        for step in steps.iter().filter(|step| {
+            Definition::is_constant(step) && !own.iter().any(|other| other.matches(step))
+        }) {
             run.objects_of(step, &[Line::of(step, &definition.place.file)]);
         }
     }
     for error in hiding_definitions(&subject.system, subject.options.root())? {
-        let place = if let SpecError::Form { place, .. } = &error { place.clone() } else { Place::default() };
+        let place = if let SpecError::Form { place, .. } = &error {
+            place.clone()
+        } else {
+            Place::default()
+        };
         run.add(place, error.to_string());
     }
     for (id, mismatches) in &coverage.mismatches {
         let Some(case) = cases.iter().find(|case| case.guarantee == *id) else { continue };
-        for document in subject.system.documents.iter().filter(|document| document.path == case.scenario.place.file) {
+        for document in subject
+            .system
+            .documents
+            .iter()
+            .filter(|document| document.path == case.scenario.place.file)
+        {
             let place = Place { column: 0, ..document.place_of(id, Root::CURRENT)? };
-            mismatches.iter().for_each(|mismatch| run.add(place.clone(), format!("{place}: {} {}", mismatch.text, mismatch.fix)));
+            mismatches.iter().for_each(|mismatch| {
+                run.add(place.clone(), format!("{place}: {} {}", mismatch.text, mismatch.fix))
+            });
         }
     }
     Ok(run.found.values().map(|message| run.redactor.text(message)).collect())
@@ -86,11 +103,16 @@ pub(crate) async fn dry_run(subject: &Subject, cases: &[Case], coverage: &Covera
 fn not_started(case: &Case, set: &ManifestSet, kind: &str, name: &str) -> Option<String> {
     let name = name.split(':').next()?;
     let is_needed = |workload: &Workload<'_>| match kind {
-        "Service" => workload.lasts() && services(set, workload).any(|service| service.is_called(name)),
+        "Service" => {
+            workload.lasts() && services(set, workload).any(|service| service.is_called(name))
+        }
         _ => matches!(kind, "workload" | "Job") && workload.object.is_called(name),
     };
     let left_out = case.not_started(set);
-    set.workloads().filter(|workload| left_out.contains(&workload.object.key())).find(is_needed).map(|workload| workload.object.subject())
+    set.workloads()
+        .filter(|workload| left_out.contains(&workload.object.key()))
+        .find(is_needed)
+        .map(|workload| workload.object.subject())
 }
 
 struct DryRun<'a> {
@@ -108,16 +130,22 @@ struct DryRun<'a> {
 impl DryRun<'_> {
     fn add(&mut self, place: Place, message: String) {
         self.redactor.learn_from_output(message.as_bytes());
-        self.found.entry((place, message.lines().next().unwrap_or_default().to_owned())).or_insert(message);
+        self.found
+            .entry((place, message.lines().next().unwrap_or_default().to_owned()))
+            .or_insert(message);
     }
 
     fn add_step(&mut self, lines: &[Line], problem: &str) {
         lines.iter().for_each(|line| self.redactor.learn_from_step(&line.text));
-        self.add(lines.last().map(|line| line.place.clone()).unwrap_or_default(), described(lines, problem));
+        self.add(
+            lines.last().map(|line| line.place.clone()).unwrap_or_default(),
+            described(lines, problem),
+        );
     }
 
     async fn record_start(&mut self, case: &Case, variant: &str, set: &ManifestSet) {
-        let properties = [case.tests_one_redis(), case.runs_applications(), case.tagged_event().is_some()];
+        let properties =
+            [case.tests_one_redis(), case.runs_applications(), case.tagged_event().is_some()];
         if let Entry::Vacant(entry) = self.started.entry((variant.to_owned(), properties)) {
             entry.insert(case.started(set).await);
         }
@@ -126,7 +154,11 @@ impl DryRun<'_> {
     fn remark_on_start(&self) {
         let names: BTreeSet<&str> = self.started.values().flatten().map(String::as_str).collect();
         if !names.is_empty() {
-            self.subject.remark(format!("a run of {} starts: {}", self.subject.system.name, Vec::from_iter(names).join(", ")));
+            self.subject.remark(format!(
+                "a run of {} starts: {}",
+                self.subject.system.name,
+                Vec::from_iter(names).join(", ")
+            ));
         }
     }
 
@@ -141,9 +173,14 @@ impl DryRun<'_> {
             }
         }
         for name in names {
-            if !sets.iter().flat_map(|set| &set.objects).any(|object| object.is_called(name) && object.starts_pods()) {
-                let problem =
-                    format!("systems.{system}.start in the config file: the manifests have no workload {name}; correct or remove it");
+            if !sets
+                .iter()
+                .flat_map(|set| &set.objects)
+                .any(|object| object.is_called(name) && object.starts_pods())
+            {
+                let problem = format!(
+                    "systems.{system}.start in the config file: the manifests have no workload {name}; correct or remove it"
+                );
                 self.add(Place::default(), problem);
             }
         }
@@ -159,18 +196,32 @@ impl DryRun<'_> {
             }
             for (kind, name) in self.objects_of(step, &lines) {
                 if kind == "variant" {
-                    set = self.variant(&name, own_set).await.inspect_err(|problem| self.add_step(&lines, problem)).unwrap_or_default();
+                    set = self
+                        .variant(&name, own_set)
+                        .await
+                        .inspect_err(|problem| self.add_step(&lines, problem))
+                        .unwrap_or_default();
                     if let Some(set) = &set {
                         self.record_start(case, &name, set).await;
                     }
                 } else if kind == "file" {
                     let root = self.subject.config.root();
                     if !has_more && !root.join(&name).exists() {
-                        self.add_step(&lines, &format!("there is no file {name}; write its path from {}", root.display()));
+                        self.add_step(
+                            &lines,
+                            &format!(
+                                "there is no file {name}; write its path from {}",
+                                root.display()
+                            ),
+                        );
                     }
-                } else if let Some(Err(missing)) = set.as_ref().filter(|_| !has_more).map(|set| resolve(set, kind, &name)) {
+                } else if let Some(Err(missing)) =
+                    set.as_ref().filter(|_| !has_more).map(|set| resolve(set, kind, &name))
+                {
                     self.add_step(&lines, &missing.to_string());
-                } else if let Some(workload) = set.as_ref().and_then(|set| not_started(case, set, kind, &name)) {
+                } else if let Some(workload) =
+                    set.as_ref().and_then(|set| not_started(case, set, kind, &name))
+                {
                     self.add_step(&lines, &not_under_start(&workload));
                 }
             }
@@ -181,7 +232,9 @@ impl DryRun<'_> {
 
     /// What follows an undefined step cannot be judged.
     fn add_refusals(&mut self, case: &Case) {
-        let is_valid = |step: &&Step| self.known.get(&(step.ty, step.value.clone())).is_some_and(Result::is_ok);
+        let is_valid = |step: &&Step| {
+            self.known.get(&(step.ty, step.value.clone())).is_some_and(Result::is_ok)
+        };
         let valid = case.scenario.steps.iter().take_while(is_valid).count();
         for index in 0..valid {
             for problem in refusals(case, index) {
@@ -198,7 +251,11 @@ impl DryRun<'_> {
     }
 
     /// The objects of a variant. A derived one may have more than the manifests, so they are not known.
-    async fn variant(&self, name: &str, own_set: Option<&Arc<ManifestSet>>) -> Result<Option<Arc<ManifestSet>>, String> {
+    async fn variant(
+        &self,
+        name: &str,
+        own_set: Option<&Arc<ManifestSet>>,
+    ) -> Result<Option<Arc<ManifestSet>>, String> {
         if name == "." {
             return Ok(own_set.cloned());
         }
@@ -210,7 +267,12 @@ impl DryRun<'_> {
             Variant::Overlay(_, Err(error)) => Err(format!("{:#}", anyhow::Error::new(error))),
             Variant::Derived if derivable().any(|known| known == name) => Ok(None),
             Variant::Derived => {
-                let known: Vec<String> = self.subject.variant_names().into_iter().chain(derivable().map(str::to_owned)).collect();
+                let known: Vec<String> = self
+                    .subject
+                    .variant_names()
+                    .into_iter()
+                    .chain(derivable().map(str::to_owned))
+                    .collect();
                 Err(format!("there is no variant {name}; there are: {}", known.join(", ")))
             }
         }

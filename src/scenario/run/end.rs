@@ -61,7 +61,11 @@ impl End {
 
     /// The scenario as a whole has failed. Reports name its first step.
     pub(super) fn fail(&mut self, failure: Failure) {
-        self.outcome = failure.clone().at(self.steps.first().map(|step| step.text.clone()).unwrap_or_default());
+        self.outcome = failure.clone().at(self
+            .steps
+            .first()
+            .map(|step| step.text.clone())
+            .unwrap_or_default());
         self.failure = Some(failure);
     }
 
@@ -85,9 +89,14 @@ impl End {
             result.manifests = failure.places().to_vec();
             result.cause = failure.cause().cloned();
             // A later stage may have replaced the outcome.
-            let is_its_outcome = failure.clone().at(String::new()).standing() == self.outcome.standing();
+            let is_its_outcome =
+                failure.clone().at(String::new()).standing() == self.outcome.standing();
             result.stated_title = failure.title().filter(|_| is_its_outcome).map(str::to_owned);
-            result.findings = failure.findings().iter().map(|finding| Finding { events: Vec::new(), ..finding.clone() }).collect();
+            result.findings = failure
+                .findings()
+                .iter()
+                .map(|finding| Finding { events: Vec::new(), ..finding.clone() })
+                .collect();
             if failure.is_blocked() {
                 result.block();
             }

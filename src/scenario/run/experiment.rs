@@ -49,22 +49,39 @@ pub(crate) struct Experiments<'a> {
 }
 
 impl<'a> Experiments<'a> {
-    pub(crate) fn new(all: impl IntoIterator<Item = &'a dyn Experiment>, executor: &'a dyn Executor) -> Self {
-        Self { all: all.into_iter().map(|experiment| (experiment, Seen::default())).collect(), executor }
+    pub(crate) fn new(
+        all: impl IntoIterator<Item = &'a dyn Experiment>,
+        executor: &'a dyn Executor,
+    ) -> Self {
+        Self {
+            all: all.into_iter().map(|experiment| (experiment, Seen::default())).collect(),
+            executor,
+        }
     }
 
     /// Runs each scenario once on the unchanged manifests, however many experiments have it.
     pub(crate) fn run_baseline(&mut self, only_where_needed: bool) -> Vec<ScenarioResult> {
         let mut cases: Vec<Case> = Vec::new();
-        let wanted = self.all.iter().filter(|(experiment, _)| !only_where_needed || experiment.needs_baseline());
+        let wanted = self
+            .all
+            .iter()
+            .filter(|(experiment, _)| !only_where_needed || experiment.needs_baseline());
         for case in wanted.flat_map(|(experiment, _)| experiment.baseline()) {
             if position(&cases, case).is_none() {
                 cases.push(case.clone());
             }
         }
-        let results = if cases.is_empty() { Vec::new() } else { self.executor.execute(Purpose::Baseline, &cases) };
+        let results = if cases.is_empty() {
+            Vec::new()
+        } else {
+            self.executor.execute(Purpose::Baseline, &cases)
+        };
         for (experiment, seen) in &mut self.all {
-            seen.baseline = experiment.baseline().iter().filter_map(|case| Some(results[position(&cases, case)?].clone())).collect();
+            seen.baseline = experiment
+                .baseline()
+                .iter()
+                .filter_map(|case| Some(results[position(&cases, case)?].clone()))
+                .collect();
         }
         results
     }
@@ -82,11 +99,16 @@ impl<'a> Experiments<'a> {
         }
     }
 
-    fn round(&mut self, cases_of: fn(&dyn Experiment, &Seen) -> Vec<Case>, results_in: fn(&mut Seen) -> &mut Vec<ScenarioResult>) {
+    fn round(
+        &mut self,
+        cases_of: fn(&dyn Experiment, &Seen) -> Vec<Case>,
+        results_in: fn(&mut Seen) -> &mut Vec<ScenarioResult>,
+    ) {
         if self.executor.is_interrupted() {
             return;
         }
-        let cases: Vec<Vec<Case>> = self.all.iter().map(|(experiment, seen)| cases_of(*experiment, seen)).collect();
+        let cases: Vec<Vec<Case>> =
+            self.all.iter().map(|(experiment, seen)| cases_of(*experiment, seen)).collect();
         if cases.iter().all(Vec::is_empty) {
             return;
         }

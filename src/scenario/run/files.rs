@@ -39,7 +39,11 @@ fn record_failed_start(case: &Case, start: &Failure, outcome: &Outcome) {
     let mut errors = start.findings().to_vec();
     if errors.is_empty() {
         let seen = step_and_message(outcome).1.to_owned();
-        errors.push(rules::failed_start(case.subject.system.name.clone(), seen, start.places().first().cloned()));
+        errors.push(rules::failed_start(
+            case.subject.system.name.clone(),
+            seen,
+            start.places().first().cloned(),
+        ));
     }
     for error in errors {
         case.subject.starts.record_error(error, start.cause().cloned());
@@ -47,9 +51,15 @@ fn record_failed_start(case: &Case, start: &Failure, outcome: &Outcome) {
 }
 
 /// The index and the failure of the first check that is violated, from the step `first` on.
-async fn first_violation(scenario: &Scenario, first: usize, world: &mut World) -> Option<(usize, Failure)> {
+async fn first_violation(
+    scenario: &Scenario,
+    first: usize,
+    world: &mut World,
+) -> Option<(usize, Failure)> {
     // Any other step may change what the checks after it are about.
-    for index in (first..scenario.steps.len()).take_while(|index| scenario.steps.role(*index) == StepType::Then) {
+    for index in (first..scenario.steps.len())
+        .take_while(|index| scenario.steps.role(*index) == StepType::Then)
+    {
         let step = BoundStep::of(&scenario.steps[index]).ok().flatten()?;
         world.go_to(index);
         let Err(failure) = step.call(world).await else { continue };

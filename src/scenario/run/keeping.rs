@@ -52,16 +52,28 @@ impl Keeping {
     pub(crate) async fn clean_up(&self) -> anyhow::Result<()> {
         let mut worlds = self.interrupted().map(RefCell::take).unwrap_or_default();
         let downs = futures::future::join_all(worlds.iter_mut().map(World::down)).await;
-        downs.into_iter().collect::<Step>().map_err(|failure| anyhow::anyhow!("an interrupted scenario was not cleaned up: {failure}"))
+        downs.into_iter().collect::<Step>().map_err(|failure| {
+            anyhow::anyhow!("an interrupted scenario was not cleaned up: {failure}")
+        })
     }
 
     /// Whether a scenario that has ended so is to stay up: it is violated or broken, there is something to look at, it keeps no others
     /// waiting, and there is room.
-    pub(super) fn takes(&self, case: &Case, outcome: &Outcome, stands: bool, holds_others_up: bool) -> bool {
-        if self.most == 0 || !stands || !matches!(outcome, Outcome::Failed { .. } | Outcome::Broken { .. }) {
+    pub(super) fn takes(
+        &self,
+        case: &Case,
+        outcome: &Outcome,
+        stands: bool,
+        holds_others_up: bool,
+    ) -> bool {
+        if self.most == 0
+            || !stands
+            || !matches!(outcome, Outcome::Failed { .. } | Outcome::Broken { .. })
+        {
             return false;
         }
-        let scenario = [case.subject.system.name.clone(), case.guarantee.clone(), case.scenario.name.clone()];
+        let scenario =
+            [case.subject.system.name.clone(), case.guarantee.clone(), case.scenario.name.clone()];
         let mut chosen = self.chosen.borrow_mut();
         let takes = !holds_others_up && chosen.len() < self.most && chosen.insert(scenario);
         if !takes {
@@ -113,13 +125,23 @@ mod tests {
     };
 
     fn case(guarantee: &str, repetition: usize) -> Case {
-        let system = System { name: "shop".into(), documents: Vec::new(), tree: "k8s".into(), manifests: "k8s".into() };
+        let system = System {
+            name: "shop".into(),
+            documents: Vec::new(),
+            tree: "k8s".into(),
+            manifests: "k8s".into(),
+        };
         Case {
             subject: Subject::new(system),
             feature: "A document".into(),
             guarantee: guarantee.into(),
             promise: "A promise".into(),
-            scenario: Arc::new(Scenario { name: "a scenario".into(), place: Place::default(), steps: Vec::new().into(), tags: Vec::new() }),
+            scenario: Arc::new(Scenario {
+                name: "a scenario".into(),
+                place: Place::default(),
+                steps: Vec::new().into(),
+                tags: Vec::new(),
+            }),
             redis: None,
             mutant: None,
             repetition,
@@ -134,13 +156,22 @@ mod tests {
     fn what_did_not_hold_stays_and_nothing_else() {
         let keeping = Keeping::at_most(9);
         let broken = Outcome::Broken { step: "Then x".into(), message: "no eyes".into() };
-        assert!(keeping.takes(&case("A-1", 1), &failed(), true, false) && keeping.takes(&case("A-2", 1), &broken, true, false));
+        assert!(
+            keeping.takes(&case("A-1", 1), &failed(), true, false)
+                && keeping.takes(&case("A-2", 1), &broken, true, false)
+        );
         for outcome in [Outcome::Passed, Outcome::Skipped { reason: "interrupted".into() }] {
             assert!(!keeping.takes(&case("A-3", 1), &outcome, true, false), "{outcome:?}");
         }
-        assert!(!keeping.takes(&case("A-4", 1), &failed(), false, false), "manifests alone leave nothing to look at");
+        assert!(
+            !keeping.takes(&case("A-4", 1), &failed(), false, false),
+            "manifests alone leave nothing to look at"
+        );
         assert_eq!(keeping.let_go(), 0);
-        assert!(!keeping.takes(&case("A-5", 1), &failed(), true, true), "all others would wait for it");
+        assert!(
+            !keeping.takes(&case("A-5", 1), &failed(), true, true),
+            "all others would wait for it"
+        );
         assert_eq!(keeping.let_go(), 1);
     }
 
@@ -149,7 +180,9 @@ mod tests {
         let keeping = Keeping::at_most(2);
         let kept: Vec<bool> = [("A-1", 1), ("A-1", 2), ("A-2", 1), ("A-3", 1)]
             .into_iter()
-            .map(|(guarantee, repetition)| keeping.takes(&case(guarantee, repetition), &failed(), true, false))
+            .map(|(guarantee, repetition)| {
+                keeping.takes(&case(guarantee, repetition), &failed(), true, false)
+            })
             .collect();
         assert_eq!((kept, keeping.let_go()), (vec![true, false, true, false], 2));
     }

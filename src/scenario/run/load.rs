@@ -40,14 +40,21 @@ impl Meter {
     pub(super) fn overload(&self) -> Option<String> {
         let share = self.waiting_share();
         let is_overloaded = share >= OVERLOADED && self.began.elapsed() >= SHORTEST_OVERLOAD;
-        is_overloaded.then(|| format!("the run waited for a processor {:.0} % of the time", share * 100.0))
+        is_overloaded
+            .then(|| format!("the run waited for a processor {:.0} % of the time", share * 100.0))
     }
 }
 
 /// Zero where the kernel does not count it.
 fn time_in_run_queue() -> Duration {
-    let Ok(counters) = fs::read_to_string("/proc/thread-self/schedstat") else { return Duration::ZERO };
-    counters.split(' ').nth(1).and_then(|nanos| nanos.parse().ok()).map_or(Duration::ZERO, Duration::from_nanos)
+    let Ok(counters) = fs::read_to_string("/proc/thread-self/schedstat") else {
+        return Duration::ZERO;
+    };
+    counters
+        .split(' ')
+        .nth(1)
+        .and_then(|nanos| nanos.parse().ok())
+        .map_or(Duration::ZERO, Duration::from_nanos)
 }
 
 /// How many of the allowed jobs the machine can take. It rises slowly, because a scenario causes most of its load after its start.
@@ -64,7 +71,12 @@ impl Throttle {
     }
 
     fn for_cores(most: usize, cores: usize) -> Self {
-        Self { jobs: most.min(usize::from(JOBS_PER_CORE) * cores), least: most.min(LEAST_PER_CORE * cores), most, meter: Meter::start() }
+        Self {
+            jobs: most.min(usize::from(JOBS_PER_CORE) * cores),
+            least: most.min(LEAST_PER_CORE * cores),
+            most,
+            meter: Meter::start(),
+        }
     }
 
     pub(super) fn update(&mut self) {
@@ -95,7 +107,11 @@ mod tests {
     #[case::overloaded(40, &[0.8; 30], 10)]
     #[case::idle_again(40, &[0.8, 0.8, 0.8, 0.0, 0.0], 12)]
     #[case::one_job(1, &[0.0, 0.8, 0.8], 1)]
-    fn jobs_follow_the_load_on_two_cores(#[case] allowed: usize, #[case] waiting_shares: &[f64], #[case] expected: usize) {
+    fn jobs_follow_the_load_on_two_cores(
+        #[case] allowed: usize,
+        #[case] waiting_shares: &[f64],
+        #[case] expected: usize,
+    ) {
         let mut throttle = Throttle::for_cores(allowed, 2);
         waiting_shares.iter().for_each(|share| throttle.adjust(*share));
         assert_eq!(throttle.jobs, expected);

@@ -25,7 +25,8 @@ use cucumber::gherkin::{Step, StepType};
 use std::{collections::BTreeMap, sync::Arc};
 
 const EXPOSES: &str = "it would expose Redis on an existing cluster; use another target";
-const MAY_EXPOSE: &str = "a changed setting may expose Redis on an existing cluster; use another target";
+const MAY_EXPOSE: &str =
+    "a changed setting may expose Redis on an existing cluster; use another target";
 
 /// The scenarios of one system, and the mistakes that they should notice.
 pub(crate) struct Challenge {
@@ -86,26 +87,39 @@ impl Experiment for Challenge {
     }
 
     fn second_round(&self, seen: &Seen) -> Vec<Case> {
-        if seen.has_green_baseline { self.pairs(seen).into_iter().map(|pair| pair.changed).collect() } else { Vec::new() }
+        if seen.has_green_baseline {
+            self.pairs(seen).into_iter().map(|pair| pair.changed).collect()
+        } else {
+            Vec::new()
+        }
     }
 
     fn conclude(&self, seen: &Seen, run: &mut MutationRun) {
         let system = &self.subject().system.name;
         run.mistakes.systems.push(system.clone());
         // After an interruption, what else might have noticed was not tried.
-        if !seen.has_green_baseline || run.mutation.interrupted || self.mutant_names().next().is_none() {
+        if !seen.has_green_baseline
+            || run.mutation.interrupted
+            || self.mutant_names().next().is_none()
+        {
             return;
         }
         let mut guarantees = self.guarantees(seen);
         let is_whole = self.passing(seen).count() == self.cases.len();
         for candidate in &self.candidates {
             let mutant = &candidate.mistake.mutant;
-            let harmless: Option<Vec<&str>> = self.roles.redis.iter().map(candidate.mistake.harmless).collect();
+            let harmless: Option<Vec<&str>> =
+                self.roles.redis.iter().map(candidate.mistake.harmless).collect();
             let why_harmless = harmless.and_then(|reasons| reasons.first().copied());
-            let fate = match fate(mutant.name, self.early_fate(candidate, seen), &guarantees, why_harmless) {
-                MistakeFate::Survived if !is_whole => {
-                    MistakeFate::Undecided { reason: "no scenario that this target can run notices it".into() }
-                }
+            let fate = match fate(
+                mutant.name,
+                self.early_fate(candidate, seen),
+                &guarantees,
+                why_harmless,
+            ) {
+                MistakeFate::Survived if !is_whole => MistakeFate::Undecided {
+                    reason: "no scenario that this target can run notices it".into(),
+                },
                 fate => fate,
             };
             for guarantee in &mut guarantees {
@@ -114,14 +128,31 @@ impl Experiment for Challenge {
                 guarantee.is_touched |= is_touched || run.mistakes.scope == Scope::Selected;
                 guarantee.misses_lost_data |= misses_lost_data;
             }
-            run.mistakes.results.push(MistakeResult { system: system.clone(), mutant: mutant.name, change: mutant.what, fate });
+            run.mistakes.results.push(MistakeResult {
+                system: system.clone(),
+                mutant: mutant.name,
+                change: mutant.what,
+                fate,
+            });
         }
         for targeted in &self.targeted {
             let mutant = targeted.mutant;
-            let refusal = self.refuses(targeted).then(|| MistakeFate::Undecided { reason: MAY_EXPOSE.into() });
+            let refusal = self
+                .refuses(targeted)
+                .then(|| MistakeFate::Undecided { reason: MAY_EXPOSE.into() });
             // The check refuses the new value, so a scenario that passes has not seen it.
-            let fate = fate(mutant.name, refusal, &guarantees, Some("the new value is overridden, or the step does not depend on it"));
-            run.mistakes.results.push(MistakeResult { system: system.clone(), mutant: mutant.name, change: mutant.what, fate });
+            let fate = fate(
+                mutant.name,
+                refusal,
+                &guarantees,
+                Some("the new value is overridden, or the step does not depend on it"),
+            );
+            run.mistakes.results.push(MistakeResult {
+                system: system.clone(),
+                mutant: mutant.name,
+                change: mutant.what,
+                fate,
+            });
         }
         run.mistakes.guarantees.extend(guarantees);
     }
@@ -136,12 +167,22 @@ impl Challenge {
         targeted: Vec<Targeted>,
         is_target_in_use: bool,
     ) -> Self {
-        let mut challenge =
-            Self { roles: Roles::of(&set), set, cases, candidates: Vec::new(), targeted, is_target_in_use, starts: Vec::new() };
+        let mut challenge = Self {
+            roles: Roles::of(&set),
+            set,
+            cases,
+            candidates: Vec::new(),
+            targeted,
+            is_target_in_use,
+            starts: Vec::new(),
+        };
         let mut unchanged = BTreeMap::new();
         for &mistake in mistakes {
             let changed = make(mistake, &challenge.set, is_target_in_use);
-            let comparisons = changed.as_ref().map(|changed| challenge.add_starts(mistake, changed, &mut unchanged)).unwrap_or_default();
+            let comparisons = changed
+                .as_ref()
+                .map(|changed| challenge.add_starts(mistake, changed, &mut unchanged))
+                .unwrap_or_default();
             challenge.candidates.push(Candidate { mistake, changed, comparisons });
         }
         challenge
@@ -166,21 +207,30 @@ impl Challenge {
 
     /// Whether the guarantee held under a mistake that it should notice. A check of recovery may leave the data to another guarantee.
     fn touches(&self, mistake: &Mistake, fate: &MistakeFate, guarantee: &Challenged) -> bool {
-        let has_held =
-            guarantee.mistakes.iter().any(|attempt| attempt.mutant == mistake.mutant.name && attempt.reaction == Reaction::Holds);
+        let has_held = guarantee.mistakes.iter().any(|attempt| {
+            attempt.mutant == mistake.mutant.name && attempt.reaction == Reaction::Holds
+        });
         let mut cases = self.cases_of(&guarantee.feature, &guarantee.id).into_iter();
         match fate {
             _ if !mistake.loses_data || !has_held => false,
-            MistakeFate::Survived => cases.any(|case| targeted::checks_data(case) || targeted::checks_recovery(case)),
+            MistakeFate::Survived => {
+                cases.any(|case| targeted::checks_data(case) || targeted::checks_recovery(case))
+            }
             MistakeFate::Killed { .. } => cases.any(targeted::checks_data),
             _ => false,
         }
     }
 
     fn has_unproven_data_check(&self, guarantee: &Challenged) -> bool {
-        let mut violated = guarantee.mistakes.iter().filter(|attempt| matches!(attempt.reaction, Reaction::Violated { .. }));
+        let mut violated = guarantee
+            .mistakes
+            .iter()
+            .filter(|attempt| matches!(attempt.reaction, Reaction::Violated { .. }));
         violated.all(|attempt| Targeted::may_be_called(attempt.mutant))
-            && self.cases_of(&guarantee.feature, &guarantee.id).into_iter().any(targeted::checks_data)
+            && self
+                .cases_of(&guarantee.feature, &guarantee.id)
+                .into_iter()
+                .any(targeted::checks_data)
     }
 
     /// `unchanged` has the starts without a mistake, by their Redis and settings. Mistakes share them.
@@ -195,9 +245,14 @@ impl Challenge {
         for index in one_of_each_group(&self.roles) {
             let Some(new_index) = changed.counterpart(&self.set, index) else { continue };
             let settings = (mistake.settings)(&self.roles, &self.roles.redis[index]);
-            let question =
-                if settings.is_empty() { "unchanged: Redis starts".into() } else { format!("unchanged: has Redis {name} already?") };
-            let before = *unchanged.entry((index, settings)).or_insert_with(|| self.add_start(self.start(&question, index, settings)));
+            let question = if settings.is_empty() {
+                "unchanged: Redis starts".into()
+            } else {
+                format!("unchanged: has Redis {name} already?")
+            };
+            let before = *unchanged
+                .entry((index, settings))
+                .or_insert_with(|| self.add_start(self.start(&question, index, settings)));
             let start = self.start(&format!("{name}: Redis starts with it"), new_index, settings);
             let after = self.add_start(Case { mutant: Some(&mistake.mutant), ..start });
             comparisons.push(Comparison { before, after, has_settings: !settings.is_empty() });
@@ -213,25 +268,56 @@ impl Challenge {
 
     /// A scenario that starts this Redis and asks it for these settings.
     fn start(&self, name: &str, redis: usize, settings: Settings) -> Case {
-        let step = |keyword: &str, ty, text| Step::builder().keyword(keyword.into()).ty(ty).value(text).build();
+        let step = |keyword: &str, ty, text| {
+            Step::builder().keyword(keyword.into()).ty(ty).value(text).build()
+        };
         let mut steps = vec![step("Given", StepType::Given, "Redis runs".to_owned())];
         for (name, value) in settings {
-            steps.push(step("Then", StepType::Then, format!("the setting \"{name}\" of each master is \"{value}\"")));
+            steps.push(step(
+                "Then",
+                StepType::Then,
+                format!("the setting \"{name}\" of each master is \"{value}\""),
+            ));
         }
         let like = &self.cases[0];
-        let scenario = Arc::new(Scenario { name: name.into(), place: like.scenario.place.clone(), steps: steps.into(), tags: Vec::new() });
-        Case { guarantee: "start".into(), promise: name.into(), scenario, redis: Some(redis), ..like.clone() }
+        let scenario = Arc::new(Scenario {
+            name: name.into(),
+            place: like.scenario.place.clone(),
+            steps: steps.into(),
+            tags: Vec::new(),
+        });
+        Case {
+            guarantee: "start".into(),
+            promise: name.into(),
+            scenario,
+            redis: Some(redis),
+            ..like.clone()
+        }
     }
 
     /// The fate of a mistake unless a guarantee turns red, if the first round decides it.
     fn early_fate(&self, candidate: &Candidate, seen: &Seen) -> Option<MistakeFate> {
-        let starts: Vec<Start> = self.starts.iter().zip(&seen.first_round).map(|(case, result)| Start::of(case, result)).collect();
-        candidate.changed.as_ref().err().cloned().or_else(|| fate_of_start(&candidate.comparisons, &starts))
+        let starts: Vec<Start> = self
+            .starts
+            .iter()
+            .zip(&seen.first_round)
+            .map(|(case, result)| Start::of(case, result))
+            .collect();
+        candidate
+            .changed
+            .as_ref()
+            .err()
+            .cloned()
+            .or_else(|| fate_of_start(&candidate.comparisons, &starts))
     }
 
     /// The cases that pass on the unchanged manifests.
     fn passing(&self, seen: &Seen) -> impl Iterator<Item = &Case> {
-        self.cases.iter().zip(&seen.baseline).filter(|(_, result)| result.outcome == Outcome::Passed).map(|(case, _)| case)
+        self.cases
+            .iter()
+            .zip(&seen.baseline)
+            .filter(|(_, result)| result.outcome == Outcome::Passed)
+            .map(|(case, _)| case)
     }
 
     /// The second round.
@@ -249,7 +335,11 @@ impl Challenge {
         }
         for targeted in self.targeted.iter().filter(|targeted| !self.refuses(targeted)) {
             if self.passing(seen).any(|case| is_same(case, &targeted.original)) {
-                pairs.push(Pair { mistake: targeted.mutant.name, original: &targeted.original, changed: targeted.changed.clone() });
+                pairs.push(Pair {
+                    mistake: targeted.mutant.name,
+                    original: &targeted.original,
+                    changed: targeted.changed.clone(),
+                });
             }
         }
         pairs
@@ -260,14 +350,20 @@ impl Challenge {
         let pairs = self.pairs(seen);
         let mut guarantees: Vec<Challenged> = Vec::new();
         for case in &self.cases {
-            if !guarantees.iter().any(|known| known.feature == case.feature && known.id == case.guarantee) {
+            if !guarantees
+                .iter()
+                .any(|known| known.feature == case.feature && known.id == case.guarantee)
+            {
                 guarantees.push(Challenged {
                     system: case.subject.system.name.clone(),
                     feature: case.feature.clone(),
                     id: case.guarantee.clone(),
                     promise: case.promise.clone(),
                     mistakes: self.attempts(case, &pairs, seen),
-                    is_touched: self.cases_of(&case.feature, &case.guarantee).into_iter().all(targeted::checks_nothing),
+                    is_touched: self
+                        .cases_of(&case.feature, &case.guarantee)
+                        .into_iter()
+                        .all(targeted::checks_nothing),
                     misses_lost_data: false,
                 });
             }
@@ -277,14 +373,24 @@ impl Challenge {
 
     /// How the guarantee of this case ends under each mistake that was tried on it.
     fn attempts(&self, case: &Case, pairs: &[Pair<'_>], seen: &Seen) -> Vec<Attempt> {
-        let is_its_own = |other: &&Case| other.feature == case.feature && other.guarantee == case.guarantee;
-        let is_whole = self.passing(seen).filter(is_its_own).count() == self.cases.iter().filter(is_its_own).count();
+        let is_its_own =
+            |other: &&Case| other.feature == case.feature && other.guarantee == case.guarantee;
+        let is_whole = self.passing(seen).filter(is_its_own).count()
+            == self.cases.iter().filter(is_its_own).count();
         let mut attempts = Vec::new();
         for mutant in self.mutant_names() {
-            let own = pairs.iter().zip(&seen.second_round).filter(|(pair, _)| pair.mistake == mutant && is_its_own(&pair.original));
-            let reaction = match own.map(|(pair, result)| reaction(&pair.changed, &pair.original.scenario.name, result)).min() {
+            let own = pairs
+                .iter()
+                .zip(&seen.second_round)
+                .filter(|(pair, _)| pair.mistake == mutant && is_its_own(&pair.original));
+            let reaction = match own
+                .map(|(pair, result)| reaction(&pair.changed, &pair.original.scenario.name, result))
+                .min()
+            {
                 None => continue,
-                Some(Reaction::Holds) if !is_whole => Reaction::NotTested { reason: "this target cannot run all of its scenarios".into() },
+                Some(Reaction::Holds) if !is_whole => Reaction::NotTested {
+                    reason: "this target cannot run all of its scenarios".into(),
+                },
                 Some(reaction) => reaction,
             };
             attempts.push(Attempt { mutant, reaction });
@@ -300,14 +406,23 @@ impl Challenge {
             Some(index) => Some(changed.counterpart(&self.set, index)?),
             None => None,
         };
-        let scenario = Scenario { name: format!("{}: {}", mutant.name, case.scenario.name), ..case.scenario.as_ref().clone() };
+        let scenario = Scenario {
+            name: format!("{}: {}", mutant.name, case.scenario.name),
+            ..case.scenario.as_ref().clone()
+        };
         Some(Case { mutant: Some(mutant), redis, scenario: Arc::new(scenario), ..case.clone() })
     }
 }
 
 /// The manifests with the mistake, or why it is not made.
-fn make(mistake: &Mistake, set: &ManifestSet, is_target_in_use: bool) -> Result<ManifestSet, MistakeFate> {
-    let changed = mistake.made_in(set).ok_or_else(|| MistakeFate::NotApplicable { reason: mistake.absent.into() })?;
+fn make(
+    mistake: &Mistake,
+    set: &ManifestSet,
+    is_target_in_use: bool,
+) -> Result<ManifestSet, MistakeFate> {
+    let changed = mistake
+        .made_in(set)
+        .ok_or_else(|| MistakeFate::NotApplicable { reason: mistake.absent.into() })?;
     if mistake.exposes_redis && is_target_in_use {
         return Err(MistakeFate::Undecided { reason: EXPOSES.into() });
     }
@@ -325,12 +440,16 @@ fn can_notice(case: &Case, early_fate: Option<&MistakeFate>) -> bool {
 
 /// The index of one Redis of each deployment, the master if the manifests name it.
 fn one_of_each_group(roles: &Roles) -> Vec<usize> {
-    let mut all: Vec<usize> = (0..roles.redis.len()).filter(|index| roles.redis[*index].server.replicas != Some(0)).collect();
+    let mut all: Vec<usize> = (0..roles.redis.len())
+        .filter(|index| roles.redis[*index].server.replicas != Some(0))
+        .collect();
     all.sort_by_key(|index| roles.redis[*index].replicates);
     let (mut chosen, mut covered) = (Vec::new(), Vec::new());
     for index in all {
         if !covered.contains(&&roles.redis[index].server.id) {
-            covered.extend(peers(roles, &roles.redis[index]).into_iter().map(|(server, _)| &server.id));
+            covered.extend(
+                peers(roles, &roles.redis[index]).into_iter().map(|(server, _)| &server.id),
+            );
             chosen.push(index);
         }
     }
@@ -350,52 +469,91 @@ impl Start {
 
 /// The fate that the starts decide. If they show nothing, the scenarios run.
 fn fate_of_start(comparisons: &[Comparison], seen: &[Start]) -> Option<MistakeFate> {
-    let new_failure = |comparison: &Comparison| match (&seen[comparison.before], &seen[comparison.after]) {
-        (Start::WithTheSettings | Start::WithOtherSettings, Start::Fails(reason)) => Some(reason),
-        _ => None,
-    };
+    let new_failure =
+        |comparison: &Comparison| match (&seen[comparison.before], &seen[comparison.after]) {
+            (Start::WithTheSettings | Start::WithOtherSettings, Start::Fails(reason)) => {
+                Some(reason)
+            }
+            _ => None,
+        };
     let failures: Option<Vec<&String>> = comparisons.iter().map(new_failure).collect();
     if let Some([reason, ..]) = failures.as_deref() {
-        return Some(MistakeFate::Stillborn { reason: format!("it keeps Redis from starting ({reason})") });
+        return Some(MistakeFate::Stillborn {
+            reason: format!("it keeps Redis from starting ({reason})"),
+        });
     }
-    let why_unchanged = |comparison: &Comparison| match (&seen[comparison.before], &seen[comparison.after]) {
-        (Start::WithTheSettings, _) => Some("the running Redis has these settings already"),
-        (_, Start::WithOtherSettings) => Some("the start of Redis ignores or overrides the options"),
-        _ => None,
-    };
-    let reasons: Option<Vec<&str>> = comparisons.iter().filter(|comparison| comparison.has_settings).map(why_unchanged).collect();
+    let why_unchanged =
+        |comparison: &Comparison| match (&seen[comparison.before], &seen[comparison.after]) {
+            (Start::WithTheSettings, _) => Some("the running Redis has these settings already"),
+            (_, Start::WithOtherSettings) => {
+                Some("the start of Redis ignores or overrides the options")
+            }
+            _ => None,
+        };
+    let reasons: Option<Vec<&str>> = comparisons
+        .iter()
+        .filter(|comparison| comparison.has_settings)
+        .map(why_unchanged)
+        .collect();
     Some(MistakeFate::NoEffect { reason: (*reasons?.first()?).to_owned() })
 }
 
 /// `scenario` is the name that the feature has for the case.
 fn reaction(case: &Case, scenario: &str, result: &ScenarioResult) -> Reaction {
     let (step, message) = step_and_message(&result.outcome);
-    let reason = result.cause.as_ref().map_or(message, |cause| &cause.text).lines().next().unwrap_or_default().to_owned();
-    let is_precondition = ended_in_precondition(case, result) || last_step(case, result).is_some_and(is_base);
+    let reason = result
+        .cause
+        .as_ref()
+        .map_or(message, |cause| &cause.text)
+        .lines()
+        .next()
+        .unwrap_or_default()
+        .to_owned();
+    let is_precondition =
+        ended_in_precondition(case, result) || last_step(case, result).is_some_and(is_base);
     match &result.outcome {
         Outcome::Passed => Reaction::Holds,
-        Outcome::Failed { .. } if is_precondition || result.is_blocked() => Reaction::Blocked { reason },
-        Outcome::Failed { .. } => Reaction::Violated { scenario: scenario.into(), step: step.into(), message: message.into() },
+        Outcome::Failed { .. } if is_precondition || result.is_blocked() => {
+            Reaction::Blocked { reason }
+        }
+        Outcome::Failed { .. } => Reaction::Violated {
+            scenario: scenario.into(),
+            step: step.into(),
+            message: message.into(),
+        },
         Outcome::Broken { .. } if message != NOTHING_TO_CHANGE => Reaction::Broken { reason },
-        Outcome::Broken { .. } | Outcome::Skipped { .. } | Outcome::Unsupported { .. } => Reaction::NotTested { reason },
+        Outcome::Broken { .. } | Outcome::Skipped { .. } | Outcome::Unsupported { .. } => {
+            Reaction::NotTested { reason }
+        }
     }
 }
 
-fn fate(mutant: &str, early_fate: Option<MistakeFate>, guarantees: &[Challenged], why_harmless: Option<&str>) -> MistakeFate {
+fn fate(
+    mutant: &str,
+    early_fate: Option<MistakeFate>,
+    guarantees: &[Challenged],
+    why_harmless: Option<&str>,
+) -> MistakeFate {
     let mut reactions: Vec<(&Reaction, &str)> = Vec::new();
     for guarantee in guarantees {
         let own = guarantee.mistakes.iter().filter(|attempt| attempt.mutant == mutant);
         reactions.extend(own.map(|attempt| (&attempt.reaction, guarantee.id.as_str())));
     }
     let ids = |wanted: fn(&Reaction) -> bool| -> Vec<String> {
-        reactions.iter().filter(|(reaction, _)| wanted(reaction)).map(|(_, id)| (*id).to_owned()).collect()
+        reactions
+            .iter()
+            .filter(|(reaction, _)| wanted(reaction))
+            .map(|(_, id)| (*id).to_owned())
+            .collect()
     };
     match (reactions.iter().min(), early_fate) {
-        (Some((Reaction::Violated { .. }, _)), _) => {
-            MistakeFate::Killed { guarantees: ids(|reaction| matches!(reaction, Reaction::Violated { .. })) }
-        }
+        (Some((Reaction::Violated { .. }, _)), _) => MistakeFate::Killed {
+            guarantees: ids(|reaction| matches!(reaction, Reaction::Violated { .. })),
+        },
         (_, Some(fate)) => fate,
-        (Some((Reaction::Broken { reason }, id)), _) => MistakeFate::Broken { reason: format!("{id}: {reason}") },
+        (Some((Reaction::Broken { reason }, id)), _) => {
+            MistakeFate::Broken { reason: format!("{id}: {reason}") }
+        }
         (Some((Reaction::Blocked { reason }, _)), _) => {
             let blocked = ids(|reaction| matches!(reaction, Reaction::Blocked { .. })).join(", ");
             MistakeFate::Stillborn { reason: format!("it only blocks {blocked} ({reason})") }
@@ -404,7 +562,9 @@ fn fate(mutant: &str, early_fate: Option<MistakeFate>, guarantees: &[Challenged]
             Some(reason) => MistakeFate::NoEffect { reason: reason.to_owned() },
             None => MistakeFate::Survived,
         },
-        (Some((Reaction::NotTested { reason }, id)), _) => MistakeFate::Undecided { reason: format!("{id}: {reason}") },
+        (Some((Reaction::NotTested { reason }, id)), _) => {
+            MistakeFate::Undecided { reason: format!("{id}: {reason}") }
+        }
         (None, _) => MistakeFate::Undecided { reason: "no scenario can run".into() },
     }
 }
@@ -421,14 +581,22 @@ mod tests {
     use rstest::rstest;
     use std::cell::RefCell;
 
-    const REDIS: &str =
-        "{apiVersion: v1, kind: Pod, metadata: {name: kv, labels: {app: kv}}, spec: {containers: [{name: kv, image: 'redis:7'}]}}";
+    const REDIS: &str = "{apiVersion: v1, kind: Pod, metadata: {name: kv, labels: {app: kv}}, spec: {containers: [{name: kv, image: 'redis:7'}]}}";
 
     fn case(id: &str, first: &str) -> Case {
-        let step = |ty, text: &str| Step::builder().keyword(String::new()).ty(ty).value(text.into()).build();
+        let step = |ty, text: &str| {
+            Step::builder().keyword(String::new()).ty(ty).value(text.into()).build()
+        };
         let sample = Case::sample("a", &[]);
         let steps = vec![step(StepType::Given, first), step(StepType::Then, "it holds")];
-        Case { guarantee: id.into(), scenario: Arc::new(Scenario { steps: steps.into(), ..sample.scenario.as_ref().clone() }), ..sample }
+        Case {
+            guarantee: id.into(),
+            scenario: Arc::new(Scenario {
+                steps: steps.into(),
+                ..sample.scenario.as_ref().clone()
+            }),
+            ..sample
+        }
     }
 
     /// The baseline passes, and the function gives each other result.
@@ -437,7 +605,10 @@ mod tests {
     impl<F: Fn(&Case) -> ScenarioResult> Executor for Scripted<F> {
         fn execute(&self, purpose: Purpose, cases: &[Case]) -> Vec<ScenarioResult> {
             match purpose {
-                Purpose::Baseline => cases.iter().map(|case| ScenarioResult::sample(&case.guarantee, Outcome::Passed)).collect(),
+                Purpose::Baseline => cases
+                    .iter()
+                    .map(|case| ScenarioResult::sample(&case.guarantee, Outcome::Passed))
+                    .collect(),
                 _ => cases.iter().map(&self.0).collect(),
             }
         }
@@ -448,10 +619,15 @@ mod tests {
     }
 
     /// `failures` has the number of the step at which these fail: `before` and `after` for the starts, `RUN-1` and `READ-1`.
-    fn challenge(name: &str, failures: &[(&str, usize)], is_target_in_use: bool) -> (Vec<Proof>, MistakeFate, Vec<String>) {
+    fn challenge(
+        name: &str,
+        failures: &[(&str, usize)],
+        is_target_in_use: bool,
+    ) -> (Vec<Proof>, MistakeFate, Vec<String>) {
         let set = ManifestSet::parse(REDIS, "a.yaml").expect("manifests");
         let cases = [case("RUN-1", "Redis runs"), case("READ-1", "the manifests")];
-        let mistakes: Vec<&Mistake> = MISTAKES.iter().filter(|mistake| mistake.mutant.name == name).collect();
+        let mistakes: Vec<&Mistake> =
+            MISTAKES.iter().filter(|mistake| mistake.mutant.name == name).collect();
         let ran = RefCell::new(Vec::new());
         let result = |case: &Case| {
             let who = match (case.guarantee.as_str(), case.mutant) {
@@ -463,18 +639,26 @@ mod tests {
             let Some((_, step)) = failures.iter().find(|(name, _)| *name == who) else {
                 return ScenarioResult::sample(who, Outcome::Passed);
             };
-            let mut result = ScenarioResult::sample(who, Outcome::Failed { step: String::new(), message: "no".into() });
+            let mut result = ScenarioResult::sample(
+                who,
+                Outcome::Failed { step: String::new(), message: "no".into() },
+            );
             result.last_step = Some(step - 1);
             result
         };
-        let challenge = Challenge::new(Arc::new(set), cases.to_vec(), &mistakes, Vec::new(), is_target_in_use);
+        let challenge =
+            Challenge::new(Arc::new(set), cases.to_vec(), &mistakes, Vec::new(), is_target_in_use);
         let executor = Scripted(result);
         let mut experiments = Experiments::new([&challenge as &dyn Experiment], &executor);
         let mut run = MutationRun::default();
         run.mistakes.scope = Scope::Selected;
         run.mutation.baseline.scenarios = experiments.run_baseline(true);
         experiments.run_changes(&mut run);
-        (run.mistakes.guarantees.iter().map(Challenged::proof).collect(), run.mistakes.results.remove(0).fate, ran.take())
+        (
+            run.mistakes.guarantees.iter().map(Challenged::proof).collect(),
+            run.mistakes.results.remove(0).fate,
+            ran.take(),
+        )
     }
 
     #[rstest]
@@ -498,12 +682,18 @@ mod tests {
     ) {
         let (proofs, fate, _) = challenge(mistake, failures, false);
         let fate = serde_json::json!(fate);
-        assert!(proofs == expected && fate["fate"] == kind && fate.to_string().contains(words), "{proofs:?} {fate}");
+        assert!(
+            proofs == expected && fate["fate"] == kind && fate.to_string().contains(words),
+            "{proofs:?} {fate}"
+        );
     }
 
     #[test]
     fn no_port_is_opened_on_a_cluster_that_others_use() {
         let (_, fate, ran) = challenge("open-port", &[], true);
-        assert!(matches!(fate, MistakeFate::Undecided { .. }) && ran.is_empty(), "{fate:?} {ran:?}");
+        assert!(
+            matches!(fate, MistakeFate::Undecided { .. }) && ran.is_empty(),
+            "{fate:?} {ran:?}"
+        );
     }
 }

@@ -23,7 +23,9 @@ mod targeted;
 mod tick;
 mod trial;
 
-pub use crate::scenario::case::{Case, DISRUPTIVE, Places, Provider, Rendered, SHARED, Subject, Variant};
+pub use crate::scenario::case::{
+    Case, DISRUPTIVE, Places, Provider, Rendered, SHARED, Subject, Variant,
+};
 use crate::{
     base::{
         open_files,
@@ -96,13 +98,20 @@ impl Runner {
     /// `finished` gets each result as it comes.
     ///
     /// Must be polled on one thread (a `LocalSet` or `block_on`): steps are not `Send`.
-    pub(crate) async fn run_reporting(&self, cases: &[Case], limits: LimitsOf<'_>, finished: OnResult<'_>) -> Vec<ScenarioResult> {
+    pub(crate) async fn run_reporting(
+        &self,
+        cases: &[Case],
+        limits: LimitsOf<'_>,
+        finished: OnResult<'_>,
+    ) -> Vec<ScenarioResult> {
         let mut results = Vec::with_capacity(cases.len());
         let mut open: Vec<Attempt> = (0..cases.len()).map(Attempt::first).collect();
         while !open.is_empty() {
             let attempts = Attempt::take_round(&mut open);
             cases.iter().for_each(|case| case.subject.starts.adopt_repairs());
-            for (result, attempt) in self.round(cases, &attempts, limits, finished).await.into_iter().zip(attempts) {
+            for (result, attempt) in
+                self.round(cases, &attempts, limits, finished).await.into_iter().zip(attempts)
+            {
                 match result {
                     Ok(result) => results.push((attempt.index, result)),
                     Err(next) => open.push(next),
@@ -110,9 +119,13 @@ impl Runner {
             }
         }
         results.sort_by_key(|(index, _)| *index);
-        let mut results: Vec<ScenarioResult> = results.into_iter().map(|(_, result)| result).collect();
+        let mut results: Vec<ScenarioResult> =
+            results.into_iter().map(|(_, result)| result).collect();
         blocking::mark(cases, &mut results);
-        cases.iter().zip(&mut results).for_each(|(case, result)| answer::withdraw_if_blocked(case, result));
+        cases
+            .iter()
+            .zip(&mut results)
+            .for_each(|(case, result)| answer::withdraw_if_blocked(case, result));
         results
     }
 
@@ -124,10 +137,16 @@ impl Runner {
         limits: LimitsOf<'_>,
         finished: OnResult<'_>,
     ) -> Vec<Result<ScenarioResult, Attempt>> {
-        let cases: &[Case] = &attempts.iter().map(|attempt| cases[attempt.index].clone()).collect::<Vec<_>>();
+        let cases: &[Case] =
+            &attempts.iter().map(|attempt| cases[attempt.index].clone()).collect::<Vec<_>>();
         // Scenarios that only wait count for no job, but they hold files too.
         let most_running = open_files::jobs();
-        let jobs = attempts.iter().map(|attempt| attempt.jobs(self.jobs)).max().unwrap_or(1).min(most_running);
+        let jobs = attempts
+            .iter()
+            .map(|attempt| attempt.jobs(self.jobs))
+            .max()
+            .unwrap_or(1)
+            .min(most_running);
         let places = Arc::new(Places::of(Arc::clone(&self.provider), cases));
         let round = &Round { places, limits, is_crowded: jobs > 1 && cases.len() > 1 };
         let mut waiting = VecDeque::from(order_on(cases, self.provider.can_remove_nodes()).await);
@@ -145,7 +164,9 @@ impl Runner {
                 // Who wants one at a time gets one at a time, whatever it takes.
                 let own = if jobs == 1 { 1 } else { own };
                 weight += own;
-                running.push(async move { (index, own, self.case(&attempts[index], &cases[index], round).await) });
+                running.push(async move {
+                    (index, own, self.case(&attempts[index], &cases[index], round).await)
+                });
             }
             let ended = tokio::select! {
                 ended = running.next() => ended,
@@ -164,7 +185,11 @@ impl Runner {
                 Some(result) => result,
                 None => {
                     let outcome = Outcome::Skipped { reason: "the run was interrupted".into() };
-                    Ok(self.result(case, left_alone(&round.places, case, outcome).await, Instant::now()))
+                    Ok(self.result(
+                        case,
+                        left_alone(&round.places, case, outcome).await,
+                        Instant::now(),
+                    ))
                 }
             });
         }
@@ -208,7 +233,8 @@ impl Runner {
     fn waits_of(&self, index: usize) -> impl Fn(Option<Waiting>) + Send + Sync + use<> {
         let (events, redactor) = (self.events.clone(), self.store.redactor().clone());
         move |waiting| {
-            let waiting = waiting.map(|waiting| Waiting { what: redactor.text(&waiting.what), ..waiting });
+            let waiting =
+                waiting.map(|waiting| Waiting { what: redactor.text(&waiting.what), ..waiting });
             emit(&events, Event::StepWaits { index, waiting });
         }
     }
@@ -222,8 +248,14 @@ impl Runner {
                 // The first and the last news come at once.
                 if !go_on || sent.is_none_or(|sent| sent.elapsed() >= OFTEN) {
                     sent = Some(Instant::now());
-                    let Progress { acknowledged, refused, unknown, ended } = *clients.borrow_and_update();
-                    self.emit(Event::ClientsWrote { index, acknowledged, failed: refused + unknown, ended });
+                    let Progress { acknowledged, refused, unknown, ended } =
+                        *clients.borrow_and_update();
+                    self.emit(Event::ClientsWrote {
+                        index,
+                        acknowledged,
+                        failed: refused + unknown,
+                        ended,
+                    });
                 }
             }
         }
@@ -281,17 +313,32 @@ mod tests {
         let store = Store::open(folder.path(), "r", Clock::start()).expect("opens");
         store.redactor().secret(b"hunter22");
         let cancel = CancellationToken::new();
-        let runner =
-            Runner { provider: Arc::new(Nowhere), jobs: 1, store, keeping: Keeping::default(), events, cancel, calm: Duration::ZERO };
+        let runner = Runner {
+            provider: Arc::new(Nowhere),
+            jobs: 1,
+            store,
+            keeping: Keeping::default(),
+            events,
+            cancel,
+            calm: Duration::ZERO,
+        };
         let began = time::Instant::now().into_std();
-        let step = crate::base::wait::at_most(Duration::from_secs(9), "the answer to AUTH hunter22", std::future::pending::<()>());
+        let step = crate::base::wait::at_most(
+            Duration::from_secs(9),
+            "the answer to AUTH hunter22",
+            std::future::pending::<()>(),
+        );
         watched(runner.waits_of(3), step).await;
-        let sent: Vec<(usize, Option<Waiting>)> = std::iter::from_fn(|| match received.try_recv() {
-            Ok(Event::StepWaits { index, waiting }) => Some((index, waiting)),
-            _ => None,
-        })
-        .collect();
-        let waiting = Waiting { what: "the answer to AUTH [redacted]".into(), until: began + Duration::from_secs(9) };
+        let sent: Vec<(usize, Option<Waiting>)> =
+            std::iter::from_fn(|| match received.try_recv() {
+                Ok(Event::StepWaits { index, waiting }) => Some((index, waiting)),
+                _ => None,
+            })
+            .collect();
+        let waiting = Waiting {
+            what: "the answer to AUTH [redacted]".into(),
+            until: began + Duration::from_secs(9),
+        };
         assert_eq!(sent, [(3, Some(waiting)), (3, None)]);
     }
 }

@@ -38,14 +38,25 @@ impl Depth {
 pub(crate) fn mark_untried(cases: &[Case], results: &mut [ScenarioResult]) {
     let key = |case: &Case| (case.subject.system.name.clone(), case.guarantee.clone());
     let mut deepest = BTreeMap::<_, Option<Depth>>::new();
-    for (case, _) in cases.iter().zip(results.iter()).filter(|(_, result)| result.outcome == Outcome::Passed) {
+    for (case, _) in
+        cases.iter().zip(results.iter()).filter(|(_, result)| result.outcome == Outcome::Passed)
+    {
         let known = deepest.entry(key(case)).or_default();
         *known = (*known).max((!case.is_tagged(SIDE_CHECK)).then(|| Depth::of(case)));
     }
     for (case, result) in cases.iter().zip(results) {
-        let (Outcome::Unsupported { capability, .. }, Some(passed)) = (&result.outcome, deepest.get(&key(case))) else { continue };
-        let needed = if case.is_tagged(VARIANT) || case.is_tagged(SIDE_CHECK) { Depth::Reads } else { Depth::of(case) };
-        let lacks_exporter = case.is_tagged(METRICS) && matches!(capability, Capability::Program(_));
+        let (Outcome::Unsupported { capability, .. }, Some(passed)) =
+            (&result.outcome, deepest.get(&key(case)))
+        else {
+            continue;
+        };
+        let needed = if case.is_tagged(VARIANT) || case.is_tagged(SIDE_CHECK) {
+            Depth::Reads
+        } else {
+            Depth::of(case)
+        };
+        let lacks_exporter =
+            case.is_tagged(METRICS) && matches!(capability, Capability::Program(_));
         if *passed < Some(needed) || lacks_exporter {
             result.gap = Some(Gap::OnlySideChecks);
         }
@@ -68,8 +79,17 @@ mod tests {
             Depth::Runs => (StepType::Given, "Redis runs"),
             Depth::Acts => (StepType::When, "Redis is killed"),
         };
-        let (sample, step) = (Case::sample("a", &[tag]), Step::builder().keyword(String::new()).ty(ty).value(text.into()).build());
-        Case { scenario: Arc::new(Scenario { steps: vec![step].into(), ..sample.scenario.as_ref().clone() }), ..sample }
+        let (sample, step) = (
+            Case::sample("a", &[tag]),
+            Step::builder().keyword(String::new()).ty(ty).value(text.into()).build(),
+        );
+        Case {
+            scenario: Arc::new(Scenario {
+                steps: vec![step].into(),
+                ..sample.scenario.as_ref().clone()
+            }),
+            ..sample
+        }
     }
 
     #[rstest::rstest]
@@ -80,11 +100,24 @@ mod tests {
     #[case::one_of_two_faults((Depth::Acts, ""), (Depth::Acts, ""), Standing::HoldsInPart)]
     #[case::a_further_way((Depth::Runs, ""), (Depth::Acts, VARIANT), Standing::HoldsInPart)]
     #[case::only_the_side_check_is_missing((Depth::Reads, ""), (Depth::Runs, SIDE_CHECK), Standing::HoldsInPart)]
-    fn a_side_check_makes_no_guarantee_hold(#[case] passed: (Depth, &str), #[case] untried: (Depth, &str), #[case] standing: Standing) {
-        let lacking = Outcome::Unsupported { capability: Capability::Program("shop".into()), reason: String::new() };
-        let mut scenarios = vec![ScenarioResult::sample("A-1", Outcome::Passed), ScenarioResult::sample("A-1", lacking)];
+    fn a_side_check_makes_no_guarantee_hold(
+        #[case] passed: (Depth, &str),
+        #[case] untried: (Depth, &str),
+        #[case] standing: Standing,
+    ) {
+        let lacking = Outcome::Unsupported {
+            capability: Capability::Program("shop".into()),
+            reason: String::new(),
+        };
+        let mut scenarios = vec![
+            ScenarioResult::sample("A-1", Outcome::Passed),
+            ScenarioResult::sample("A-1", lacking),
+        ];
         mark_untried(&[passed, untried].map(scenario), &mut scenarios);
         let verdict = Verdict { scenarios, ..Verdict::default() };
-        assert_eq!((verdict.guarantees()[0].standing, verdict.is_fully_tested()), (standing, false));
+        assert_eq!(
+            (verdict.guarantees()[0].standing, verdict.is_fully_tested()),
+            (standing, false)
+        );
     }
 }

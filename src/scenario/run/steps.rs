@@ -7,7 +7,9 @@ use crate::{
     report::Event,
     scenario::{
         case::Case,
-        steps::{BoundStep, Circumstance, Failure, Step, World, recommendations, requests::saw, with_fix},
+        steps::{
+            BoundStep, Circumstance, Failure, Step, World, recommendations, requests::saw, with_fix,
+        },
     },
     verdicts::{Cause, Outcome},
 };
@@ -32,13 +34,22 @@ impl Runner {
             world.go_to(step_index);
             let began = Instant::now();
             let Some(result) = self.call(case_index, step, world).await else {
-                end.outcome = Outcome::Skipped { reason: format!("interrupted while: {}", scenario.written(step_index)) };
+                end.outcome = Outcome::Skipped {
+                    reason: format!("interrupted while: {}", scenario.written(step_index)),
+                };
                 break;
             };
             end.record_step(scenario, step_index, began.elapsed());
             end.record_checks(saw::take(world));
             if let Err(failure) = result
-                && fail_or_warn(scenario, step_index, explain(world, step, failure).await, world, &mut end).is_break()
+                && fail_or_warn(
+                    scenario,
+                    step_index,
+                    explain(world, step, failure).await,
+                    world,
+                    &mut end,
+                )
+                .is_break()
             {
                 break;
             }
@@ -47,7 +58,13 @@ impl Runner {
     }
 
     /// Whether a time is all that the scenario has missed. The steps after the late one run for this, so that a repetition hides no loss.
-    pub(super) async fn is_only_late(&self, index: usize, case: &Case, world: &mut World, end: &End) -> bool {
+    pub(super) async fn is_only_late(
+        &self,
+        index: usize,
+        case: &Case,
+        world: &mut World,
+        end: &End,
+    ) -> bool {
         if !end.is_due_to(Circumstance::Late) {
             return false;
         }
@@ -75,7 +92,13 @@ impl Runner {
     }
 
     /// Names the step in the progress and in the timeline. Before a fault, a demo shows the healthy deployment for a moment.
-    async fn announce(&self, case_index: usize, scenario: &Scenario, step_index: usize, world: &World) {
+    async fn announce(
+        &self,
+        case_index: usize,
+        scenario: &Scenario,
+        step_index: usize,
+        world: &World,
+    ) {
         // This comes before the pause, which is no part of the previous step.
         if !scenario.continues(step_index) && line_injects_fault(scenario, step_index) {
             self.emit(Event::FaultAnnounced { index: case_index });
@@ -88,7 +111,10 @@ impl Runner {
         }
         if !scenario.continues(step_index) {
             let text = scenario.written(step_index);
-            self.emit(Event::StepStarted { index: case_index, text: self.store.redactor().text(&text) });
+            self.emit(Event::StepStarted {
+                index: case_index,
+                text: self.store.redactor().text(&text),
+            });
             world.evidence().timeline("step", json!({ "text": text }));
         }
         if let [_, .., inner] = &scenario.lines(step_index)[..] {
@@ -109,12 +135,17 @@ impl Runner {
 
 /// Whether the line that begins with this step injects a fault. The line of a definition has several steps.
 fn line_injects_fault(scenario: &Scenario, first: usize) -> bool {
-    let mut of_line = (first..scenario.steps.len()).take_while(|index| *index == first || scenario.continues(*index));
+    let mut of_line = (first..scenario.steps.len())
+        .take_while(|index| *index == first || scenario.continues(*index));
     of_line.any(|index| Property::InjectsFault.is_of(&scenario.steps[index]))
 }
 
 fn end_of_draft(scenario: &Scenario) -> End {
-    let text = format!("the Rule at {}:{} is a draft; add a scenario that proves it", scenario.place.file.display(), scenario.place.line);
+    let text = format!(
+        "the Rule at {}:{} is a draft; add a scenario that proves it",
+        scenario.place.file.display(),
+        scenario.place.line
+    );
     let mut end = End::new(Outcome::Passed);
     // As a cause, it is not taken for that of another draft.
     end.fail(Failure::skipped(&text).caused_by(Cause { text, ..Cause::default() }));
@@ -127,9 +158,19 @@ pub(super) async fn explain(world: &World, step: &BoundStep, failure: Failure) -
 }
 
 /// Ends the scenario with the failure, unless the step is only recommended. Says whether the next step runs.
-fn fail_or_warn(scenario: &Scenario, step_index: usize, failure: Failure, world: &mut World, end: &mut End) -> ControlFlow<()> {
+fn fail_or_warn(
+    scenario: &Scenario,
+    step_index: usize,
+    failure: Failure,
+    world: &mut World,
+    end: &mut End,
+) -> ControlFlow<()> {
     let is_required = Property::TakesManifestsAsWritten.is_of(&scenario.steps[step_index]);
-    let warned = if is_required { Err(failure) } else { recommendations::warn_if_recommended(world, failure) };
+    let warned = if is_required {
+        Err(failure)
+    } else {
+        recommendations::warn_if_recommended(world, failure)
+    };
     match warned {
         Ok(()) if scenario.steps.role(step_index) == StepType::Then => ControlFlow::Continue(()),
         // The remaining steps need what this one was to set up.

@@ -33,7 +33,10 @@ impl Targeted {
         let mut all: Vec<Self> = Vec::new();
         for case in cases {
             for (index, step) in checks(case) {
-                let Some(change) = Counterexample::of(step, earlier(case, index).rfind(|step| Property::SendsRequest.is_of(step))) else {
+                let Some(change) = Counterexample::of(
+                    step,
+                    earlier(case, index).rfind(|step| Property::SendsRequest.is_of(step)),
+                ) else {
                     continue;
                 };
                 // A variant is only rendered when its scenario runs.
@@ -51,14 +54,28 @@ impl Targeted {
         name.starts_with(SETTING) || name.starts_with(FIELD)
     }
 
-    fn new(name: String, change: Counterexample, case: &Case, index: usize, set: &ManifestSet) -> Self {
+    fn new(
+        name: String,
+        change: Counterexample,
+        case: &Case,
+        index: usize,
+        set: &ManifestSet,
+    ) -> Self {
         let is_deployed = change.is_of_setting();
-        let mut changed = if is_deployed { case.clone() } else { without_deployment(case, index, set) };
+        let mut changed =
+            if is_deployed { case.clone() } else { without_deployment(case, index, set) };
         Arc::make_mut(&mut changed.scenario).name = format!("{name}: {}", case.scenario.name);
         // A case holds its mutant until the program ends.
         let what = change.describe().leak();
-        let change = Change::Computed(Box::leak(Box::new(move |set: &mut ManifestSet| change.apply(set))));
-        let mutant = Mutant { name: name.leak(), guarantee: "", what, change, killer: Killer { step: "", message: "" } };
+        let change =
+            Change::Computed(Box::leak(Box::new(move |set: &mut ManifestSet| change.apply(set))));
+        let mutant = Mutant {
+            name: name.leak(),
+            guarantee: "",
+            what,
+            change,
+            killer: Killer { step: "", message: "" },
+        };
         let mutant: &'static Mutant = Box::leak(Box::new(mutant));
         changed.mutant = Some(mutant);
         Self { mutant, original: case.clone(), changed, is_deployed }
@@ -66,7 +83,11 @@ impl Targeted {
 }
 
 fn free_name(change: &Counterexample, taken: &[Targeted]) -> String {
-    let stem = format!("{}{}", if change.is_of_setting() { SETTING } else { FIELD }, slug(change.short_name(), 40));
+    let stem = format!(
+        "{}{}",
+        if change.is_of_setting() { SETTING } else { FIELD },
+        slug(change.short_name(), 40)
+    );
     let mut name = stem.clone();
     let mut number = 1;
     while taken.iter().any(|other| other.mutant.name == name) {
@@ -82,15 +103,19 @@ fn without_deployment(case: &Case, index: usize, set: &ManifestSet) -> Case {
         Some(variant) => format!("the manifests of the variant \"{variant}\""),
         None => "the manifests".to_owned(),
     };
-    let mut steps = vec![Step::builder().keyword("Given".into()).ty(StepType::Given).value(given).build()];
+    let mut steps =
+        vec![Step::builder().keyword("Given".into()).ty(StepType::Given).value(given).build()];
     steps.extend(case.scenario.steps.get(index).cloned());
-    let scenario = Scenario { steps: steps.into(), tags: Vec::new(), ..case.scenario.as_ref().clone() };
+    let scenario =
+        Scenario { steps: steps.into(), tags: Vec::new(), ..case.scenario.as_ref().clone() };
     let named = last_named(case, index, "Redis").and_then(|name| index_of_redis(set, name));
     Case { scenario: Arc::new(scenario), redis: named.or(case.redis), ..case.clone() }
 }
 
 fn index_of_redis(set: &ManifestSet, name: &str) -> Option<usize> {
-    Roles::of(set).redis.iter().position(|redis| set.get(&redis.server.id.workload).is_some_and(|workload| workload.is_called(name)))
+    Roles::of(set).redis.iter().position(|redis| {
+        set.get(&redis.server.id.workload).is_some_and(|workload| workload.is_called(name))
+    })
 }
 
 fn earlier(case: &Case, index: usize) -> impl DoubleEndedIterator<Item = &Step> {
@@ -99,28 +124,41 @@ fn earlier(case: &Case, index: usize) -> impl DoubleEndedIterator<Item = &Step> 
 
 /// The last thing of this kind that a step before this index names.
 fn last_named<'c>(case: &'c Case, index: usize, kind: &str) -> Option<&'c str> {
-    earlier(case, index).flat_map(Property::named_by).rfind(|(named, _)| *named == kind).map(|(_, name)| name)
+    earlier(case, index)
+        .flat_map(Property::named_by)
+        .rfind(|(named, _)| *named == kind)
+        .map(|(_, name)| name)
 }
 
 /// The steps that can violate the guarantee, with their index. Preconditions and recommendations cannot.
 fn decisive_steps(case: &Case) -> impl Iterator<Item = (usize, (&Step, StepType))> {
-    let required = case.scenario.steps.with_roles().take_while(|(step, _)| !Property::BeginsRecommendations.is_of(step));
+    let required = case
+        .scenario
+        .steps
+        .with_roles()
+        .take_while(|(step, _)| !Property::BeginsRecommendations.is_of(step));
     required.enumerate().filter(|(_, (_, role))| *role != StepType::Given)
 }
 
 fn checks(case: &Case) -> impl Iterator<Item = (usize, &Step)> {
-    decisive_steps(case).filter(|(_, (_, role))| *role == StepType::Then).map(|(index, (step, _))| (index, step))
+    decisive_steps(case)
+        .filter(|(_, (_, role))| *role == StepType::Then)
+        .map(|(index, (step, _))| (index, step))
 }
 
 /// Whether no manifests can make the scenario violate its guarantee.
 pub(super) fn checks_nothing(case: &Case) -> bool {
-    let is_always_true = |step: &Step| Counterexample::of(step, None).is_some_and(|change| change.is_impossible());
+    let is_always_true =
+        |step: &Step| Counterexample::of(step, None).is_some_and(|change| change.is_impossible());
     !case.is_tagged(DEPLOYS) && decisive_steps(case).all(|(_, (step, _))| is_always_true(step))
 }
 
 /// Whether it requires that writes are kept. With `all`, the same step requires that they are lost.
 pub(super) fn checks_data(case: &Case) -> bool {
-    checks(case).any(|(_, step)| Property::ChecksWrites.is_of(step) && Property::ChecksWrites.first_argument(step) != Some("all"))
+    checks(case).any(|(_, step)| {
+        Property::ChecksWrites.is_of(step)
+            && Property::ChecksWrites.first_argument(step) != Some("all")
+    })
 }
 
 pub(super) fn checks_recovery(case: &Case) -> bool {

@@ -4,7 +4,10 @@ use crate::{
     base::assumption::Assumption,
     scenario::{
         case::{Case, Crash, DEPLOYS},
-        steps::{Failure, Step, World, faults::milder, recommendations, stage::assumed, survival::whole_run},
+        steps::{
+            Failure, Step, World, faults::milder, recommendations, stage::assumed,
+            survival::whole_run,
+        },
     },
     verdicts::{Qualifier, ScenarioResult},
 };
@@ -31,10 +34,10 @@ pub(super) async fn earn(case: &Case, world: &mut World) -> Step<Tick> {
     match Box::pin(whole_run::warnings_of_run(world)).await {
         Ok(warnings) => recommendations::add_warnings(world, warnings),
         Err(failure) => {
-            world
-                .stage
-                .assumed
-                .add(Assumption::not_asked("Redis after the last step".into(), &format!("could not be observed: {failure}")));
+            world.stage.assumed.add(Assumption::not_asked(
+                "Redis after the last step".into(),
+                &format!("could not be observed: {failure}"),
+            ));
         }
     }
 

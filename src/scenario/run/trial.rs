@@ -29,22 +29,38 @@ pub struct Trial {
 impl Trial {
     /// The trials of every mutant that `selected` takes and whose guarantee one of the subjects has.
     #[must_use]
-    pub(crate) fn among(built_ins: BuiltIns, subjects: &[Arc<Subject>], selected: impl Fn(&Mutant) -> bool) -> Vec<Self> {
+    pub(crate) fn among(
+        built_ins: BuiltIns,
+        subjects: &[Arc<Subject>],
+        selected: impl Fn(&Mutant) -> bool,
+    ) -> Vec<Self> {
         let mut trials = Vec::new();
         for mutant in built_ins.mutants().filter(|mutant| selected(mutant)) {
             for subject in subjects {
                 let baseline = Case::of(std::slice::from_ref(subject), 1, |guarantee, scenario| {
                     guarantee == mutant.guarantee
-                        && (0..scenario.steps.len()).any(|index| scenario.written(index).contains(mutant.killer.step))
+                        && (0..scenario.steps.len())
+                            .any(|index| scenario.written(index).contains(mutant.killer.step))
                 });
                 if baseline.is_empty() {
                     continue;
                 }
                 // A document states the rule first and the special cases, at which such a mutant aims, afterwards.
-                let mut mutated: Vec<Case> = baseline.iter().rev().map(|case| Case { mutant: Some(mutant), ..case.clone() }).collect();
+                let mut mutated: Vec<Case> = baseline
+                    .iter()
+                    .rev()
+                    .map(|case| Case { mutant: Some(mutant), ..case.clone() })
+                    .collect();
                 // The quickest first: the others may never be needed.
-                mutated.sort_by_key(|case| (case.is_tagged("long"), case.manner() == Manner::Disturbs));
-                trials.push(Self { mutant, system: subject.system.name.clone(), baseline, mutated });
+                mutated.sort_by_key(|case| {
+                    (case.is_tagged("long"), case.manner() == Manner::Disturbs)
+                });
+                trials.push(Self {
+                    mutant,
+                    system: subject.system.name.clone(),
+                    baseline,
+                    mutated,
+                });
             }
         }
         trials
@@ -52,7 +68,11 @@ impl Trial {
 
     /// What became of the mutant, given the results of its baseline and of itself.
     #[must_use]
-    pub(crate) fn judge(&self, baseline: &[ScenarioResult], mutated: &[ScenarioResult]) -> MutantResult {
+    pub(crate) fn judge(
+        &self,
+        baseline: &[ScenarioResult],
+        mutated: &[ScenarioResult],
+    ) -> MutantResult {
         MutantResult {
             system: self.system.clone(),
             mutant: self.mutant.name.into(),
@@ -65,8 +85,11 @@ impl Trial {
 
     /// The error that `verify` reports in the scenario that killed the mutant.
     fn answer(&self, mutated: &[ScenarioResult]) -> Option<Finding> {
-        let killing = mutated.iter().find(|result| matches!(self.fate(&[], std::slice::from_ref(result)), Fate::Killed { .. }))?;
-        let error = killing.findings().into_iter().find(|finding| finding.severity == Severity::Error)?;
+        let killing = mutated.iter().find(|result| {
+            matches!(self.fate(&[], std::slice::from_ref(result)), Fate::Killed { .. })
+        })?;
+        let error =
+            killing.findings().into_iter().find(|finding| finding.severity == Severity::Error)?;
         Some(Finding { title: Some(error.title()), ..error })
     }
 
@@ -75,8 +98,18 @@ impl Trial {
         for result in baseline {
             match &result.outcome {
                 Outcome::Passed => {}
-                Outcome::Unsupported { capability, reason } => return Fate::Undecided { reason: format!("{capability}: {reason}") },
-                other => return Fate::Broken { message: format!("the baseline does not hold: {}: {}", result.scenario, words(other)) },
+                Outcome::Unsupported { capability, reason } => {
+                    return Fate::Undecided { reason: format!("{capability}: {reason}") };
+                }
+                other => {
+                    return Fate::Broken {
+                        message: format!(
+                            "the baseline does not hold: {}: {}",
+                            result.scenario,
+                            words(other)
+                        ),
+                    };
+                }
             }
         }
         for result in mutated {
@@ -84,7 +117,11 @@ impl Trial {
                 && step.contains(killer.step)
                 && message.contains(killer.message)
             {
-                return Fate::Killed { scenario: result.scenario.clone(), step: step.clone(), message: message.clone() };
+                return Fate::Killed {
+                    scenario: result.scenario.clone(),
+                    step: step.clone(),
+                    message: message.clone(),
+                };
             }
         }
         let (mut reasons, mut lacking) = (Vec::new(), None);
@@ -93,9 +130,13 @@ impl Trial {
                 Outcome::Failed { step, message } if step.starts_with("Given ") => {
                     return Fate::Stillborn { reason: format!("{step}: {message}") };
                 }
-                Outcome::Broken { message, .. } if message == NOTHING_TO_CHANGE => return Fate::Stillborn { reason: message.clone() },
+                Outcome::Broken { message, .. } if message == NOTHING_TO_CHANGE => {
+                    return Fate::Stillborn { reason: message.clone() };
+                }
                 Outcome::Broken { .. } => return Fate::Broken { message: words(&result.outcome) },
-                Outcome::Unsupported { capability, reason } => lacking = Some(format!("{capability}: {reason}")),
+                Outcome::Unsupported { capability, reason } => {
+                    lacking = Some(format!("{capability}: {reason}"))
+                }
                 other => reasons.push(format!("{}: {}", result.scenario, words(other))),
             }
         }
@@ -145,7 +186,9 @@ fn words(outcome: &Outcome) -> String {
     match outcome {
         Outcome::Passed => "every step held".into(),
         Outcome::Failed { step, message } => format!("failed at {step}: {message}"),
-        Outcome::Unsupported { capability, reason } => format!("not tested: {capability}: {reason}"),
+        Outcome::Unsupported { capability, reason } => {
+            format!("not tested: {capability}: {reason}")
+        }
         Outcome::Skipped { reason } => format!("not tested: {reason}"),
         Outcome::Broken { step, message } => format!("no verdict at {step}: {message}"),
     }

@@ -103,7 +103,8 @@ impl Document {
     /// # Errors
     /// [`MarkdownError::Unreadable`].
     pub fn read(file: &Path) -> Result<Self, MarkdownError> {
-        let text = fs::read_to_string(file).map_err(|cause| MarkdownError::Unreadable { file: file.to_owned(), cause })?;
+        let text = fs::read_to_string(file)
+            .map_err(|cause| MarkdownError::Unreadable { file: file.to_owned(), cause })?;
         Ok(Self::parse(&text, file))
     }
 
@@ -120,15 +121,31 @@ impl Document {
         while let Some((event, span)) = events.next() {
             match event {
                 Event::Start(Tag::Heading { .. }) => heading = inside(&mut events),
-                Event::Start(Tag::CodeBlock(CodeBlockKind::Fenced(info))) if info.split_whitespace().next() == Some("bash") => {
+                Event::Start(Tag::CodeBlock(CodeBlockKind::Fenced(info)))
+                    if info.split_whitespace().next() == Some("bash") =>
+                {
                     let mut place = place(span.start);
                     place.line += 1;
                     let text = inside(&mut events);
-                    let id = text.lines().next().and_then(|first| first.strip_prefix("# runbook:")).map(|id| id.trim().to_owned());
-                    document.blocks.push(Block { place, heading: heading.clone(), id, text, edits: Vec::new() });
+                    let id = text
+                        .lines()
+                        .next()
+                        .and_then(|first| first.strip_prefix("# runbook:"))
+                        .map(|id| id.trim().to_owned());
+                    document.blocks.push(Block {
+                        place,
+                        heading: heading.clone(),
+                        id,
+                        text,
+                        edits: Vec::new(),
+                    });
                 }
                 Event::Start(Tag::Table(_)) => {
-                    document.tables.push(Table { place: place(span.start), header: Vec::new(), rows: Vec::new() });
+                    document.tables.push(Table {
+                        place: place(span.start),
+                        header: Vec::new(),
+                        rows: Vec::new(),
+                    });
                 }
                 Event::Start(Tag::TableRow) => {
                     if let Some(table) = document.tables.last_mut() {
@@ -138,7 +155,11 @@ impl Document {
                 Event::Start(Tag::TableCell) => {
                     let cell = inside(&mut events);
                     if let Some(table) = document.tables.last_mut() {
-                        table.rows.last_mut().map_or(&mut table.header, |row| &mut row.cells).push(cell);
+                        table
+                            .rows
+                            .last_mut()
+                            .map_or(&mut table.header, |row| &mut row.cells)
+                            .push(cell);
                     }
                 }
                 _ => {}
@@ -155,11 +176,18 @@ impl Document {
         let mut found = self.blocks.iter().filter(|block| block.id.as_deref() == Some(id));
         match (found.next(), found.next()) {
             (Some(block), None) => Ok(block),
-            (Some(first), Some(second)) => {
-                Err(MarkdownError::Twice { id: id.to_owned(), first: first.place.clone(), second: second.place.clone() })
-            }
+            (Some(first), Some(second)) => Err(MarkdownError::Twice {
+                id: id.to_owned(),
+                first: first.place.clone(),
+                second: second.place.clone(),
+            }),
             (None, _) => {
-                let known = self.blocks.iter().filter_map(|block| block.id.as_deref()).collect::<Vec<_>>().join(", ");
+                let known = self
+                    .blocks
+                    .iter()
+                    .filter_map(|block| block.id.as_deref())
+                    .collect::<Vec<_>>()
+                    .join(", ");
                 Err(MarkdownError::NoBlock { file: self.file.clone(), id: id.to_owned(), known })
             }
         }
@@ -182,8 +210,14 @@ impl Block {
     ///
     /// # Errors
     /// [`MarkdownError::NothingToEdit`] where it names none: `wanted` says what was looked for.
-    pub fn skip_line(&self, wanted: &str, predicate: impl Fn(&str) -> bool) -> Result<Self, MarkdownError> {
-        self.edit(wanted, "left out", |command| predicate(command).then(|| "\n".repeat(command.matches('\n').count())))
+    pub fn skip_line(
+        &self,
+        wanted: &str,
+        predicate: impl Fn(&str) -> bool,
+    ) -> Result<Self, MarkdownError> {
+        self.edit(wanted, "left out", |command| {
+            predicate(command).then(|| "\n".repeat(command.matches('\n').count()))
+        })
     }
 
     /// Replaces a text wherever it stands: `<redis-pod>` by a name.
@@ -195,13 +229,22 @@ impl Block {
         self.edit(from, &how, |command| command.contains(from).then(|| command.replace(from, to)))
     }
 
-    fn edit(&self, wanted: &str, how: &str, edit: impl Fn(&str) -> Option<String>) -> Result<Self, MarkdownError> {
+    fn edit(
+        &self,
+        wanted: &str,
+        how: &str,
+        edit: impl Fn(&str) -> Option<String>,
+    ) -> Result<Self, MarkdownError> {
         let mut edited = Self { text: String::new(), ..self.clone() };
         let mut line = self.place.line;
         for command in commands(&self.text) {
             match edit(command) {
                 Some(new) => {
-                    edited.edits.push(format!("{}:{line}: {how}: {}", self.place.file.display(), command.trim()));
+                    edited.edits.push(format!(
+                        "{}:{line}: {how}: {}",
+                        self.place.file.display(),
+                        command.trim()
+                    ));
                     edited.text.push_str(&new);
                 }
                 None => edited.text.push_str(command),
@@ -209,7 +252,10 @@ impl Block {
             line += u64::try_from(command.matches('\n').count()).unwrap_or_default();
         }
         match edited.edits.len() == self.edits.len() {
-            true => Err(MarkdownError::NothingToEdit { block: self.place.clone(), wanted: wanted.to_owned() }),
+            true => Err(MarkdownError::NothingToEdit {
+                block: self.place.clone(),
+                wanted: wanted.to_owned(),
+            }),
             false => Ok(edited),
         }
     }
@@ -277,28 +323,49 @@ mod tests {
     #[test]
     fn bash_blocks_have_their_place_heading_and_id() {
         let document = document();
-        let summary: Vec<_> = document.blocks.iter().map(|block| (block.place.line, block.heading.as_str(), block.id.as_deref())).collect();
+        let summary: Vec<_> = document
+            .blocks
+            .iter()
+            .map(|block| (block.place.line, block.heading.as_str(), block.id.as_deref()))
+            .collect();
         assert_eq!(summary, [(4, "Redis", None), (12, "Back up it", Some("backup"))]);
         let backup = document.block("backup").expect("it is there");
-        assert_eq!(backup.text, "# runbook: backup\nkubectl exec x -- \\\n  redis-cli --rdb /tmp/a\nkubectl cp a b\n");
+        assert_eq!(
+            backup.text,
+            "# runbook: backup\nkubectl exec x -- \\\n  redis-cli --rdb /tmp/a\nkubectl cp a b\n"
+        );
     }
 
     #[test]
     fn an_id_that_is_missing_or_twice_is_reported() {
         let missing = document().block("restore").expect_err("it is not there").to_string();
         assert_eq!(missing, "README.md has no block `# runbook: restore`; it has: backup");
-        let twice = Document::parse("```bash\n# runbook: a\n```\n```bash\n# runbook: a\n```\n", Path::new("x.md"));
-        assert_eq!(twice.block("a").expect_err("two").to_string(), "x.md:2 and x.md:5 are both `# runbook: a`; give one another id");
+        let twice = Document::parse(
+            "```bash\n# runbook: a\n```\n```bash\n# runbook: a\n```\n",
+            Path::new("x.md"),
+        );
+        assert_eq!(
+            twice.block("a").expect_err("two").to_string(),
+            "x.md:2 and x.md:5 are both `# runbook: a`; give one another id"
+        );
     }
 
     #[test]
     fn a_command_left_out_is_said_and_moves_no_line() {
         let backup = document().block("backup").expect("it is there").clone();
-        let mutant = backup.skip_line("redis-cli", |line| line.contains("redis-cli")).expect("one does");
+        let mutant =
+            backup.skip_line("redis-cli", |line| line.contains("redis-cli")).expect("one does");
         assert_eq!(mutant.text, "# runbook: backup\n\n\nkubectl cp a b\n");
-        assert_eq!(mutant.edits, ["README.md:13: left out: kubectl exec x -- \\\n  redis-cli --rdb /tmp/a"]);
-        let error = backup.skip_line("sleep", |line| line.contains("sleep")).expect_err("none does");
-        assert_eq!(error.to_string(), "no command of the block at README.md:12 is the one to change: sleep");
+        assert_eq!(
+            mutant.edits,
+            ["README.md:13: left out: kubectl exec x -- \\\n  redis-cli --rdb /tmp/a"]
+        );
+        let error =
+            backup.skip_line("sleep", |line| line.contains("sleep")).expect_err("none does");
+        assert_eq!(
+            error.to_string(),
+            "no command of the block at README.md:12 is the one to change: sleep"
+        );
     }
 
     #[test]
@@ -316,13 +383,19 @@ mod tests {
         let table = document.table(&["Server", "Redis DB"]).expect("it is there");
         assert_eq!(table.place.line, 22);
         let database = table.column("Redis DB").expect("a column");
-        let rows: Vec<_> = table.rows.iter().map(|row| (row.place.line, row.cell(0), row.cell(database), row.cell(2))).collect();
+        let rows: Vec<_> = table
+            .rows
+            .iter()
+            .map(|row| (row.place.line, row.cell(0), row.cell(database), row.cell(2)))
+            .collect();
         assert_eq!(rows, [(24, "postgres", "0", "8001"), (25, "calculator", "N/A", "")]);
         assert!(document.table(&["Owner"]).is_none());
     }
 
     #[rstest]
-    fn no_bytes_make_it_panic(#[values("", "```bash", "```bash\n", "|a|\n|-|", "# ", "\u{0}|`")] text: &str) {
+    fn no_bytes_make_it_panic(
+        #[values("", "```bash", "```bash\n", "|a|\n|-|", "# ", "\u{0}|`")] text: &str,
+    ) {
         let document = Document::parse(text, Path::new("x"));
         assert!(document.blocks.len() <= 1 && document.tables.len() <= 1);
     }

@@ -9,7 +9,8 @@ use std::{
 };
 
 /// Words that may stand before the name of a program.
-const PREFIXES: &str = "if then elif else while until do ! { {} time sudo exec env command nohup timeout watch xargs";
+const PREFIXES: &str =
+    "if then elif else while until do ! { {} time sudo exec env command nohup timeout watch xargs";
 const SHELLS: [&str; 4] = ["sh", "bash", "source", "."];
 /// They run commands that no shell script holds.
 const RUNNERS: [&str; 8] = ["eval", "just", "make", "node", "npm", "python", "python3", "task"];
@@ -30,16 +31,26 @@ pub(crate) struct Calls {
 impl Calls {
     /// `folder` is where the script runs, if that exists before the run. Only files below it or the repository's `root` are read.
     pub(crate) fn of(script: &str, root: &Path, folder: Option<&Path>) -> Self {
-        Reader { root, folder: folder.map(Into::into), has_real_docker: false, read: BTreeSet::new() }.script(script)
+        Reader {
+            root,
+            folder: folder.map(Into::into),
+            has_real_docker: false,
+            read: BTreeSet::new(),
+        }
+        .script(script)
     }
 
     /// The same for a command on this machine, which runs in `root` with the machine's own `docker`.
     pub(crate) fn on_this_machine(script: &str, root: &Path) -> Self {
-        Reader { root, folder: Some(root.into()), has_real_docker: true, read: BTreeSet::new() }.script(script)
+        Reader { root, folder: Some(root.into()), has_real_docker: true, read: BTreeSet::new() }
+            .script(script)
     }
 
     fn of_unread(program: &str) -> Self {
-        Self { unknown: vec![format!("how `{program}` calls kubectl, if it does")], ..Self::default() }
+        Self {
+            unknown: vec![format!("how `{program}` calls kubectl, if it does")],
+            ..Self::default()
+        }
     }
 }
 
@@ -54,7 +65,10 @@ struct Reader<'p> {
 impl Reader<'_> {
     fn script(&mut self, script: &str) -> Calls {
         let mut all = Calls::default();
-        for words in commands(&mut without_here_documents(script).chars(), None, 0).iter().filter_map(|command| shlex::split(command)) {
+        for words in commands(&mut without_here_documents(script).chars(), None, 0)
+            .iter()
+            .filter_map(|command| shlex::split(command))
+        {
             let skipped = words.iter().take_while(|word| is_prefix(word)).count();
             if let [program, arguments @ ..] = &words[skipped..] {
                 let calls = self.command(program, arguments);
@@ -67,35 +81,53 @@ impl Reader<'_> {
 
     fn command(&mut self, program: &str, arguments: &[String]) -> Calls {
         let is_shell = SHELLS.contains(&program.rsplit('/').next().unwrap_or(program));
-        let operand = arguments.iter().position(|word| !word.starts_with('-') && word != "pipefail");
+        let operand =
+            arguments.iter().position(|word| !word.starts_with('-') && word != "pipefail");
         match (program, operand) {
-            ("kubectl", _) if has_variable_verb(arguments) => {
-                Calls { unknown: vec!["which verb of kubectl a variable holds".into()], ..Calls::default() }
+            ("kubectl", _) if has_variable_verb(arguments) => Calls {
+                unknown: vec!["which verb of kubectl a variable holds".into()],
+                ..Calls::default()
+            },
+            ("kubectl", _) => {
+                Calls { unsupported: Vec::from_iter(unsupported(arguments)), ..Calls::default() }
             }
-            ("kubectl", _) => Calls { unsupported: Vec::from_iter(unsupported(arguments)), ..Calls::default() },
-            ("docker" | "docker-compose", _) if !self.has_real_docker => {
-                Calls { unsupported: Vec::from_iter(refusal_by_docker(program != "docker", arguments)), ..Calls::default() }
-            }
+            ("docker" | "docker-compose", _) if !self.has_real_docker => Calls {
+                unsupported: Vec::from_iter(refusal_by_docker(program != "docker", arguments)),
+                ..Calls::default()
+            },
             ("cd" | "pushd", _) => {
                 self.folder = operand.and_then(|index| self.resolve(&arguments[index]));
                 Calls::default()
             }
-            (_, Some(index)) if is_shell && arguments[..index].iter().any(|flag| flag.ends_with('c')) => self.script(&arguments[index]),
+            (_, Some(index))
+                if is_shell && arguments[..index].iter().any(|flag| flag.ends_with('c')) =>
+            {
+                self.script(&arguments[index])
+            }
             (_, Some(index)) if is_shell => self.file(&arguments[index]),
             _ if program.contains('/') => self.file(program),
-            _ if is_shell || program.starts_with('$') || RUNNERS.contains(&program) => Calls::of_unread(program),
+            _ if is_shell || program.starts_with('$') || RUNNERS.contains(&program) => {
+                Calls::of_unread(program)
+            }
             _ => Calls::default(),
         }
     }
 
     fn resolve(&self, name: &str) -> Option<PathBuf> {
-        let below_root = ["$REPOSITORY_ROOT", "${REPOSITORY_ROOT}"].iter().find_map(|variable| name.strip_prefix(variable));
+        let below_root = ["$REPOSITORY_ROOT", "${REPOSITORY_ROOT}"]
+            .iter()
+            .find_map(|variable| name.strip_prefix(variable));
         let path = match below_root {
             Some(rest) => self.root.join(rest.trim_start_matches('/')),
             None => self.folder.as_ref()?.join(name),
         };
         let path = path.canonicalize().ok()?;
-        let mut allowed = self.folder.as_deref().into_iter().chain([self.root]).filter_map(|folder| folder.canonicalize().ok());
+        let mut allowed = self
+            .folder
+            .as_deref()
+            .into_iter()
+            .chain([self.root])
+            .filter_map(|folder| folder.canonicalize().ok());
         allowed.any(|folder| path.starts_with(folder)).then_some(path)
     }
 
@@ -130,7 +162,9 @@ fn is_prefix(word: &str) -> bool {
 
 fn opens_branch(line: &str) -> bool {
     let tests_argument = line.starts_with("if ") && (line.contains("$1") || line.contains("${1"));
-    tests_argument || line.contains("()") || ["case ", "function "].iter().any(|keyword| line.starts_with(keyword))
+    tests_argument
+        || line.contains("()")
+        || ["case ", "function "].iter().any(|keyword| line.starts_with(keyword))
 }
 
 fn shell_script(path: &Path) -> Option<String> {
@@ -146,7 +180,9 @@ fn without_here_documents(script: &str) -> String {
     while let Some(line) = lines.next() {
         kept.push(line);
         let opening = line.split_once("<<").filter(|(_, rest)| !rest.starts_with('<'));
-        if let Some(end) = opening.and_then(|(_, rest)| rest.trim_start_matches('-').split_whitespace().next()) {
+        if let Some(end) =
+            opening.and_then(|(_, rest)| rest.trim_start_matches('-').split_whitespace().next())
+        {
             lines.find(|line| line.trim() == end.trim_matches(['"', '\'']));
         }
     }
@@ -163,9 +199,12 @@ fn commands(letters: &mut Chars<'_>, end: Option<char>, depth: usize) -> Vec<Str
         match (letter, quote) {
             ('\\', None | Some('"')) => command.extend([letter].into_iter().chain(letters.next())),
             (_, None) if Some(letter) == end => break,
-            ('(' | '`', None | Some('"')) if depth < DEEPEST && (letter == '`' || follows_dollar) => {
+            ('(' | '`', None | Some('"'))
+                if depth < DEEPEST && (letter == '`' || follows_dollar) =>
+            {
                 let is_arithmetic = letters.as_str().starts_with('(');
-                let inner = commands(letters, Some(if letter == '`' { '`' } else { ')' }), depth + 1);
+                let inner =
+                    commands(letters, Some(if letter == '`' { '`' } else { ')' }), depth + 1);
                 all.extend(inner.into_iter().filter(|_| !is_arithmetic));
                 command.push_str(if letter == '`' { "$…" } else { "…" });
             }
@@ -177,7 +216,9 @@ fn commands(letters: &mut Chars<'_>, end: Option<char>, depth: usize) -> Vec<Str
                 letters.find(|letter| *letter == '\n');
                 all.push(std::mem::take(&mut command));
             }
-            ('\n' | ';' | '|' | '&' | '(' | ')' | '`', None) => all.push(std::mem::take(&mut command)),
+            ('\n' | ';' | '|' | '&' | '(' | ')' | '`', None) => {
+                all.push(std::mem::take(&mut command))
+            }
             ('"' | '\'', _) if quote.is_none_or(|open| open == letter) => {
                 quote = quote.xor(Some(letter));
                 command.push(letter);

@@ -17,12 +17,21 @@ impl Front {
     ///
     /// # Errors
     /// [`RunbookError::NoRoom`] when the directory or the socket in it cannot be made.
-    pub async fn open(target: Arc<dyn Target>, room: &Path, name: &str) -> Result<Self, RunbookError> {
+    pub async fn open(
+        target: Arc<dyn Target>,
+        room: &Path,
+        name: &str,
+    ) -> Result<Self, RunbookError> {
         Self::open_with(target, room, name, LoadOptions::of_library()).await
     }
 
     /// The same with the options by which `kubectl apply -k` reads manifests.
-    pub(crate) async fn open_with(target: Arc<dyn Target>, room: &Path, name: &str, options: LoadOptions) -> Result<Self, RunbookError> {
+    pub(crate) async fn open_with(
+        target: Arc<dyn Target>,
+        room: &Path,
+        name: &str,
+        options: LoadOptions,
+    ) -> Result<Self, RunbookError> {
         let no_room = |cause| RunbookError::NoRoom { room: room.to_owned(), cause };
         let program = std::env::current_exe().map_err(no_room)?;
         let scope = Scope { is_on_this_machine: true, ..Scope::without_manifests(options) };

@@ -22,10 +22,17 @@ use tokio::{
 };
 
 /// A script may name these folders although they are not on the PATH.
-const USUAL_FOLDERS: [&str; 7] = ["/bin", "/sbin", "/usr/bin", "/usr/sbin", "/usr/local/bin", "/opt/homebrew/bin", "/snap/bin"];
+const USUAL_FOLDERS: [&str; 7] =
+    ["/bin", "/sbin", "/usr/bin", "/usr/sbin", "/usr/local/bin", "/opt/homebrew/bin", "/snap/bin"];
 /// Variables with these beginnings choose a daemon or a cluster. In a pod, `KUBERNETES_SERVICE_HOST` does.
-const OF_CONNECTIONS: [&str; 6] =
-    ["DOCKER_CONTEXT", "DOCKER_TLS", "DOCKER_CERT_PATH", "CONTAINER_CONNECTION", "HELM_KUBE", "KUBERNETES_SERVICE_"];
+const OF_CONNECTIONS: [&str; 6] = [
+    "DOCKER_CONTEXT",
+    "DOCKER_TLS",
+    "DOCKER_CERT_PATH",
+    "CONTAINER_CONNECTION",
+    "HELM_KUBE",
+    "KUBERNETES_SERVICE_",
+];
 
 /// The surroundings of one block.
 pub(super) struct Isolation {
@@ -47,7 +54,9 @@ impl Isolation {
             "contexts": [{ "name": "none", "context": { "cluster": "none" } }],
         });
         let installed = installed_tools();
-        for (variable, text) in [("KUBECONFIG", kubeconfig.to_string()), ("BASH_ENV", redirections(&installed))] {
+        for (variable, text) in
+            [("KUBECONFIG", kubeconfig.to_string()), ("BASH_ENV", redirections(&installed))]
+        {
             fs::write(server.file(variable), text)?;
             command.env(variable, server.file(variable));
         }
@@ -56,8 +65,12 @@ impl Isolation {
                 command.env_remove(name);
             }
         }
-        command.env("DOCKER_HOST", format!("tcp://{address}")).env("CONTAINER_HOST", format!("tcp://{address}"));
-        command.env("DOCKER_CONFIG", server.file("docker")).env("REDIS_CONFORMANCE_TOOLS", server.file("bin"));
+        command
+            .env("DOCKER_HOST", format!("tcp://{address}"))
+            .env("CONTAINER_HOST", format!("tcp://{address}"));
+        command
+            .env("DOCKER_CONFIG", server.file("docker"))
+            .env("REDIS_CONFORMANCE_TOOLS", server.file("bin"));
         let has_refused = Arc::default();
         let mut listening = JoinSet::new();
         listening.spawn(refuse_all(listener, Arc::clone(&has_refused)));
@@ -71,14 +84,20 @@ impl Isolation {
 
     /// Starts the command. Where this process may mount, the command sees `program` at the path of each installed tool,
     /// and cannot write to the `protected` folders.
-    pub(super) fn spawn(&self, command: &mut Command, program: &Path, protected: &[PathBuf]) -> io::Result<Child> {
+    pub(super) fn spawn(
+        &self,
+        command: &mut Command,
+        program: &Path,
+        protected: &[PathBuf],
+    ) -> io::Result<Child> {
         let runtime = tokio::runtime::Handle::current();
         let start = || {
             let _entered = runtime.enter();
             cover(&self.files(), program, protected).and_then(|()| command.spawn())
         };
         // A mount namespace belongs to one thread and its children.
-        std::thread::scope(|scope| scope.spawn(start).join()).unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+        std::thread::scope(|scope| scope.spawn(start).join())
+            .unwrap_or_else(|panic| std::panic::resume_unwind(panic))
     }
 
     /// The files behind the installed tools. One that serves other names too, such as `busybox` or `snap`, is left out.
@@ -89,12 +108,15 @@ impl Isolation {
 }
 
 fn installed_tools() -> Vec<(PathBuf, Tool)> {
-    let mut folders: BTreeSet<PathBuf> = env::split_paths(&env::var_os("PATH").unwrap_or_default()).collect();
+    let mut folders: BTreeSet<PathBuf> =
+        env::split_paths(&env::var_os("PATH").unwrap_or_default()).collect();
     folders.extend(USUAL_FOLDERS.map(PathBuf::from));
     let mut installed = Vec::new();
     for (name, tool) in Tool::all() {
         let paths = folders.iter().map(|folder| folder.join(&name));
-        installed.extend(paths.filter(|path| path.is_absolute() && path.is_file()).map(|path| (path, tool)));
+        installed.extend(
+            paths.filter(|path| path.is_absolute() && path.is_file()).map(|path| (path, tool)),
+        );
     }
     installed
 }
@@ -106,7 +128,9 @@ fn redirections(installed: &[(PathBuf, Tool)]) -> String {
         let path = path.to_string_lossy();
         let name = path.rsplit('/').next().unwrap_or_default();
         for called in [name, &path].into_iter().filter(|called| needs_no_quotes(called)) {
-            functions.insert(format!("{called}() {{ \"$REDIS_CONFORMANCE_TOOLS/{name}\" \"$@\" || return; }}\n"));
+            functions.insert(format!(
+                "{called}() {{ \"$REDIS_CONFORMANCE_TOOLS/{name}\" \"$@\" || return; }}\n"
+            ));
         }
     }
     functions.into_iter().collect()
@@ -126,7 +150,9 @@ fn cover(files: &BTreeSet<PathBuf>, program: &Path, protected: &[PathBuf]) -> io
     };
     const NONE: Option<&str> = None;
     // Without the second call, the mounts could reach the rest of the machine.
-    if let Err(error) = unshare(CloneFlags::CLONE_NEWNS).and_then(|()| mount(NONE, "/", NONE, MsFlags::MS_REC | MsFlags::MS_SLAVE, NONE)) {
+    if let Err(error) = unshare(CloneFlags::CLONE_NEWNS)
+        .and_then(|()| mount(NONE, "/", NONE, MsFlags::MS_REC | MsFlags::MS_SLAVE, NONE))
+    {
         tracing::debug!(%error, "a procedure gets no mount namespace");
         return Ok(());
     }
@@ -136,9 +162,15 @@ fn cover(files: &BTreeSet<PathBuf>, program: &Path, protected: &[PathBuf]) -> io
     for folder in protected.iter().filter(|folder| folder.is_dir()) {
         mount(Some(folder), folder, NONE, MsFlags::MS_BIND | MsFlags::MS_REC, NONE)?;
         // In a user namespace, a remount must keep these flags.
-        let kept =
-            MsFlags::from_bits_truncate(statvfs(folder)?.flags().bits()) & (MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC);
-        mount(NONE, folder, NONE, kept | MsFlags::MS_BIND | MsFlags::MS_REMOUNT | MsFlags::MS_RDONLY, NONE)?;
+        let kept = MsFlags::from_bits_truncate(statvfs(folder)?.flags().bits())
+            & (MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC);
+        mount(
+            NONE,
+            folder,
+            NONE,
+            kept | MsFlags::MS_BIND | MsFlags::MS_REMOUNT | MsFlags::MS_RDONLY,
+            NONE,
+        )?;
     }
     Ok(())
 }
@@ -163,7 +195,9 @@ async fn refuse_all(listener: TcpListener, has_refused: Arc<AtomicBool>) {
 /// Clients try again after a closed connection, but not after this answer.
 async fn forbid(mut stream: TcpStream) -> io::Result<u64> {
     stream.readable().await?;
-    stream.write_all(b"HTTP/1.1 403 Forbidden\r\nContent-Length: 0\r\nConnection: close\r\n\r\n").await?;
+    stream
+        .write_all(b"HTTP/1.1 403 Forbidden\r\nContent-Length: 0\r\nConnection: close\r\n\r\n")
+        .await?;
     stream.shutdown().await?;
     tokio::io::copy(&mut stream, &mut tokio::io::sink()).await
 }

@@ -52,19 +52,26 @@ fn call() -> Result<u8, String> {
             "this {program} is redis-conformance and works in its runbooks only ({SOCKET} is not set), or by the whole path that `verify --keep` prints"
         )
     };
-    let broken_off = |error: io::Error| format!("the harness broke off before this call was done: {error}");
+    let broken_off =
+        |error: io::Error| format!("the harness broke off before this call was done: {error}");
     let no_frame = || String::from("the harness sent what is no frame");
     let socket = beside().or_else(|| env::var_os(SOCKET).map(PathBuf::from)).ok_or_else(outside)?;
-    let text = |word: OsString| word.into_string().map_err(|word| format!("an argument is no UTF-8: {word:?}"));
+    let text = |word: OsString| {
+        word.into_string().map_err(|word| format!("an argument is no UTF-8: {word:?}"))
+    };
     let argv = env::args_os().skip(1).map(text).collect::<Result<_, _>>()?;
     let mask = umask(Mode::empty());
     umask(mask);
-    let cwd = env::current_dir().map_err(|error| format!("the working directory is gone: {error}"))?;
-    let variables = env::vars_os().filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok())).collect();
+    let cwd =
+        env::current_dir().map_err(|error| format!("the working directory is gone: {error}"))?;
+    let variables = env::vars_os()
+        .filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()))
+        .collect();
     let header = Header { program, argv, cwd, umask: mask.bits() as u32, variables };
     let mut line = serde_json::to_vec(&header).map_err(|error| broken_off(error.into()))?;
     line.push(b'\n');
-    let mut stream = connect(&socket).map_err(|error| format!("the harness does not answer at {}: {error}", socket.display()))?;
+    let mut stream = connect(&socket)
+        .map_err(|error| format!("the harness does not answer at {}: {error}", socket.display()))?;
     stream.write_all(&line).map_err(broken_off)?;
     loop {
         let mut head = [0; 5];

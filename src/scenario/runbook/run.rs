@@ -121,7 +121,13 @@ impl RunbookOutput {
     /// All of it as text for the evidence: how it ended, what was changed, both streams, and each call of `kubectl`.
     #[must_use]
     pub fn transcript(&self) -> String {
-        let lines = |title: &str, text: &str| if text.is_empty() { String::new() } else { format!("--- {title}\n{}\n", text.trim_end()) };
+        let lines = |title: &str, text: &str| {
+            if text.is_empty() {
+                String::new()
+            } else {
+                format!("--- {title}\n{}\n", text.trim_end())
+            }
+        };
         let calls: Vec<_> = self.calls.iter().map(ToString::to_string).collect();
         let failed = self.failed_line.map_or_else(String::new, |line| format!(" at line {line}"));
         let end = format!("{}{failed} after {:.1?}\n", self.ended, self.took);
@@ -160,7 +166,8 @@ impl Runbook {
 
     /// The same for the blocks of a scenario.
     pub(crate) fn within(room: PathBuf, scope: Scope) -> Result<Self, RunbookError> {
-        let program = std::env::current_exe().map_err(|cause| RunbookError::NoRoom { room: room.clone(), cause })?;
+        let program = std::env::current_exe()
+            .map_err(|cause| RunbookError::NoRoom { room: room.clone(), cause })?;
         Ok(Self { room, program, scope })
     }
 
@@ -187,22 +194,42 @@ impl Runbook {
     ) -> Result<RunbookOutput, RunbookError> {
         let bash = which::which("bash").map_err(RunbookError::NoBash)?;
         let no_room = |cause| RunbookError::NoRoom { room: self.room.clone(), cause };
-        let no_shell = |cause| RunbookError::NoShell { block: block.place.to_string(), directory: directory.to_owned(), cause };
+        let no_shell = |cause| RunbookError::NoShell {
+            block: block.place.to_string(),
+            directory: directory.to_owned(),
+            cause,
+        };
         let scope = Scope { variables: env.clone(), ..self.scope.clone() };
-        let server = Server::start(target, &self.room, "runbook", &self.program, scope).await.map_err(no_room)?;
+        let server = Server::start(target, &self.room, "runbook", &self.program, scope)
+            .await
+            .map_err(no_room)?;
         let failed_line = server.file("failed-line");
         let begun = Instant::now();
         let mut command = Command::new(bash);
         command.args(["-euo", "pipefail", "-c", &script(block)]).arg(&*block.place.file);
-        command.env_remove("BASH_ENV").env("KUBECONFIG", NO_CLUSTER).envs(env).env("PATH", path_with(&server.file("bin")));
-        command.env(SOCKET, server.file(SOCKET_FILE)).env(FAILED_LINE, &failed_line).current_dir(directory);
-        command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).process_group(0).kill_on_drop(true);
+        command
+            .env_remove("BASH_ENV")
+            .env("KUBECONFIG", NO_CLUSTER)
+            .envs(env)
+            .env("PATH", path_with(&server.file("bin")));
+        command
+            .env(SOCKET, server.file(SOCKET_FILE))
+            .env(FAILED_LINE, &failed_line)
+            .current_dir(directory);
+        command
+            .stdin(Stdio::null())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
+            .process_group(0)
+            .kill_on_drop(true);
         let isolation = match self.scope.is_on_this_machine {
             true => None,
             false => Some(Isolation::of(&mut command, &server).await.map_err(no_room)?),
         };
         let spawned = match &isolation {
-            Some(isolation) => isolation.spawn(&mut command, &self.program, &self.scope.set.bound_data_folders()),
+            Some(isolation) => {
+                isolation.spawn(&mut command, &self.program, &self.scope.set.bound_data_folders())
+            }
             None => command.spawn(),
         };
         let mut child = spawned.map_err(no_shell)?;
@@ -213,8 +240,12 @@ impl Runbook {
         let ended = wait(&mut child, &group, limit).await.map_err(no_shell)?;
         drop(group);
         // What has left the group may hold the streams open for ever; what it writes is not waited for.
-        let _all_read = timeout(GRACE, async { while readers.join_next().await.is_some() {} }).await;
-        let failed_line = tokio::fs::read_to_string(failed_line).await.ok().and_then(|line| line.trim().parse().ok());
+        let _all_read =
+            timeout(GRACE, async { while readers.join_next().await.is_some() {} }).await;
+        let failed_line = tokio::fs::read_to_string(failed_line)
+            .await
+            .ok()
+            .and_then(|line| line.trim().parse().ok());
         Ok(RunbookOutput {
             ended,
             stdout: text(stdout),
@@ -223,7 +254,9 @@ impl Runbook {
             took: begun.elapsed(),
             calls: server.calls(),
             edits: block.edits.clone(),
-            refusal: isolation.filter(Isolation::has_refused).map(|_| Trouble::Broken(REAL_CLIENT.into())),
+            refusal: isolation
+                .filter(Isolation::has_refused)
+                .map(|_| Trouble::Broken(REAL_CLIENT.into())),
         })
     }
 }
@@ -298,7 +331,9 @@ fn keep(readers: &mut JoinSet<()>, mut stream: impl AsyncRead + Unpin + Send + '
         loop {
             match stream.read(&mut piece).await {
                 Ok(0) => return,
-                Ok(length) => own.lock().unwrap_or_else(PoisonError::into_inner).write(&piece[..length]),
+                Ok(length) => {
+                    own.lock().unwrap_or_else(PoisonError::into_inner).write(&piece[..length])
+                }
                 Err(error) => return tracing::warn!(%error, "a runbook's output broke off"),
             }
         }

@@ -23,6 +23,12 @@ pub(crate) struct Scope {
 
 impl Scope {
     pub(super) fn without_manifests(options: LoadOptions) -> Self {
-        Self { options, set: Arc::default(), not_started: BTreeSet::new(), is_on_this_machine: false, variables: BTreeMap::new() }
+        Self {
+            options,
+            set: Arc::default(),
+            not_started: BTreeSet::new(),
+            is_on_this_machine: false,
+            variables: BTreeMap::new(),
+        }
     }
 }

@@ -63,7 +63,9 @@ impl fmt::Display for Trouble {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Unsupported(unsupported) => unsupported.fmt(f),
-            Self::NotCarriedOut(what) => write!(f, "{what} is not supported by the built-in kubectl"),
+            Self::NotCarriedOut(what) => {
+                write!(f, "{what} is not supported by the built-in kubectl")
+            }
             Self::Broken(causes) => f.write_str(causes),
         }
     }
@@ -90,14 +92,26 @@ pub(super) struct Server {
 
 impl Server {
     /// Begins to listen in a new directory within `room`, whose name begins with `name` and where each tool in `bin` leads to `program`.
-    pub(super) async fn start(target: Arc<dyn Target>, room: &Path, name: &str, program: &Path, scope: Scope) -> io::Result<Self> {
+    pub(super) async fn start(
+        target: Arc<dyn Target>,
+        room: &Path,
+        name: &str,
+        program: &Path,
+        scope: Scope,
+    ) -> io::Result<Self> {
         let (room, name, program) = (room.to_owned(), name.to_owned(), program.to_owned());
         let mut tools = Tool::all();
         tools.retain(|(_, tool)| *tool == Tool::Kubectl || !scope.is_on_this_machine);
-        let prepared = tokio::task::spawn_blocking(move || prepare(&room, &name, &program, &tools)).await;
+        let prepared =
+            tokio::task::spawn_blocking(move || prepare(&room, &name, &program, &tools)).await;
         let (room, listener) = prepared.map_err(io::Error::other)??;
         let calls = Arc::new(Mutex::new(Vec::new()));
-        let listening = tokio::spawn(listen(UnixListener::from_std(listener)?, target, Arc::clone(&calls), scope));
+        let listening = tokio::spawn(listen(
+            UnixListener::from_std(listener)?,
+            target,
+            Arc::clone(&calls),
+            scope,
+        ));
         Ok(Self { room, calls, listening })
     }
 
@@ -123,12 +137,19 @@ impl Drop for Server {
 }
 
 /// The directory of one server, and the socket in it; nothing stays behind where it fails.
-fn prepare(room: &Path, name: &str, program: &Path, tools: &[(String, Tool)]) -> io::Result<(PathBuf, net::UnixListener)> {
+fn prepare(
+    room: &Path,
+    name: &str,
+    program: &Path,
+    tools: &[(String, Tool)],
+) -> io::Result<(PathBuf, net::UnixListener)> {
     // A link into nothing would let the next kubectl on the PATH speak, to a cluster that is not meant.
     fs::metadata(program)?;
     let room = own_directory(room, name)?;
     let bound = fs::create_dir(room.join("bin"))
-        .and_then(|()| tools.iter().try_for_each(|(name, _)| symlink(program, room.join("bin").join(name))))
+        .and_then(|()| {
+            tools.iter().try_for_each(|(name, _)| symlink(program, room.join("bin").join(name)))
+        })
         .and_then(|()| short_path(&room.join(SOCKET_FILE)))
         .and_then(|(path, _directory)| net::UnixListener::bind(path));
     match bound.and_then(|listener| listener.set_nonblocking(true).map(|()| listener)) {
@@ -154,7 +175,12 @@ fn own_directory(room: &Path, name: &str) -> io::Result<PathBuf> {
     }
 }
 
-async fn listen(listener: UnixListener, target: Arc<dyn Target>, calls: Arc<Mutex<Vec<KubectlCall>>>, scope: Scope) {
+async fn listen(
+    listener: UnixListener,
+    target: Arc<dyn Target>,
+    calls: Arc<Mutex<Vec<KubectlCall>>>,
+    scope: Scope,
+) {
     // Dropped with this task, and then every call that is under way ends too.
     let mut serving = JoinSet::new();
     loop {
@@ -172,7 +198,12 @@ async fn listen(listener: UnixListener, target: Arc<dyn Target>, calls: Arc<Mute
     }
 }
 
-async fn serve(stream: UnixStream, target: Arc<dyn Target>, calls: Arc<Mutex<Vec<KubectlCall>>>, scope: Scope) {
+async fn serve(
+    stream: UnixStream,
+    target: Arc<dyn Target>,
+    calls: Arc<Mutex<Vec<KubectlCall>>>,
+    scope: Scope,
+) {
     let (reader, writer) = stream.into_split();
     let mut reader = BufReader::new(reader);
     let mut line = String::new();
@@ -249,14 +280,22 @@ fn trouble_of(halt: Halt) -> Option<Trouble> {
     match halt {
         Halt::NotCarriedOut { what, .. } => Some(Trouble::NotCarriedOut(what)),
         Halt::Here(words) | Halt::Refused(words) => Some(Trouble::Broken(words)),
-        Halt::Target(TargetError::Unsupported(unsupported)) => Some(Trouble::Unsupported(unsupported)),
-        Halt::Target(TargetError::Broken { doing, cause }) => Some(Trouble::Broken(format!("{doing}: {cause:#}"))),
+        Halt::Target(TargetError::Unsupported(unsupported)) => {
+            Some(Trouble::Unsupported(unsupported))
+        }
+        Halt::Target(TargetError::Broken { doing, cause }) => {
+            Some(Trouble::Broken(format!("{doing}: {cause:#}")))
+        }
         _ => None,
     }
 }
 
 /// Sends what the verb says until it says no more.
-async fn send(mut to_say: mpsc::Receiver<(Tag, Vec<u8>)>, mut writer: OwnedWriteHalf, stderr: &mut Bounded) -> io::Result<OwnedWriteHalf> {
+async fn send(
+    mut to_say: mpsc::Receiver<(Tag, Vec<u8>)>,
+    mut writer: OwnedWriteHalf,
+    stderr: &mut Bounded,
+) -> io::Result<OwnedWriteHalf> {
     while let Some((tag, bytes)) = to_say.recv().await {
         if tag == Tag::Err {
             stderr.write(&bytes);

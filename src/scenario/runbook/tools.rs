@@ -22,7 +22,10 @@ const NAMES: [(Tool, &str); 8] = [
     (Tool::Compose, "docker-compose podman-compose"),
     (Tool::Helm, "helm"),
     (Tool::Sudo, "sudo doas"),
-    (Tool::Outside, "argocd crictl ctr flux helmfile k0s k3d k3s kind kubectx kubens microk8s minikube oc velero"),
+    (
+        Tool::Outside,
+        "argocd crictl ctr flux helmfile k0s k3d k3s kind kubectx kubens microk8s minikube oc velero",
+    ),
     (Tool::Outside, "ansible ansible-playbook killall pkill scp service sftp ssh su systemctl"),
     (Tool::Outside, "aws az gcloud gsutil mc rclone restic s3cmd terraform tofu"),
 ];
@@ -35,7 +38,9 @@ impl Tool {
             all.extend(names.split(' ').map(|name| (name.to_owned(), tool)));
         }
         for fork in FORKS {
-            all.extend(["cli", "benchmark"].map(|client| (format!("{fork}-{client}"), Self::RedisClient)));
+            all.extend(
+                ["cli", "benchmark"].map(|client| (format!("{fork}-{client}"), Self::RedisClient)),
+            );
         }
         all
     }

@@ -38,12 +38,15 @@ pub(crate) const CHECKOUT: [&str; 3] = ["Cargo.toml", "features", "k8s"];
 /// Whether the current folder has the sources of this package. A team's repository may have `features/` and `k8s/` too.
 pub(crate) fn is_checkout(root: &Root) -> bool {
     CHECKOUT.iter().all(|name| Path::new(name).under(root).exists())
-        && fs::read_to_string(Path::new("Cargo.toml").under(root)).is_ok_and(|text| is_own_package(&text))
+        && fs::read_to_string(Path::new("Cargo.toml").under(root))
+            .is_ok_and(|text| is_own_package(&text))
 }
 
 fn is_own_package(cargo_toml: &str) -> bool {
     let package = cargo_toml.lines().skip_while(|line| *line != "[package]").skip(1);
-    package.take_while(|line| !line.starts_with('[')).any(|line| line == concat!("name = \"", env!("CARGO_PKG_NAME"), "\""))
+    package
+        .take_while(|line| !line.starts_with('['))
+        .any(|line| line == concat!("name = \"", env!("CARGO_PKG_NAME"), "\""))
 }
 
 /// Names in `known` that the user may have meant, the nearest first.
@@ -52,7 +55,10 @@ pub(crate) fn near<'a>(name: &str, known: impl IntoIterator<Item = &'a str>) -> 
     let mut near: Vec<(usize, &str)> = known
         .into_iter()
         .map(|known| (strsim::levenshtein(&name, &known.to_lowercase()), known))
-        .filter(|(distance, known)| *distance <= known.chars().count().div_ceil(3) || known.to_lowercase().starts_with(&name))
+        .filter(|(distance, known)| {
+            *distance <= known.chars().count().div_ceil(3)
+                || known.to_lowercase().starts_with(&name)
+        })
         .collect();
     near.sort();
     near.into_iter().map(|(_, known)| known).take(3).collect()

@@ -61,10 +61,13 @@ impl Selection {
 
         let mut needed = NeededImages::default();
         for subject in &subjects.all {
-            let cases = Case::of(std::slice::from_ref(subject), 1, |guarantee, _| self.takes(guarantee));
+            let cases =
+                Case::of(std::slice::from_ref(subject), 1, |guarantee, _| self.takes(guarantee));
             if cases.iter().any(|case| case.scenario.steps.have(Property::StartsBackend)) {
                 let backends = config.built_ins.systems().flat_map(|system| system.backend_images);
-                needed.images.extend(backends.map(|image| ((*image).to_owned(), Pull::IfNotPresent)));
+                needed
+                    .images
+                    .extend(backends.map(|image| ((*image).to_owned(), Pull::IfNotPresent)));
             }
             match Box::pin(sets_of(subject)).await {
                 Ok(sets) => needed.add(&cases, &sets).await,
@@ -79,22 +82,38 @@ impl Selection {
 impl NeededImages {
     async fn add(&mut self, cases: &[Case], sets: &[Arc<ManifestSet>]) {
         // Cases that are alike in this deploy the same objects.
-        let kind = |case: &Case| (case.is_generic(), case.tests_one_redis(), case.tagged_event().is_some(), case.runs_applications());
+        let kind = |case: &Case| {
+            (
+                case.is_generic(),
+                case.tests_one_redis(),
+                case.tagged_event().is_some(),
+                case.runs_applications(),
+            )
+        };
         let kinds: BTreeMap<_, &Case> = cases.iter().map(|case| (kind(case), case)).collect();
 
         for case in kinds.into_values() {
-            let is_rare = case.is_generic() && case.tagged_event().is_none() && !case.runs_applications();
+            let is_rare =
+                case.is_generic() && case.tagged_event().is_none() && !case.runs_applications();
             for set in sets {
                 let objects = case.deployed(set).await;
                 let roles = Roles::of(set);
-                for container in objects.iter().filter_map(Workload::of).flat_map(|workload| workload.containers()) {
+                for container in objects
+                    .iter()
+                    .filter_map(Workload::of)
+                    .flat_map(|workload| workload.containers())
+                {
                     let Some(image) = container.json["image"].as_str() else { continue };
                     let workload = container.workload.object.key();
-                    let is_server = roles.servers().any(|server| server.id.workload == workload && server.id.name == container.name());
+                    let is_server = roles.servers().any(|server| {
+                        server.id.workload == workload && server.id.name == container.name()
+                    });
                     if is_rare && !is_server {
                         self.rarely_needed.insert(image.to_owned());
                     } else {
-                        self.images.entry(image.to_owned()).or_insert_with(|| pull_policy(container.json));
+                        self.images
+                            .entry(image.to_owned())
+                            .or_insert_with(|| pull_policy(container.json));
                     }
                 }
             }
@@ -125,10 +144,15 @@ mod tests {
         let folder = tempfile::tempdir().expect("a folder");
         let file = folder.path().join("compose.yaml");
         std::fs::write(&file, "services:\n  redis:\n    image: redis:7\n").expect("written");
-        let config = Config::default().with_built_ins(crate::systems::BUILT_INS).expect("no system lacks its features");
+        let config = Config::default()
+            .with_built_ins(crate::systems::BUILT_INS)
+            .expect("no system lacks its features");
 
         let all = Selection::of_name(file.to_str().expect("a path in UTF-8"), Trust::inherited());
-        let needed = Selection { guarantees: vec!["GEN-16".into()], ..all }.images(&config).await.expect("the manifests are read");
+        let needed = Selection { guarantees: vec!["GEN-16".into()], ..all }
+            .images(&config)
+            .await
+            .expect("the manifests are read");
         assert_eq!(Vec::from_iter(needed.images.keys()), ["redis:7"]);
     }
 }

@@ -14,7 +14,10 @@ use crate::{
     },
     config_file::{Config, not_one_project},
     manifest,
-    manifest::{LoadOptions, STANDARD_INPUT, applications::RunApplications, inventory, inventory::OnBuildError},
+    manifest::{
+        LoadOptions, STANDARD_INPUT, applications::RunApplications, inventory,
+        inventory::OnBuildError,
+    },
     scenario::{case::OldManifests, problem::Problem},
 };
 pub(crate) use charts::Charts;
@@ -58,7 +61,12 @@ fn is_missing(path: &Path, root: &Root) -> bool {
 impl Selection {
     /// The manifests that the command line names: files, folders and standard input.
     pub(crate) fn manifests(&self) -> impl Iterator<Item = PathBuf> {
-        let named = self.names.iter().map(PathBuf::from).chain(self.manifests.clone()).chain(self.old.iter().map(|old| old.path.clone()));
+        let named = self
+            .names
+            .iter()
+            .map(PathBuf::from)
+            .chain(self.manifests.clone())
+            .chain(self.old.iter().map(|old| old.path.clone()));
         named.filter(|path| path.under(self.trust.root()).exists())
     }
 
@@ -75,20 +83,28 @@ impl Selection {
     /// The files and folders of the command line that a run reads; a kustomization comes with what it builds on.
     pub(crate) fn reads(&self, config: &Config) -> Vec<PathBuf> {
         let options = &self.load_options(config);
-        let (roots, paths): (Vec<PathBuf>, Vec<PathBuf>) =
-            self.manifests().partition(|path| self.manifests.is_empty() && path.join(".git").under(self.trust.root()).exists());
+        let (roots, paths): (Vec<PathBuf>, Vec<PathBuf>) = self.manifests().partition(|path| {
+            self.manifests.is_empty() && path.join(".git").under(self.trust.root()).exists()
+        });
         // Of a repository only its deployments, and what marks its root.
         let of_roots = roots.iter().flat_map(|root| {
             let candidates = inventory::in_repository(root, options).unwrap_or_default();
-            candidates.into_iter().flat_map(|candidate| candidate.sources(options)).chain([root.join(".git/HEAD")])
+            candidates
+                .into_iter()
+                .flat_map(|candidate| candidate.sources(options))
+                .chain([root.join(".git/HEAD")])
         });
         let trees = paths.iter().filter(|path| *path != Path::new(STANDARD_INPUT)).map(|path| {
             // A Compose file names others beside it.
             let is_compose = path.under(self.trust.root()).is_file()
                 && std::fs::read_to_string(path.under(self.trust.root()))
                     .is_ok_and(|text| text.lines().any(|line| line.starts_with("services:")));
-            let folder = path.parent().map(|folder| if folder.as_os_str().is_empty() { Path::new(".") } else { folder });
-            folder.filter(|_| is_compose).map_or_else(|| manifest::home_under(path, self.trust.root()), Path::to_path_buf)
+            let folder = path
+                .parent()
+                .map(|folder| if folder.as_os_str().is_empty() { Path::new(".") } else { folder });
+            folder
+                .filter(|_| is_compose)
+                .map_or_else(|| manifest::home_under(path, self.trust.root()), Path::to_path_buf)
         });
         let folders = self
             .manifests
@@ -100,11 +116,15 @@ impl Selection {
             files.extend((!files.is_empty()).then(|| folder.join(".env")));
             files.into_iter().chain([folder.join("template/k8s")])
         });
-        let beside = beside.chain(self.manifests_given().and_then(crate::scenario::monitoring::Dashboard::file_near));
+        let beside = beside.chain(
+            self.manifests_given().and_then(crate::scenario::monitoring::Dashboard::file_near),
+        );
         // Releases name charts and values elsewhere in the tree.
         let elsewhere = paths.iter().flat_map(|path| {
             let home = manifest::normal(&manifest::home_under(path, self.trust.root()));
-            manifest::sources(path, options).into_iter().filter(move |source| !source.starts_with(&home))
+            manifest::sources(path, options)
+                .into_iter()
+                .filter(move |source| !source.starts_with(&home))
         });
         trees
             .chain(elsewhere.chain(of_roots).filter(|path| path.under(self.trust.root()).exists()))
@@ -126,7 +146,11 @@ impl Selection {
     /// The same with the paths that `map` gives for each.
     pub(crate) fn with_paths(&self, map: impl Fn(&Path) -> PathBuf) -> Self {
         Self {
-            names: self.names.iter().map(|name| map(Path::new(name)).display().to_string()).collect(),
+            names: self
+                .names
+                .iter()
+                .map(|name| map(Path::new(name)).display().to_string())
+                .collect(),
             manifests: self.manifests.iter().map(|path| map(path)).collect(),
             with: self.with.iter().map(|path| map(path)).collect(),
             values: self.values.iter().map(|path| map(path)).collect(),
@@ -171,7 +195,12 @@ impl Selection {
     /// The same; without secrets if they are shown.
     pub(crate) fn options_with(&self, config: Option<&Path>, are_shown: bool) -> Vec<String> {
         let jobs = self.jobs.iter().flat_map(|jobs| ["--jobs".to_owned(), jobs.to_string()]);
-        self.paths_and_place(config).into_iter().chain(self.charts.arguments(are_shown)).chain(self.limited_by()).chain(jobs).collect()
+        self.paths_and_place(config)
+            .into_iter()
+            .chain(self.charts.arguments(are_shown))
+            .chain(self.limited_by())
+            .chain(jobs)
+            .collect()
     }
 
     /// The arguments that choose some guarantees.
@@ -181,12 +210,17 @@ impl Selection {
 
     /// Whether manifests come by standard input.
     pub(crate) fn reads_standard_input(&self) -> bool {
-        self.names.iter().any(|name| name == STANDARD_INPUT) || self.manifests_given() == Some(Path::new(STANDARD_INPUT))
+        self.names.iter().any(|name| name == STANDARD_INPUT)
+            || self.manifests_given() == Some(Path::new(STANDARD_INPUT))
     }
 
     /// Whether a guarantee was asked for.
     pub(crate) fn takes(&self, guarantee: &str) -> bool {
-        self.guarantees.is_empty() || self.guarantees.iter().any(|wanted| wanted.trim_start_matches('@').eq_ignore_ascii_case(guarantee))
+        self.guarantees.is_empty()
+            || self
+                .guarantees
+                .iter()
+                .any(|wanted| wanted.trim_start_matches('@').eq_ignore_ascii_case(guarantee))
     }
 
     /// The arguments beside the systems that a repetition needs.
@@ -199,10 +233,23 @@ impl Selection {
         let with = self.with.iter().map(|path| ("--with", path.as_path()));
         let values = self.values.iter().map(|path| ("--values", path.as_path()));
         let old = self.old.iter().map(|old| ("--from", old.path.as_path()));
-        let paths = manifests.chain(old).chain(config.map(|path| ("--config", path))).chain(with).chain(values);
-        let flag = |names: &Vec<String>| format!("--run-applications{}{}", if names.is_empty() { "" } else { "=" }, names.join(","));
+        let paths = manifests
+            .chain(old)
+            .chain(config.map(|path| ("--config", path)))
+            .chain(with)
+            .chain(values);
+        let flag = |names: &Vec<String>| {
+            format!(
+                "--run-applications{}{}",
+                if names.is_empty() { "" } else { "=" },
+                names.join(",")
+            )
+        };
         let others = self.place.iter().cloned().chain(self.applications.as_ref().map(flag));
-        paths.flat_map(|(name, path)| [name.to_owned(), path.display().to_string()]).chain(others).collect()
+        paths
+            .flat_map(|(name, path)| [name.to_owned(), path.display().to_string()])
+            .chain(others)
+            .collect()
     }
 
     pub(crate) fn run_applications(&self) -> Option<RunApplications> {
@@ -214,8 +261,11 @@ impl Selection {
         if self.is_local || self.applications.as_ref().is_none_or(|names| !names.is_empty()) {
             return Ok(());
         }
-        let risk = "pods of this target can reach the network, and so the real services of an application";
-        Err(Problem::usage(format!("{risk}; name the workloads that may start: --run-applications=worker,database")))
+        let risk =
+            "pods of this target can reach the network, and so the real services of an application";
+        Err(Problem::usage(format!(
+            "{risk}; name the workloads that may start: --run-applications=worker,database"
+        )))
     }
 
     /// The names that were asked for, checked without reading a feature.
@@ -224,19 +274,35 @@ impl Selection {
     /// A usage problem that names what there is and what may have been meant.
     pub(crate) fn names(&self, config: &Config) -> Result<Vec<String>, Problem> {
         let root = self.trust.root();
-        let known: Vec<&str> = config.systems.own.keys().map(String::as_str).chain(config.built_ins.names()).collect();
-        let names: Vec<String> = if self.names.is_empty() { config.systems.sources.keys().cloned().collect() } else { self.names.clone() };
+        let known: Vec<&str> =
+            config.systems.own.keys().map(String::as_str).chain(config.built_ins.names()).collect();
+        let names: Vec<String> = if self.names.is_empty() {
+            config.systems.sources.keys().cloned().collect()
+        } else {
+            self.names.clone()
+        };
         if names.is_empty() {
             let known = known.join(", ");
-            return Err(Problem::usage(format!("nothing to test: name a path to manifests or a system ({known})")));
+            return Err(Problem::usage(format!(
+                "nothing to test: name a path to manifests or a system ({known})"
+            )));
         }
-        for name in names.iter().filter(|name| !is_missing(Path::new(name), root) || !self.is_chart(name)) {
-            let is_path = !is_missing(Path::new(name), root) || name.contains('/') || name.starts_with('.');
+        for name in
+            names.iter().filter(|name| !is_missing(Path::new(name), root) || !self.is_chart(name))
+        {
+            let is_path =
+                !is_missing(Path::new(name), root) || name.contains('/') || name.starts_with('.');
             if !known.contains(&name.as_str()) && !is_path {
                 let near = near(name, known.iter().copied());
-                let hint = if near.is_empty() { String::new() } else { format!("; did you mean {}?", near.join(" or ")) };
+                let hint = if near.is_empty() {
+                    String::new()
+                } else {
+                    format!("; did you mean {}?", near.join(" or "))
+                };
                 let known = known.join(", ");
-                return Err(Problem::usage(format!("{name:?} is neither an existing path nor a system ({known}){hint}")));
+                return Err(Problem::usage(format!(
+                    "{name:?} is neither an existing path nor a system ({known}){hint}"
+                )));
             }
             if !known.contains(&name.as_str()) && is_missing(Path::new(name), root) {
                 let wanted = "name a manifest file, a folder of manifests or a folder with a kustomization.yaml";
@@ -249,13 +315,20 @@ impl Selection {
         for manifests in &self.manifests {
             let [name] = names.as_slice() else {
                 let example = config.built_ins.names().next().unwrap_or("SYSTEM");
-                return Err(Problem::usage(format!("--manifests needs exactly one system, such as `verify {example} --manifests DIR`")));
+                return Err(Problem::usage(format!(
+                    "--manifests needs exactly one system, such as `verify {example} --manifests DIR`"
+                )));
             };
             if !known.contains(&name.as_str()) {
-                return Err(Problem::usage(format!("--manifests needs a system, but {name} is a path; leave one of them out")));
+                return Err(Problem::usage(format!(
+                    "--manifests needs a system, but {name} is a path; leave one of them out"
+                )));
             }
             if is_missing(manifests, root) && !self.is_chart(&manifests.to_string_lossy()) {
-                return Err(Problem::usage(format!("--manifests: {} does not exist", manifests.display())));
+                return Err(Problem::usage(format!(
+                    "--manifests: {} does not exist",
+                    manifests.display()
+                )));
             }
         }
         if let Some(problem) = not_one_project(&self.manifests, "--with", root) {

@@ -13,7 +13,9 @@ use std::collections::BTreeSet;
 impl From<PromtoolError> for Failure {
     fn from(error: PromtoolError) -> Self {
         match error {
-            PromtoolError::Missing => Self::unsupported(Capability::Program("promtool".into()), error.to_string()),
+            PromtoolError::Missing => {
+                Self::unsupported(Capability::Program("promtool".into()), error.to_string())
+            }
             other => Self::broken(format!("{:#}", anyhow::Error::from(other))),
         }
     }
@@ -30,15 +32,23 @@ impl From<Blame> for Failure {
 }
 
 pub(super) fn needs(selector: &Selector) -> String {
-    format!("reads `{selector}`, for which no step states a value; state the metric with these labels")
+    format!(
+        "reads `{selector}`, for which no step states a value; state the metric with these labels"
+    )
 }
 
 /// The names that are most like the wanted one, and how many others there are.
 pub(super) fn nearest(wanted: &str, names: BTreeSet<&str>) -> String {
     const MOST: usize = 8;
     let mut names = Vec::from_iter(names);
-    names.sort_by(|one, other| strsim::sorensen_dice(other, wanted).total_cmp(&strsim::sorensen_dice(one, wanted)));
-    if names.len() <= MOST { names.join(", ") } else { format!("{} and {} more", names[..MOST].join(", "), names.len() - MOST) }
+    names.sort_by(|one, other| {
+        strsim::sorensen_dice(other, wanted).total_cmp(&strsim::sorensen_dice(one, wanted))
+    });
+    if names.len() <= MOST {
+        names.join(", ")
+    } else {
+        format!("{} and {} more", names[..MOST].join(", "), names.len() - MOST)
+    }
 }
 
 pub(super) fn listed<'n>(names: impl Iterator<Item = &'n str>) -> String {

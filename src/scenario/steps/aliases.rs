@@ -11,7 +11,11 @@ use std::time::Duration;
 /// Same as `clients have written keys`, and stream entries too.
 #[given("clients have written to it")]
 async fn clients_have_written_to_it(world: &mut World) -> Step {
-    if world.engine.impossible.is_some() { Ok(()) } else { data::write_data(world, Data::MIXED).await }
+    if world.engine.impossible.is_some() {
+        Ok(())
+    } else {
+        data::write_data(world, Data::MIXED).await
+    }
 }
 
 /// Same as `Redis is ready within 60 seconds`.

@@ -20,8 +20,10 @@ pub(super) fn record_procedure(world: &mut World, name: String, place: Place) {
 /// The last procedure, unless a fault or another `When` step has followed it.
 pub(super) fn last_procedure(world: &World) -> Option<&Procedure> {
     let procedure = world.state.get::<Option<Procedure>>().as_ref()?;
-    let mut since = world.stage.case.scenario.steps.with_roles().take(world.step).skip(procedure.step + 1);
-    let has_later_action = since.any(|(step, role)| role == StepType::When || Property::InjectsFault.is_of(step));
+    let mut since =
+        world.stage.case.scenario.steps.with_roles().take(world.step).skip(procedure.step + 1);
+    let has_later_action =
+        since.any(|(step, role)| role == StepType::When || Property::InjectsFault.is_of(step));
     if has_later_action { None } else { Some(procedure) }
 }
 
@@ -51,9 +53,18 @@ mod tests {
 
     #[rstest::rstest]
     #[case("Error from server (NotFound): pods \"a\" not found", Some("pods \"a\" does not exist"))]
-    #[case("Error from server (Invalid): ConfigMap \"<a>\" is invalid: metadata.name", Some("ConfigMap \"<a>\" is invalid"))]
-    #[case("ln: a: No such file or directory\ncommand terminated with exit code 1", Some("a file that it uses does not exist"))]
-    #[case("Error from server (NotFound): error when creating \"a\": namespaces \"b\" not found", None)]
+    #[case(
+        "Error from server (Invalid): ConfigMap \"<a>\" is invalid: metadata.name",
+        Some("ConfigMap \"<a>\" is invalid")
+    )]
+    #[case(
+        "ln: a: No such file or directory\ncommand terminated with exit code 1",
+        Some("a file that it uses does not exist")
+    )]
+    #[case(
+        "Error from server (NotFound): error when creating \"a\": namespaces \"b\" not found",
+        None
+    )]
     #[case("rm: a: No such file or directory\nNOAUTH", None)]
     fn only_a_known_last_error_gives_a_reason(#[case] error: &str, #[case] expected: Option<&str>) {
         assert_eq!(known_reason(error).as_deref(), expected);

@@ -13,7 +13,12 @@ use std::{collections::HashMap, sync::LazyLock};
 
 /// The name and the pattern of each of our types of parameters.
 pub(crate) static PATTERNS: LazyLock<Vec<(&str, String)>> = LazyLock::new(|| {
-    GRAMMAR.0.iter().filter(|kind| !OF_CUCUMBER.contains(&kind.name)).map(|kind| (kind.name, GRAMMAR.pattern(kind))).collect()
+    GRAMMAR
+        .0
+        .iter()
+        .filter(|kind| !OF_CUCUMBER.contains(&kind.name))
+        .map(|kind| (kind.name, GRAMMAR.pattern(kind)))
+        .collect()
 });
 
 /// Parses the arguments of a step and calls its function.
@@ -77,11 +82,16 @@ macro_rules! register_step {
 pub(crate) use register_step as submit;
 
 /// The text of the next parameter. One with several groups names them `__1_0`, `__1_1` and so on, and the first that has text counts.
-pub(crate) fn next_argument<'a>(groups: &mut (impl Iterator<Item = &'a (Option<String>, String)> + Clone)) -> &'a str {
-    let (name, first) = groups.next().expect("the step has a parameter for each argument of its function");
+pub(crate) fn next_argument<'a>(
+    groups: &mut (impl Iterator<Item = &'a (Option<String>, String)> + Clone),
+) -> &'a str {
+    let (name, first) =
+        groups.next().expect("the step has a parameter for each argument of its function");
     let mut text = first.as_str();
     let Some(parameter) = parameter_of(name.as_deref()) else { return text };
-    for (_, other) in groups.clone().take_while(|(name, _)| parameter_of(name.as_deref()) == Some(parameter)) {
+    for (_, other) in
+        groups.clone().take_while(|(name, _)| parameter_of(name.as_deref()) == Some(parameter))
+    {
         groups.next();
         if text.is_empty() {
             text = other;
@@ -99,14 +109,19 @@ fn parameter_of(group: Option<&str>) -> Option<&str> {
 pub(crate) struct Expression;
 
 impl Expression {
-    pub(crate) fn regex_with_parameters(expression: &str, _of_step: impl Sized) -> Result<Regex, String> {
+    pub(crate) fn regex_with_parameters(
+        expression: &str,
+        _of_step: impl Sized,
+    ) -> Result<Regex, String> {
         compile(expression)
     }
 }
 
 fn compile(expression: &str) -> Result<Regex, String> {
-    let patterns: HashMap<&str, &str> = PATTERNS.iter().map(|(name, pattern)| (*name, pattern.as_str())).collect();
-    cucumber_rs::codegen::Expression::regex_with_parameters(expression, &patterns).map_err(|error| error.to_string())
+    let patterns: HashMap<&str, &str> =
+        PATTERNS.iter().map(|(name, pattern)| (*name, pattern.as_str())).collect();
+    cucumber_rs::codegen::Expression::regex_with_parameters(expression, &patterns)
+        .map_err(|error| error.to_string())
 }
 
 #[cfg(test)]
@@ -118,7 +133,8 @@ mod tests {
         let pattern = compile("{string} {string} {int} {word} {string}").unwrap();
         let found = pattern.captures(r#""" 'a' 7 b "c""#).unwrap();
         let texts = found.iter().map(|group| group.map_or("", |group| group.as_str()).to_owned());
-        let all: Vec<_> = pattern.capture_names().map(|name| name.map(str::to_owned)).zip(texts).collect();
+        let all: Vec<_> =
+            pattern.capture_names().map(|name| name.map(str::to_owned)).zip(texts).collect();
         let mut groups = all.iter().skip(1);
         assert_eq!([(); 5].map(|()| next_argument(&mut groups)), ["", "a", "7", "b", "c"]);
         assert_eq!(groups.next(), None);

@@ -9,7 +9,9 @@ use crate::{
     scenario::steps::{
         Failure, Premise, Step, World, backup, blame,
         client_pods::client_or_new,
-        faults::{Persistence, REAL_TIME, RECONNECT, await_delayed_refusal, milder, watch::updated_run},
+        faults::{
+            Persistence, REAL_TIME, RECONNECT, await_delayed_refusal, milder, watch::updated_run,
+        },
         later_loss,
         stage::admission::admit_clients,
         survival::{diagnose, recovered_run, unless_stalled},
@@ -79,7 +81,8 @@ const MOST_RECORDED: u64 = 100_000;
 
 /// The time on the clock of the clients.
 fn now_unix_ns() -> u64 {
-    u64::try_from(SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_nanos()).unwrap_or(u64::MAX)
+    u64::try_from(SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_nanos())
+        .unwrap_or(u64::MAX)
 }
 
 fn unix_ns(moment: Instant) -> u64 {
@@ -96,7 +99,8 @@ impl Data {
 impl World {
     /// The client pod of this scenario, made at the first call, which policies let through.
     pub(crate) async fn client(&mut self) -> Step<Arc<Client>> {
-        let (namespace, target) = (self.stage.redis()?.workload.namespace, self.stage.target().await?);
+        let (namespace, target) =
+            (self.stage.redis()?.workload.namespace, self.stage.target().await?);
         if admit_clients(target.as_ref(), &namespace).await? {
             self.stage.note("clients are let in by network policies of their own, beside those of the manifests");
         }
@@ -110,7 +114,11 @@ impl World {
         Until::within(self.stage.default_timeout())
             .met::<_, Failure, _>(format!("clients to reach {endpoint}"), || async {
                 let reply = client.command(endpoint, words).await?;
-                Ok(if reply.connect_failed() { Look::NotYet(reply.to_string()) } else { Look::Ready(reply) })
+                Ok(if reply.connect_failed() {
+                    Look::NotYet(reply.to_string())
+                } else {
+                    Look::Ready(reply)
+                })
             })
             .await
     }
@@ -119,10 +127,18 @@ impl World {
     pub(crate) async fn command(&mut self, endpoint: &Endpoint, words: &[&str]) -> Step<Value> {
         match self.reply(endpoint, words).await?.answer {
             Answer::Value(value) => Ok(value.to_json()),
-            Answer::Refused(reason) => Err(Failure::violated(format!("{} is refused: {reason}", words.join(" ")))
-                .titled(&format!("Redis refuses {}", words.first().copied().unwrap_or_default()))),
-            Answer::Unknown(reason) => Err(Failure::violated(format!("{} gets no answer: {reason}", words.join(" ")))
-                .titled(&format!("{} gets no answer from Redis", words.first().copied().unwrap_or_default()))),
+            Answer::Refused(reason) => {
+                Err(Failure::violated(format!("{} is refused: {reason}", words.join(" "))).titled(
+                    &format!("Redis refuses {}", words.first().copied().unwrap_or_default()),
+                ))
+            }
+            Answer::Unknown(reason) => {
+                Err(Failure::violated(format!("{} gets no answer: {reason}", words.join(" ")))
+                    .titled(&format!(
+                        "{} gets no answer from Redis",
+                        words.first().copied().unwrap_or_default()
+                    )))
+            }
         }
     }
 
@@ -134,20 +150,36 @@ impl World {
 
     pub(crate) async fn keys(&mut self, database: u64, pattern: &str) -> Step<Vec<String>> {
         let keys = self.in_database(database, &["KEYS", pattern]).await?;
-        Ok(keys.as_array().into_iter().flatten().filter_map(|key| key.as_str().map(Into::into)).collect())
+        Ok(keys
+            .as_array()
+            .into_iter()
+            .flatten()
+            .filter_map(|key| key.as_str().map(Into::into))
+            .collect())
     }
 
     /// Before a fault, lets the writes grow older than the loss that the scenario allows. Otherwise it could not lose more than that.
     pub(super) async fn age_writes(&mut self, run: &Run) -> Step {
-        let limits = self.stage.case.scenario.steps.arguments(Property::LimitsLoss).filter_map(|limit| limit.parse().ok());
+        let limits = self
+            .stage
+            .case
+            .scenario
+            .steps
+            .arguments(Property::LimitsLoss)
+            .filter_map(|limit| limit.parse().ok());
         let allowed = limits.map(|words::Duration(time)| time).max();
         let Some((_, since)) = self.data.written.last().copied() else { return Ok(()) };
-        self.data.aged_for = Some(allowed.unwrap_or_default().min(self.data.aged_for.unwrap_or(Duration::MAX)));
+        self.data.aged_for =
+            Some(allowed.unwrap_or_default().min(self.data.aged_for.unwrap_or(Duration::MAX)));
         let Some(bound) = allowed else { return Ok(()) };
         if bound > REAL_TIME {
             let old_until_ns = now_unix_ns();
             if let Some(masters) = Box::pin(self.persist_early(run, bound)).await? {
-                let first = self.data.shortened.get_or_insert(Shortened { bound, old_until_ns, masters: Vec::new() });
+                let first = self.data.shortened.get_or_insert(Shortened {
+                    bound,
+                    old_until_ns,
+                    masters: Vec::new(),
+                });
                 first.masters.extend(masters);
                 return Ok(run.pass(SETTLED).await?);
             }
@@ -165,7 +197,9 @@ impl World {
             run.await_masters(Some(RECONNECT)).await?;
             run.stop_clients().await?;
         }
-        Some(run.ledger(run.has_own_clients())).filter(|ledger| ledger.acknowledged() > 0).ok_or_else(nothing_written)
+        Some(run.ledger(run.has_own_clients()))
+            .filter(|ledger| ledger.acknowledged() > 0)
+            .ok_or_else(nothing_written)
     }
 
     /// Waits for recovery, as far as lasting faults allow, and compares the writes with what the masters have.
@@ -187,9 +221,20 @@ impl World {
         self.record_faults(run);
         let (mut comparison, in_flight) = run.read_back().await?;
         let view = run.view();
-        let after = run.observation.borrow_mut().after.get_or_insert_with(|| Settling { view, ..Settling::default() }).clone();
+        let after = run
+            .observation
+            .borrow_mut()
+            .after
+            .get_or_insert_with(|| Settling { view, ..Settling::default() })
+            .clone();
         if run.observation.borrow().shards.iter().any(|shard| shard.read_back.is_none()) {
-            return Err(diagnose::unhealthy(self, run, &format!("no master answers ({})", after.view), after).await);
+            return Err(diagnose::unhealthy(
+                self,
+                run,
+                &format!("no master answers ({})", after.view),
+                after,
+            )
+            .await);
         }
         // The clients of an event count only for the steps about events.
         if run.has_own_clients() {
@@ -208,16 +253,24 @@ impl World {
     /// Stops the clients. Fails if they could not write for longer than this after any fault.
     pub(super) async fn outage_is_within(&mut self, limit: Duration) -> Step {
         let (ledger, run) = (self.ledger().await?, self.run().await?);
-        let (faults, first) = (possible_faults_unix_ns(self), ledger.writes.first().map(|write| write.sent_unix_ns));
-        let wrote_during = |fault: &u64| first < Some(*fault) && ledger.writes.iter().any(|write| write.answered_unix_ns > *fault);
+        let (faults, first) =
+            (possible_faults_unix_ns(self), ledger.writes.first().map(|write| write.sent_unix_ns));
+        let wrote_during = |fault: &u64| {
+            first < Some(*fault)
+                && ledger.writes.iter().any(|write| write.answered_unix_ns > *fault)
+        };
         if !run.has_own_clients() || !faults.last().is_some_and(wrote_during) {
-            return Err(Failure::broken("this step needs a fault after: Given clients keep writing keys"));
+            return Err(Failure::broken(
+                "this step needs a fault after: Given clients keep writing keys",
+            ));
         }
-        let (time, has_ended) =
-            self.longest_outage(&run, &faults).map_or((Duration::ZERO, true), |outage| (outage.span.time(), outage.recovered));
+        let (time, has_ended) = self
+            .longest_outage(&run, &faults)
+            .map_or((Duration::ZERO, true), |outage| (outage.span.time(), outage.recovered));
         let seen = format!("clients could not write for {:.2} s", time.as_secs_f64());
         if !has_ended {
-            let reason = ledger.outage().map(|failed| format!(": {}", failed.reason)).unwrap_or_default();
+            let reason =
+                ledger.outage().map(|failed| format!(": {}", failed.reason)).unwrap_or_default();
             return Err(unless_stalled(
                 &run,
                 Failure::violated(format!("{seen}, and writes never came through again{reason}"))
@@ -225,7 +278,10 @@ impl World {
             ));
         }
         if time > limit {
-            return Err(unless_stalled(&run, Failure::late(format!("{seen}, and the limit is {:.2} s", limit.as_secs_f64()))));
+            return Err(unless_stalled(
+                &run,
+                Failure::late(format!("{seen}, and the limit is {:.2} s", limit.as_secs_f64())),
+            ));
         }
         self.stage.note(seen);
         Ok(())
@@ -248,7 +304,11 @@ fn possible_faults_unix_ns(world: &World) -> Vec<u64> {
 pub(crate) async fn load(world: &mut World, database: u64, load: Load, count: u64) -> Step {
     let endpoint = world.endpoint(database).await?;
     let done = world.client().await?.load(&endpoint, load).await?.acknowledged;
-    if done < count { Err(Failure::broken(format!("only {done} of {count} writes were acknowledged"))) } else { Ok(()) }
+    if done < count {
+        Err(Failure::broken(format!("only {done} of {count} writes were acknowledged")))
+    } else {
+        Ok(())
+    }
 }
 
 pub(crate) async fn write_data(world: &mut World, data: run::Data) -> Step {
@@ -270,12 +330,18 @@ async fn write_and_record(world: &mut World, data: run::Data, count: u64) -> Ste
 
 fn record_writes(world: &mut World, data: run::Data) {
     world.data.written.push((world.step, now_unix_ns()));
-    world.data.databases.extend(data.keys.iter().map(|(database, _)| *database).chain(data.keys.is_empty().then_some(0)));
+    world.data.databases.extend(
+        data.keys.iter().map(|(database, _)| *database).chain(data.keys.is_empty().then_some(0)),
+    );
 }
 
 /// A step has emptied this database, or all. That deletes the scenario's data only if clients have written there.
 pub(super) fn flushed(world: &mut World, database: Option<u32>) {
-    world.grounds.data_was_deleted |= world.data.databases.iter().any(|written| database.is_none_or(|flushed| flushed == *written));
+    world.grounds.data_was_deleted |= world
+        .data
+        .databases
+        .iter()
+        .any(|written| database.is_none_or(|flushed| flushed == *written));
 }
 
 pub(crate) async fn keep_writing(world: &mut World, data: run::Data) -> Step {
@@ -290,33 +356,62 @@ pub(crate) async fn keep_writing(world: &mut World, data: run::Data) -> Step {
 }
 
 /// Judges a long bound by the settings, once the shortened run has kept the older writes or lost some.
-async fn judge_shortened(world: &mut World, run: &Run, comparison: &Comparison, shortened: Shortened) -> Step {
+async fn judge_shortened(
+    world: &mut World,
+    run: &Run,
+    comparison: &Comparison,
+    shortened: Shortened,
+) -> Step {
     let Shortened { bound, old_until_ns, masters } = shortened;
-    let late = masters.iter().find_map(|master| if let Persistence::TooLate(save) = master { Some(save) } else { None });
-    let late = late.map(|save| format!("`save \"{save}\"` takes no snapshot of these writes within {} s", bound.as_secs()));
+    let late = masters
+        .iter()
+        .find_map(|master| if let Persistence::TooLate(save) = master { Some(save) } else { None });
+    let late = late.map(|save| {
+        format!("`save \"{save}\"` takes no snapshot of these writes within {} s", bound.as_secs())
+    });
     if comparison.missed_unix_ns.iter().any(|at| *at < old_until_ns) {
         let Some(late) = late else {
-            return Err(diagnose::lost(world, run, format!("writes are lost that Redis had saved before the fault: {comparison}"))
-                .await
-                .titled("writes are lost that Redis had saved before the fault"));
+            return Err(diagnose::lost(
+                world,
+                run,
+                format!("writes are lost that Redis had saved before the fault: {comparison}"),
+            )
+            .await
+            .titled("writes are lost that Redis had saved before the fault"));
         };
-        let failure = Failure::violated(format!("{late}, and the append-only file is off: {comparison}"))
-            .titled(&format!("writes older than {} s are lost, because snapshots are too rare", bound.as_secs()));
-        return Err(failure.pointing_to(world.stage.place_of_setting(&["save"])).fixed_by(format!("Add `save {} 1`.", bound.as_secs())));
+        let failure =
+            Failure::violated(format!("{late}, and the append-only file is off: {comparison}"))
+                .titled(&format!(
+                    "writes older than {} s are lost, because snapshots are too rare",
+                    bound.as_secs()
+                ));
+        return Err(failure
+            .pointing_to(world.stage.place_of_setting(&["save"]))
+            .fixed_by(format!("Add `save {} 1`.", bound.as_secs())));
     }
-    let needed = masters.iter().filter_map(|master| if let Persistence::Snapshot { changes } = master { Some(*changes) } else { None });
+    let needed = masters.iter().filter_map(|master| {
+        if let Persistence::Snapshot { changes } = master { Some(*changes) } else { None }
+    });
     let before = run.observation.borrow().before.view.clone();
-    let has_failed_over = run.shard_masters().iter().any(|master| before.replicas().any(|(replica, _)| replica.pod == master.pod));
+    let has_failed_over = run
+        .shard_masters()
+        .iter()
+        .any(|master| before.replicas().any(|(replica, _)| replica.pod == master.pod));
     let by = match (late, needed.max()) {
         _ if has_failed_over => "replication",
         (Some(late), _) => {
-            world.not_asked("a crash".into(), &format!("would lose more: this fault kept the data, but {late}"));
+            world.not_asked(
+                "a crash".into(),
+                &format!("would lose more: this fault kept the data, but {late}"),
+            );
             "the save rules"
         }
         (None, Some(changes)) => {
             if changes > 1 {
-                let why =
-                    format!("may lose more: no save rule takes a snapshot within {} s for fewer than {changes} changes", bound.as_secs());
+                let why = format!(
+                    "may lose more: no save rule takes a snapshot within {} s for fewer than {changes} changes",
+                    bound.as_secs()
+                );
                 world.not_asked("a quiet application".into(), &why);
             }
             "the save rules"
@@ -333,13 +428,20 @@ pub(super) fn last_change_unix_ns(world: &World) -> Step<u64> {
     if world.fault.has_failed_before(world.step) {
         return Err(Failure::broken(Premise::ActionSucceeded.reason()));
     }
-    let began = world.data.written.first().and_then(|(step, _)| world.fault.last_change_since(step + 1));
-    let missing = || Failure::broken("no fault follows the writes; add one or another `When` step, such as: When Redis is killed");
+    let began =
+        world.data.written.first().and_then(|(step, _)| world.fault.last_change_since(step + 1));
+    let missing = || {
+        Failure::broken(
+            "no fault follows the writes; add one or another `When` step, such as: When Redis is killed",
+        )
+    };
     began.map(unix_ns).ok_or_else(missing)
 }
 
 fn nothing_written() -> Failure {
-    Failure::broken("no write was acknowledged, so nothing was tested; add: Given clients have written keys")
+    Failure::broken(
+        "no write was acknowledged, so nothing was tested; add: Given clients have written keys",
+    )
 }
 
 declare!(clients_have_written: RecordsWrites);
@@ -362,13 +464,18 @@ declare!(writes_are_lost: ChecksWrites);
 async fn writes_are_lost(world: &mut World, all: words::Amount) -> Step {
     let (ledger, comparison) = world.comparison().await?;
     let fault = last_change_unix_ns(world)?;
-    if all.0 { all_are_lost(world, &ledger, &comparison, fault) } else { none_is_lost(world, &comparison).await }
+    if all.0 {
+        all_are_lost(world, &ledger, &comparison, fault)
+    } else {
+        none_is_lost(world, &comparison).await
+    }
 }
 
 pub(super) async fn none_is_lost(world: &mut World, comparison: &Comparison) -> Step {
     if !comparison.is_whole() {
         let run = world.run().await?;
-        let failure = diagnose::lost(world, &run, comparison.to_string()).await.titled(&comparison.summary());
+        let failure =
+            diagnose::lost(world, &run, comparison.to_string()).await.titled(&comparison.summary());
         let Some(procedure) = blame::last_procedure(world) else { return Err(failure) };
         return Err(failure.titled(&format!("after {}, {}", procedure.name, comparison.summary())));
     }
@@ -387,12 +494,23 @@ async fn qualify_kept_writes(world: &mut World) -> Step {
 }
 
 /// Only the writes from before `fault` count.
-pub(super) fn all_are_lost(world: &mut World, ledger: &Ledger, comparison: &Comparison, fault: u64) -> Step {
-    let written = ledger.writes.iter().filter(|write| write.is_acknowledged() && write.answered_unix_ns < fault).count();
-    let kept = written.saturating_sub(comparison.missed_unix_ns.iter().filter(|at| **at < fault).count());
+pub(super) fn all_are_lost(
+    world: &mut World,
+    ledger: &Ledger,
+    comparison: &Comparison,
+    fault: u64,
+) -> Step {
+    let written = ledger
+        .writes
+        .iter()
+        .filter(|write| write.is_acknowledged() && write.answered_unix_ns < fault)
+        .count();
+    let kept =
+        written.saturating_sub(comparison.missed_unix_ns.iter().filter(|at| **at < fault).count());
     if kept > 0 {
-        let mut failure = Failure::violated(format!("{kept} acknowledged writes are still there: {comparison}"))
-            .titled(&format!("{kept} acknowledged writes are still there, expected none"));
+        let mut failure =
+            Failure::violated(format!("{kept} acknowledged writes are still there: {comparison}"))
+                .titled(&format!("{kept} acknowledged writes are still there, expected none"));
         if let Some(storage) = world.lasting_storage() {
             failure = failure.titled(&format!("{kept} writes are kept, expected none: {storage}"));
         }
@@ -431,7 +549,11 @@ async fn little_is_lost(world: &mut World, limit: words::Duration) -> Step {
         world.stage.note(comparison.to_string());
         return Ok(());
     }
-    let what = if earlier > 0 { "writes from before the fault".to_owned() } else { format!("{lost_ms} ms of writes") };
+    let what = if earlier > 0 {
+        "writes from before the fault".to_owned()
+    } else {
+        format!("{lost_ms} ms of writes")
+    };
     Err(diagnose::lost(world, &run, format!("{what} are lost: {comparison}"))
         .await
         .titled(&comparison.summary())
@@ -477,9 +599,13 @@ declare!(one_single_redis_answered: IgnoresData);
 async fn one_single_redis_answered(world: &mut World) -> Step {
     let (ledger, view) = (world.ledger().await?, world.run().await?.poll().await?);
     if ledger.servers() == 0 {
-        return Err(Failure::broken("no Redis reports its run id, so a restart cannot be detected"));
+        return Err(Failure::broken(
+            "no Redis reports its run id, so a restart cannot be detected",
+        ));
     }
-    match ledger.servers_at_once().len().max(view.members.iter().filter(|member| !member.is_sentinel && !member.terminating).count()) {
+    match ledger.servers_at_once().len().max(
+        view.members.iter().filter(|member| !member.is_sentinel && !member.terminating).count(),
+    ) {
         0 | 1 => Ok(()),
         _ => Err(Failure::violated_at(
             world.stage.redis_object()?.place_of("/spec/replicas"),
@@ -494,12 +620,23 @@ async fn one_single_redis_answered(world: &mut World) -> Step {
 async fn keys_are_written(world: &mut World, count: u64) -> Step {
     use Property::{ChecksBackup, ChecksRestore, ChecksWrites, LimitsLoss};
     let steps = &world.stage.case.scenario.steps;
-    let has_check = [ChecksWrites, LimitsLoss, ChecksBackup, ChecksRestore].into_iter().any(|check| steps.have(check));
-    let may_be_read_back = (has_check || !world.data.written.is_empty()) && !backup::is_past_the_backup(world);
+    let has_check = [ChecksWrites, LimitsLoss, ChecksBackup, ChecksRestore]
+        .into_iter()
+        .any(|check| steps.have(check));
+    let may_be_read_back =
+        (has_check || !world.data.written.is_empty()) && !backup::is_past_the_backup(world);
     if may_be_read_back && count > MOST_RECORDED {
-        world.not_asked(format!("{count} keys"), &format!("were not read back; write at most {MOST_RECORDED} in one step"));
+        world.not_asked(
+            format!("{count} keys"),
+            &format!("were not read back; write at most {MOST_RECORDED} in one step"),
+        );
     } else if may_be_read_back && count > 0 {
-        return write_and_record(world, run::Data { keys: &[(0, "bulk:")], ..run::Data::KEYS }, count).await;
+        return write_and_record(
+            world,
+            run::Data { keys: &[(0, "bulk:")], ..run::Data::KEYS },
+            count,
+        )
+        .await;
     }
 
     load(world, 0, Load::set("bulk:{}", 0..count, 64), count).await

@@ -61,7 +61,9 @@ fn lock(runs: &Mutex<Runs>) -> MutexGuard<'_, Runs> {
 
 /// Follows each container that runs or will run, if a step may need its log.
 pub(super) async fn follow(world: &mut World) -> Step {
-    let Some(target) = world.stage.standing().filter(|_| may_be_needed(world)).cloned() else { return Ok(()) };
+    let Some(target) = world.stage.standing().filter(|_| may_be_needed(world)).cloned() else {
+        return Ok(());
+    };
     let logs = world.state.get_mut::<EarlierLogs>();
     follow_new(target.as_ref(), &logs.runs).await?;
     if logs.watcher.is_empty() {
@@ -100,20 +102,28 @@ async fn follow_new(target: &dyn Target, runs: &Mutex<Runs>) -> Result<(), Targe
 /// Those that have started, each with the id of its present run.
 fn containers_of(pod: &Value) -> Vec<(String, ContainerRef)> {
     let uid = text(pod, "/metadata/uid");
-    let started = ContainerStatus::lasting(pod).filter(|status| status.is_running() || status.exit().or(status.last_exit).is_some());
-    started.map(|status| (format!("{uid} {} {}", status.name, status.restarts), container_in(pod, status.name))).collect()
+    let started = ContainerStatus::lasting(pod)
+        .filter(|status| status.is_running() || status.exit().or(status.last_exit).is_some());
+    started
+        .map(|status| {
+            (format!("{uid} {} {}", status.name, status.restarts), container_in(pod, status.name))
+        })
+        .collect()
 }
 
 fn may_be_needed(world: &World) -> bool {
     let steps = &world.stage.case.scenario.steps;
     // The team's own code does not show its later steps.
-    let is_own_fault = world.inserted > 0 && steps.get(world.step).is_some_and(|step| Property::InjectsFault.is_of(step));
+    let is_own_fault = world.inserted > 0
+        && steps.get(world.step).is_some_and(|step| Property::InjectsFault.is_of(step));
     is_own_fault || steps.iter().skip(world.step).any(is_denial_about_log)
 }
 
 fn is_denial_about_log(step: &gherkin::Step) -> bool {
-    Check::of_step(&step.value)
-        .is_some_and(|check| matches!(check.subject, Subject::Reading(Reading::Log(_))) && check.comparison.denied().is_some())
+    Check::of_step(&step.value).is_some_and(|check| {
+        matches!(check.subject, Subject::Reading(Reading::Log(_)))
+            && check.comparison.denied().is_some()
+    })
 }
 
 async fn read(mut stream: Pin<Box<dyn AsyncRead + Send>>, sender: watch::Sender<Log>) {
@@ -121,7 +131,9 @@ async fn read(mut stream: Pin<Box<dyn AsyncRead + Send>>, sender: watch::Sender<
     let cut = loop {
         match stream.read(&mut piece).await {
             Ok(0) => return,
-            Ok(_) if sender.borrow().bytes.len() >= LONGEST => break "it has more than 16 MiB".to_owned(),
+            Ok(_) if sender.borrow().bytes.len() >= LONGEST => {
+                break "it has more than 16 MiB".to_owned();
+            }
             Ok(length) => sender.send_modify(|log| log.bytes.extend_from_slice(&piece[..length])),
             Err(error) => break error.to_string(),
         }
@@ -130,7 +142,15 @@ async fn read(mut stream: Pin<Box<dyn AsyncRead + Send>>, sender: watch::Sender<
 }
 
 /// The log of each followed run of these containers of the workload, the present ones included.
-pub(super) fn of(world: &World, workload: &ObjectKey, is_meant: impl Fn(&ContainerRef) -> bool) -> Vec<Log> {
+pub(super) fn of(
+    world: &World,
+    workload: &ObjectKey,
+    is_meant: impl Fn(&ContainerRef) -> bool,
+) -> Vec<Log> {
     let runs = lock(&world.state.get::<EarlierLogs>().runs);
-    runs.followed.iter().filter(|run| is_of(&run.pod, workload) && is_meant(&run.container)).map(|run| run.log.borrow().clone()).collect()
+    runs.followed
+        .iter()
+        .filter(|run| is_of(&run.pod, workload) && is_meant(&run.container))
+        .map(|run| run.log.borrow().clone())
+        .collect()
 }

@@ -85,7 +85,10 @@ impl Failure {
 
     /// The same failure of a start, whose title names the variant.
     pub(super) fn in_variant(self, variant: &str) -> Self {
-        let Some(title) = self.title().map(|title| format!("the variant {variant} fails: {title}")) else { return self };
+        let Some(title) = self.title().map(|title| format!("the variant {variant} fails: {title}"))
+        else {
+            return self;
+        };
         self.titled(&title)
     }
 
@@ -103,11 +106,17 @@ impl Failure {
 
     /// One failure for all offenders of a step, each on a line of its own. A violation counts more than any other failure.
     pub(crate) fn all(failures: impl IntoIterator<Item = Self>) -> Step {
-        let (violations, others): (Vec<Self>, Vec<Self>) = failures.into_iter().partition(Self::is_violation);
-        let Some(first) = violations.first() else { return others.into_iter().next().map_or(Ok(()), Err) };
-        let all = first.clone().standing_at(violations.iter().flat_map(|violation| violation.places.clone()));
+        let (violations, others): (Vec<Self>, Vec<Self>) =
+            failures.into_iter().partition(Self::is_violation);
+        let Some(first) = violations.first() else {
+            return others.into_iter().next().map_or(Ok(()), Err);
+        };
+        let all = first
+            .clone()
+            .standing_at(violations.iter().flat_map(|violation| violation.places.clone()));
         // A location that all share is named once, at the end.
-        let shared = if let [place] = &all.places[..] { format!(", at {place}") } else { String::new() };
+        let shared =
+            if let [place] = &all.places[..] { format!(", at {place}") } else { String::new() };
         let (mut lines, mut end) = (Vec::new(), "");
         for violation in &violations {
             let Why::Violated(text) = &violation.why else { continue };
@@ -143,7 +152,9 @@ impl Failure {
         if self.cause.is_some() || !self.findings.is_empty() {
             return self;
         }
-        let Some(place) = place.filter(|place| !place.file.as_os_str().is_empty()) else { return self };
+        let Some(place) = place.filter(|place| !place.file.as_os_str().is_empty()) else {
+            return self;
+        };
         self.with_location(&place).standing_at([place])
     }
 
@@ -200,7 +211,8 @@ impl Failure {
         if !self.is_violation() {
             return self;
         }
-        let places: Vec<Place> = findings.iter().filter_map(|finding| finding.place.clone()).collect();
+        let places: Vec<Place> =
+            findings.iter().filter_map(|finding| finding.place.clone()).collect();
         if !places.is_empty() {
             self.places.clear();
         }
@@ -219,7 +231,10 @@ impl Failure {
 
     /// Asks for an edit. It becomes advice only if it passes the guard.
     pub(super) fn corrected_by(self, correction: Option<Correction>) -> Self {
-        self.or_fixed_by(correction.map(|correction| Fix { corrections: vec![correction], ..Fix::advice(String::new(), true) }))
+        self.or_fixed_by(correction.map(|correction| Fix {
+            corrections: vec![correction],
+            ..Fix::advice(String::new(), true)
+        }))
     }
 
     /// The same for a setting of the server that the failure points to.
@@ -229,7 +244,9 @@ impl Failure {
 
     /// Replaces its corrections by their advice, and its first line by the one to edit.
     pub(super) fn with_advice(mut self, fix: Option<Fix>, place: Option<Place>) -> Self {
-        if let (Why::Violated(text), Some(old), Some(new)) = (&mut self.why, self.places.first_mut(), place) {
+        if let (Why::Violated(text), Some(old), Some(new)) =
+            (&mut self.why, self.places.first_mut(), place)
+        {
             if let Some(seen) = text.strip_suffix(&format!(", at {old}")) {
                 *text = format!("{seen}, at {new}");
             }
@@ -335,7 +352,9 @@ impl Failure {
 
     /// An earlier step had to prepare for this one, which the team's code gave only later. `earlier` is such as `the When`.
     pub(super) fn unforeseen(earlier: &str) -> Self {
-        Self::broken(format!("{earlier} must prepare for this step, but had already run; put both in one call of `step`"))
+        Self::broken(format!(
+            "{earlier} must prepare for this step, but had already run; put both in one call of `step`"
+        ))
     }
 
     /// Holds it against a record that is about this failure alone. The result of the scenario lists that record.
@@ -364,9 +383,14 @@ impl Failure {
 
     fn in_doubt(self, doubt: Option<String>, instead: fn(String) -> Why) -> Self {
         match (&self.why, doubt) {
-            (Why::Violated(seen), Some(doubt)) => {
-                Self { why: instead(format!("{doubt}; {seen}")), title: None, cause: None, findings: Box::default(), ..self }.titled(&doubt)
+            (Why::Violated(seen), Some(doubt)) => Self {
+                why: instead(format!("{doubt}; {seen}")),
+                title: None,
+                cause: None,
+                findings: Box::default(),
+                ..self
             }
+            .titled(&doubt),
             _ => self,
         }
     }
@@ -386,7 +410,10 @@ impl Failure {
     pub fn at(self, step: String) -> Outcome {
         match self.why {
             Why::Violated(message) => Outcome::Failed { step, message },
-            Why::Unsupported(unsupported) => Outcome::Unsupported { capability: unsupported.capability, reason: unsupported.reason },
+            Why::Unsupported(unsupported) => Outcome::Unsupported {
+                capability: unsupported.capability,
+                reason: unsupported.reason,
+            },
             Why::Skipped(reason) => Outcome::Skipped { reason },
             Why::Broken(message) => Outcome::Broken { step, message },
         }
@@ -414,7 +441,9 @@ impl From<TargetError> for Failure {
             // What an API server refuses, a team cannot deploy.
             refused @ TargetError::Refused { .. } => {
                 let text = chain(refused);
-                Self::violated(&text).titled("the API server refuses an object of the manifests").titled(&text)
+                Self::violated(&text)
+                    .titled("the API server refuses an object of the manifests")
+                    .titled(&text)
             }
             other => Self::broken(chain(other)),
         }
@@ -430,19 +459,30 @@ impl From<Unsupported> for Failure {
 /// A timeout is a violation, unless no poll finished.
 impl From<TimedOut> for Failure {
     fn from(timed_out: TimedOut) -> Self {
-        let failure = if timed_out.blind { Self::broken(timed_out.to_string()) } else { Self::violated(timed_out.to_string()) };
+        let failure = if timed_out.blind {
+            Self::broken(timed_out.to_string())
+        } else {
+            Self::violated(timed_out.to_string())
+        };
         let title = format!("timed out waiting for {}", timed_out.what);
-        failure.titled(&title).titled(&format!("{title}: {}", timed_out.last)).due_to(Some(Circumstance::Timeout))
+        failure
+            .titled(&title)
+            .titled(&format!("{title}: {}", timed_out.last))
+            .due_to(Some(Circumstance::Timeout))
     }
 }
 
 impl From<&ManifestError> for Failure {
     fn from(error: &ManifestError) -> Self {
-        let causes = std::iter::successors(Some(error as &dyn std::error::Error), |error| error.source());
+        let causes =
+            std::iter::successors(Some(error as &dyn std::error::Error), |error| error.source());
         let text = causes.map(ToString::to_string).collect::<Vec<_>>().join(": ");
         // A mistake in the manifests is a violation. A path that cannot be read is not.
         let failure = if error.is_a_finding() { Self::violated(text) } else { Self::broken(text) };
-        failure.titled("the manifests cannot be built").standing_at([error.place()]).due_to(Some(Circumstance::BuildError))
+        failure
+            .titled("the manifests cannot be built")
+            .standing_at([error.place()])
+            .due_to(Some(Circumstance::BuildError))
     }
 }
 
@@ -474,29 +514,58 @@ mod tests {
 
     #[test]
     fn every_offender_is_named_with_its_line_and_its_change() {
-        let at = |line, seen: &str| Failure::violated_at(Place { line, ..Place::of_file("a.yaml") }, seen).fixed_by(format!("Fix {seen}."));
-        let apart = Failure::all([Failure::skipped("c"), at(1, "a"), at(2, "b"), at(2, "b")]).expect_err("violated");
-        assert_eq!((apart.to_string().as_str(), apart.places().len()), ("a, at a.yaml:1\nb, at a.yaml:2", 2));
+        let at = |line, seen: &str| {
+            Failure::violated_at(Place { line, ..Place::of_file("a.yaml") }, seen)
+                .fixed_by(format!("Fix {seen}."))
+        };
+        let apart = Failure::all([Failure::skipped("c"), at(1, "a"), at(2, "b"), at(2, "b")])
+            .expect_err("violated");
+        assert_eq!(
+            (apart.to_string().as_str(), apart.places().len()),
+            ("a, at a.yaml:1\nb, at a.yaml:2", 2)
+        );
         assert_eq!(apart.fix().expect("a fix").text, "Fix a. Fix b.");
-        assert_eq!(Failure::all([at(1, "a"), at(1, "b")]).expect_err("violated").to_string(), "a\nb, at a.yaml:1");
+        assert_eq!(
+            Failure::all([at(1, "a"), at(1, "b")]).expect_err("violated").to_string(),
+            "a\nb, at a.yaml:1"
+        );
         assert!(!Failure::all([Failure::skipped("c")]).expect_err("skipped").is_violation());
         assert!(Failure::all([]).is_ok());
     }
 
     #[test]
     fn a_title_has_values_if_they_fit_and_never_a_location() {
-        let seen = || Failure::violated_at(Place::of_file("a.yaml"), "the claim is too small").after(std::time::Duration::ZERO);
+        let seen = || {
+            Failure::violated_at(Place::of_file("a.yaml"), "the claim is too small")
+                .after(std::time::Duration::ZERO)
+        };
         assert_eq!(seen().title(), Some("the claim is too small"));
-        assert_eq!(seen().titled("the claim has 1Gi").titled("the claim at /data has 1Gi").title(), Some("the claim has 1Gi"));
-        assert_eq!(seen().in_variant("five").title(), Some("the variant five fails: the claim is too small"));
+        assert_eq!(
+            seen().titled("the claim has 1Gi").titled("the claim at /data has 1Gi").title(),
+            Some("the claim has 1Gi")
+        );
+        assert_eq!(
+            seen().in_variant("five").title(),
+            Some("the variant five fails: the claim is too small")
+        );
         assert_eq!(seen().unless(Some("see a.yaml".into())).title(), None);
     }
 
     #[test]
     fn a_condition_that_never_came_true_breaks_the_promise() {
-        let seen = TimedOut { what: "Redis".into(), waited: std::time::Duration::from_secs(60), last: "0 of 1 ready".into(), blind: false };
+        let seen = TimedOut {
+            what: "Redis".into(),
+            waited: std::time::Duration::from_secs(60),
+            last: "0 of 1 ready".into(),
+            blind: false,
+        };
         let unseen = TimedOut { blind: true, ..seen.clone() };
-        assert!(matches!(Failure::from(unseen).at(String::new()), Outcome::Broken { .. }), "nothing is known of what nobody saw");
-        assert!(matches!(Failure::from(seen).at(String::new()), Outcome::Failed { message, .. } if message.contains("0 of 1 ready")));
+        assert!(
+            matches!(Failure::from(unseen).at(String::new()), Outcome::Broken { .. }),
+            "nothing is known of what nobody saw"
+        );
+        assert!(
+            matches!(Failure::from(seen).at(String::new()), Outcome::Failed { message, .. } if message.contains("0 of 1 ready"))
+        );
     }
 }

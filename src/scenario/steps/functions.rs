@@ -35,7 +35,9 @@ impl Function {
     /// The built-in steps, also those that are written in Gherkin, and this program's steps in Rust.
     pub(crate) fn all() -> impl Iterator<Item = Self> {
         let definitions = definitions::built_in().iter().flat_map(Self::of_definition);
-        Self::with_attributes().chain(definitions).chain(rust_steps().iter().filter_map(Self::of_rust_step))
+        Self::with_attributes()
+            .chain(definitions)
+            .chain(rust_steps().iter().filter_map(Self::of_rust_step))
     }
 
     /// Those under `#[given]`, `#[when]` and `#[then]`.
@@ -44,7 +46,12 @@ impl Function {
     }
 
     fn of_attribute(attribute: &'static Attribute) -> Self {
-        Self { keyword: attribute.keyword, pattern: attribute.pattern, location: attribute.location, call: attribute.call }
+        Self {
+            keyword: attribute.keyword,
+            pattern: attribute.pattern,
+            location: attribute.location,
+            call: attribute.call,
+        }
     }
 
     fn of_definition(definition: &'static Definition) -> impl Iterator<Item = Self> {
@@ -52,14 +59,29 @@ impl Function {
         let column = u32::try_from(definition.place.column).unwrap_or_default();
         let location = Location { path: definitions::BUILT_IN_FILE, line, column };
         let keywords = [StepType::Given, StepType::When, StepType::Then].into_iter();
-        let keywords = keywords.filter(|keyword| definition.keywords.contains(&definitions::keyword(*keyword)));
-        keywords.map(move |keyword| Self { keyword, pattern: &definition.pattern, location, call: call_definition })
+        let keywords = keywords
+            .filter(|keyword| definition.keywords.contains(&definitions::keyword(*keyword)));
+        keywords.map(move |keyword| Self {
+            keyword,
+            pattern: &definition.pattern,
+            location,
+            call: call_definition,
+        })
     }
 
     /// `None` if its expression is not valid, which ends the run before any scenario.
     fn of_rust_step(step: &'static RustStep) -> Option<Self> {
-        let location = Location { path: step.location.file(), line: step.location.line(), column: step.location.column() };
-        Some(Self { keyword: step.keyword, pattern: step.pattern().ok()?, location, call: call_rust_step })
+        let location = Location {
+            path: step.location.file(),
+            line: step.location.line(),
+            column: step.location.column(),
+        };
+        Some(Self {
+            keyword: step.keyword,
+            pattern: step.pattern().ok()?,
+            location,
+            call: call_rust_step,
+        })
     }
 
     pub(super) fn matches(&self, step: &gherkin::Step) -> bool {
@@ -70,7 +92,10 @@ impl Function {
         let groups = self.pattern.captures(&step.value)?;
         let names = self.pattern.capture_names().map(|name| name.map(str::to_owned));
         let values = groups.iter().map(|group| group.map_or("", |group| group.as_str()).to_owned());
-        Some(BoundStep { function: self, context: Context { step: step.clone(), matches: names.zip(values).collect() } })
+        Some(BoundStep {
+            function: self,
+            context: Context { step: step.clone(), matches: names.zip(values).collect() },
+        })
     }
 }
 
@@ -86,12 +111,16 @@ impl BoundStep {
     /// # Errors
     /// Several functions match it.
     pub(crate) fn of(step: &gherkin::Step) -> Result<Option<Self>, AmbiguousMatchError> {
-        let mut matching: Vec<Function> = Function::all().filter(|function| function.matches(step)).collect();
+        let mut matching: Vec<Function> =
+            Function::all().filter(|function| function.matches(step)).collect();
         if matching.len() < 2 {
             return Ok(matching.pop().and_then(|function| function.bind(step)));
         }
         matching.sort_by_key(|function| (function.pattern.as_str(), function.location));
-        let possible_matches = matching.iter().map(|function| (function.pattern.clone().into(), Some(function.location))).collect();
+        let possible_matches = matching
+            .iter()
+            .map(|function| (function.pattern.clone().into(), Some(function.location)))
+            .collect();
         Err(AmbiguousMatchError { possible_matches })
     }
 
@@ -100,17 +129,23 @@ impl BoundStep {
         Box::pin(earlier_logs::follow(world)).await?;
         let context = self.context_with_kept_values(world)?;
         let call = async |world: &mut World| (self.function.call)(world, context).await;
-        let called = AssertUnwindSafe(Box::pin(watch::run_step(world, &self.context.step, call))).catch_unwind().await;
+        let called = AssertUnwindSafe(Box::pin(watch::run_step(world, &self.context.step, call)))
+            .catch_unwind()
+            .await;
         match called {
             // Any other step consists of such steps.
-            Ok(Err(failure)) if has_function(&self.context.step) => Err(Box::pin(dependencies::explain(world, failure)).await),
+            Ok(Err(failure)) if has_function(&self.context.step) => {
+                Err(Box::pin(dependencies::explain(world, failure)).await)
+            }
             Ok(result) => result,
             Err(panic) => Err(Failure::broken(panic_message(panic.as_ref()))),
         }
     }
 
     fn context_with_kept_values(&self, world: &World) -> Step<Context> {
-        let Some(filled) = placeholders::filled(world, &self.context.step)? else { return Ok(self.context.clone()) };
+        let Some(filled) = placeholders::filled(world, &self.context.step)? else {
+            return Ok(self.context.clone());
+        };
         let Some(Self { mut context, .. }) = self.function.bind(&filled) else {
             return Err(Failure::broken(
                 "a kept value does not fit between the quotes of this step; use double quotes, or keep a smaller part",
@@ -127,8 +162,14 @@ impl BoundStep {
 /// Runs a built-in definition in a scenario that a program has made. Those of features are expanded when they are read.
 fn call_definition(world: &mut World, Context { step, .. }: Context) -> LocalBoxFuture<'_, Step> {
     Box::pin(async move {
-        for inner in &expand([&step], &Arc::default(), &[]).expect("a built-in definition expands") {
-            BoundStep::of(inner).ok().flatten().expect("a built-in definition has built-in steps").call(world).await?;
+        for inner in &expand([&step], &Arc::default(), &[]).expect("a built-in definition expands")
+        {
+            BoundStep::of(inner)
+                .ok()
+                .flatten()
+                .expect("a built-in definition has built-in steps")
+                .call(world)
+                .await?;
         }
         Ok(())
     })

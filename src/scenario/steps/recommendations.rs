@@ -29,12 +29,16 @@ impl World {
         match failure.clone().at(String::new()) {
             Outcome::Failed { message, .. } => {
                 let case = &self.stage.case;
-                let fallback = || not_met(&case.scenario.written(self.step), &case.scenario.name, &case.guarantee);
+                let fallback = || {
+                    not_met(&case.scenario.written(self.step), &case.scenario.name, &case.guarantee)
+                };
                 let title = failure.title().map_or_else(fallback, str::to_owned);
                 let warning = self.advice(&failure).into_warning(case, title, &message);
                 self.recommendations.warnings.push(warning);
             }
-            Outcome::Skipped { reason } => self.stage.note(format!("a recommendation was not tested: {reason}")),
+            Outcome::Skipped { reason } => {
+                self.stage.note(format!("a recommendation was not tested: {reason}"))
+            }
             _ => return Err(failure),
         }
         Ok(())
@@ -43,7 +47,9 @@ impl World {
 
 /// Makes a warning of the failure of a recommended step. Under a mutant of its guarantee it stays a failure, which kills the mutant.
 pub(crate) fn warn_if_recommended(world: &mut World, failure: Failure) -> Step {
-    if !world.recommendations.active || world.stage.case.mutant.is_some_and(|mutant| !mutant.is_general()) {
+    if !world.recommendations.active
+        || world.stage.case.mutant.is_some_and(|mutant| !mutant.is_general())
+    {
         return Err(failure);
     }
     if failure.is_blocked() || failure.is_due_to(Circumstance::BuildError) {
@@ -68,7 +74,14 @@ declare!(the_rest_is_recommended: OnlyReads, BeginsRecommendations);
 #[then("the rest is only recommended")]
 async fn the_rest_is_recommended(world: &mut World) -> Step {
     world.check_own_tasks()?;
-    let follows_a_check = world.stage.case.scenario.steps.with_roles().take(world.step).any(|(_, role)| role == StepType::Then);
+    let follows_a_check = world
+        .stage
+        .case
+        .scenario
+        .steps
+        .with_roles()
+        .take(world.step)
+        .any(|(_, role)| role == StepType::Then);
     // The built-in guarantees have other scenarios that check them. A team's may have only this one.
     world.recommendations.follows_a_check = world.stage.case.is_built_in() || follows_a_check;
     world.recommendations.active = true;

@@ -21,14 +21,26 @@ pub(crate) fn resolve(set: &ManifestSet, kind: &str, name: &str) -> Step {
         "file" => Ok(()),
         "workload" => workload(set, name).map(drop),
         "Job" => jobs::find(set, name).map(drop),
-        "claim" if set.of_kind("StatefulSet").any(|owner| claim_template(owner, name).is_some()) => Ok(()),
+        "claim"
+            if set.of_kind("StatefulSet").any(|owner| claim_template(owner, name).is_some()) =>
+        {
+            Ok(())
+        }
         "claim" => only(kind, name, &of_kind("PersistentVolumeClaim")).map(drop),
         "Redis" => {
             // A pod of a StatefulSet has its name and a number.
-            let (roles, of_pod) = (Roles::of(set), name.rsplit_once('-').filter(|(_, number)| number.parse::<u32>().is_ok()));
-            let is_called =
-                |name| roles.servers().filter_map(|server| set.get(&server.id.workload)).any(|workload| workload.is_called(name));
-            let is_only_a_request = of_pod.is_some_and(|(owner, _)| is_called(owner)) || roles.redis.len() < 2 && is_called(name);
+            let (roles, of_pod) = (
+                Roles::of(set),
+                name.rsplit_once('-').filter(|(_, number)| number.parse::<u32>().is_ok()),
+            );
+            let is_called = |name| {
+                roles
+                    .servers()
+                    .filter_map(|server| set.get(&server.id.workload))
+                    .any(|workload| workload.is_called(name))
+            };
+            let is_only_a_request = of_pod.is_some_and(|(owner, _)| is_called(owner))
+                || roles.redis.len() < 2 && is_called(name);
             if is_only_a_request { Ok(()) } else { redis(set, &roles, name).map(drop) }
         }
         _ => only(kind, name, &set.objects.iter().collect::<Vec<_>>()).map(drop),

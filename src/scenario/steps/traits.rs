@@ -34,17 +34,25 @@ pub(super) struct Seen {
 impl Seen {
     pub(super) fn of(run: &Run) -> Self {
         let view = run.view();
-        let down_after_ms = view.monitors().map(|(_, monitor)| monitor.down_after_ms).min().unwrap_or(0);
-        let mut seen = Self { has_lasting_fault: run.has_lasting_fault(), down_after_ms, ..Self::default() };
+        let down_after_ms =
+            view.monitors().map(|(_, monitor)| monitor.down_after_ms).min().unwrap_or(0);
+        let mut seen =
+            Self { has_lasting_fault: run.has_lasting_fault(), down_after_ms, ..Self::default() };
         let observation = run.observation.borrow();
         if let Some(fault) = observation.faults.last() {
-            let mut before = observation.view_before(fault).into_iter().flat_map(|before| &before.members);
-            let master = before.find(|member| !member.is_sentinel && member.pod == fault.master && member.run_id.is_some());
-            let still_runs = master.is_some_and(|master| view.members.iter().any(|member| member.run_id == master.run_id));
+            let mut before =
+                observation.view_before(fault).into_iter().flat_map(|before| &before.members);
+            let master = before.find(|member| {
+                !member.is_sentinel && member.pod == fault.master && member.run_id.is_some()
+            });
+            let still_runs = master.is_some_and(|master| {
+                view.members.iter().any(|member| member.run_id == master.run_id)
+            });
             let is_alone = fault.pods.iter().all(|pod| *pod == fault.master);
             seen.has_hit_master = fault.pods.contains(&fault.master);
             seen.has_running_master = still_runs && !is_alone;
-            seen.has_interrupted_master = still_runs && is_alone && seen.has_hit_master && !seen.has_lasting_fault;
+            seen.has_interrupted_master =
+                still_runs && is_alone && seen.has_hit_master && !seen.has_lasting_fault;
         }
         seen
     }
@@ -63,26 +71,39 @@ impl Traits<'_> {
     fn has(&self, term: &str) -> Option<bool> {
         let (role, sentinels) = (&self.redis.role, &self.roles.sentinels);
         if let Some(code) = term.strip_prefix('`').and_then(|rest| rest.strip_suffix('`')) {
-            return Some(if code.starts_with('/') { self.field(code).is_some() } else { self.has_setting(code) });
+            return Some(if code.starts_with('/') {
+                self.field(code).is_some()
+            } else {
+                self.has_setting(code)
+            });
         }
         if let Some(time) = term.strip_prefix("Sentinels that wait ") {
-            return Some(time.parse::<words::Duration>().is_ok_and(|time| u128::from(self.seen.down_after_ms) >= time.0.as_millis()));
+            return Some(
+                time.parse::<words::Duration>()
+                    .is_ok_and(|time| u128::from(self.seen.down_after_ms) >= time.0.as_millis()),
+            );
         }
         Some(match term {
             "Sentinels" => !sentinels.is_empty(),
             "a cluster" => role.is_cluster(),
             "failover" => !sentinels.is_empty() || role.is_cluster(),
-            "replicas" => role.server.replicas.is_some_and(|pods| pods > 1) || self.roles.redis.iter().any(|redis| redis.replicates),
+            "replicas" => {
+                role.server.replicas.is_some_and(|pods| pods > 1)
+                    || self.roles.redis.iter().any(|redis| redis.replicates)
+            }
             "a majority quorum" => has_majority_quorum(sentinels),
             "several pods" => role.server.replicas > Some(1),
             "a rolling update" => {
-                self.redis.workload.kind == "Deployment" && self.at("/spec/strategy/type").is_none_or(|kind| kind != "Recreate")
+                self.redis.workload.kind == "Deployment"
+                    && self.at("/spec/strategy/type").is_none_or(|kind| kind != "Recreate")
             }
             "a budget" => !role.budgets.is_empty(),
             // An overlay may set that field too, and a budget with both kinds of limit is refused.
-            "a budget of minAvailable" => {
-                role.budgets.iter().filter_map(|key| self.set.get(key)).any(|budget| budget.at("/spec/minAvailable").is_some())
-            }
+            "a budget of minAvailable" => role
+                .budgets
+                .iter()
+                .filter_map(|key| self.set.get(key))
+                .any(|budget| budget.at("/spec/minAvailable").is_some()),
             "a policy" => !role.policies.is_empty(),
             "a password" => role.password.is_some(),
             "snapshots" => !role.server.config.saves().is_empty(),
@@ -107,7 +128,9 @@ impl Traits<'_> {
     fn has_setting(&self, setting: &str) -> bool {
         let config = &self.redis.role.server.config;
         match setting.split_once(' ') {
-            Some((name, wanted)) => config.value(name).is_some_and(|value| value.eq_ignore_ascii_case(wanted)),
+            Some((name, wanted)) => {
+                config.value(name).is_some_and(|value| value.eq_ignore_ascii_case(wanted))
+            }
             None => config.value(setting).is_some_and(|value| value != "0"),
         }
     }

@@ -13,21 +13,42 @@ fn observed(event: Event, stretches: &[(WriteOutcome, u64)]) -> Observation {
     let (mut at_ms, healthy) = (0, [(WriteOutcome::Acknowledged, 1000)]);
     let writes = healthy.iter().chain(stretches).chain(&healthy).map(|(outcome, ms)| {
         at_ms += ms;
-        Writes { from_ms: at_ms - ms, until_ms: at_ms, count: 1, outcome: outcome.clone(), server: None, waits: Vec::new() }
+        Writes {
+            from_ms: at_ms - ms,
+            until_ms: at_ms,
+            count: 1,
+            outcome: outcome.clone(),
+            server: None,
+            waits: Vec::new(),
+        }
     });
     let shard = Shard {
-        persistence: Persistence { storage: Storage::Claim, append_only: true, ..Persistence::default() },
+        persistence: Persistence {
+            storage: Storage::Claim,
+            append_only: true,
+            ..Persistence::default()
+        },
         acknowledged: 300,
         read_back: Some(ReadBack::default()),
         writes: writes.collect(),
         ..Shard::default()
     };
     let faults = vec![Fault { at_ms: 1000, ..Fault::default() }];
-    Observation { event: Some(event), after: Some(Settling::default()), faults, shards: vec![shard], ..Observation::default() }
+    Observation {
+        event: Some(event),
+        after: Some(Settling::default()),
+        faults,
+        shards: vec![shard],
+        ..Observation::default()
+    }
 }
 
 fn stretches() -> impl Strategy<Value = Vec<(WriteOutcome, u64)>> {
-    let outcomes = vec![WriteOutcome::Acknowledged, WriteOutcome::Lost, WriteOutcome::Failed("refused".into())];
+    let outcomes = vec![
+        WriteOutcome::Acknowledged,
+        WriteOutcome::Lost,
+        WriteOutcome::Failed("refused".into()),
+    ];
     prop::collection::vec((select(outcomes), 1..5000u64), 0..8)
 }
 
@@ -44,7 +65,10 @@ fn problem(kind: ProblemKind) -> Problem {
 
 #[test]
 fn a_result_does_not_stand_for_a_node_outside_the_cluster() {
-    let observation = Observation { outside_cluster: vec!["Deployment default/d".into()], ..observed(Event::PodDeleted, &[]) };
+    let observation = Observation {
+        outside_cluster: vec!["Deployment default/d".into()],
+        ..observed(Event::PodDeleted, &[])
+    };
     assert!(!is_green(&observation));
 }
 

@@ -19,7 +19,11 @@ pub(super) const CONTAINER_TERMINATED: Spec = Spec {
     name: "container-terminated",
     help: "The container gets SIGTERM and restarts in its pod.",
     compose: Some("restart, up --force-recreate"),
-    traits: Traits { compose_without_volume: Some("up --force-recreate"), hits_one_service: true, ..Traits::NONE },
+    traits: Traits {
+        compose_without_volume: Some("up --force-recreate"),
+        hits_one_service: true,
+        ..Traits::NONE
+    },
     needs: Needs::Any,
     destroys: Destroys::Container,
     graceful: true,
@@ -141,7 +145,9 @@ pub(super) const POWER_CUT: Spec = Spec {
     help: "All nodes of Redis lose their power while clients write, and what was not synced is dropped. Runs only when named.",
     compose: Some("power cut"),
     traits: Traits {
-        decided_by: |_, redis| settings(redis, &["appendfsync", "no-appendfsync-on-rewrite", "aof-load-truncated"]),
+        decided_by: |_, redis| {
+            settings(redis, &["appendfsync", "no-appendfsync-on-rewrite", "aof-load-truncated"])
+        },
         ..Traits::NONE
     },
     needs: Needs::Request,
@@ -166,7 +172,10 @@ fn memory_full_settings(set: &ManifestSet, redis: &Redis) -> Value {
     if redis.maxmemory() == Some(None) {
         return Value::Null;
     }
-    json!([settings(redis, &["maxmemory", "maxmemory-policy"]), redis.memory_limit(&Index::of(set))])
+    json!([
+        settings(redis, &["maxmemory", "maxmemory-policy"]),
+        redis.memory_limit(&Index::of(set))
+    ])
 }
 
 pub(super) const DISK_FULL: Spec = Spec {
@@ -181,7 +190,12 @@ pub(super) const DISK_FULL: Spec = Spec {
 };
 
 fn disk_full_settings(set: &ManifestSet, redis: &Redis) -> Value {
-    let names = ["maxmemory", "auto-aof-rewrite-percentage", "auto-aof-rewrite-min-size", "stop-writes-on-bgsave-error"];
+    let names = [
+        "maxmemory",
+        "auto-aof-rewrite-percentage",
+        "auto-aof-rewrite-min-size",
+        "stop-writes-on-bgsave-error",
+    ];
     json!([settings(redis, &names), redis.claim_size(&Index::of(set)).map(|(bytes, _)| bytes)])
 }
 
@@ -189,7 +203,11 @@ pub(super) const RESTART_AT_CAPACITY: Spec = Spec {
     name: "restart-at-capacity",
     help: "The pod is deleted while Redis has as much data as the manifests allow, or `--data-size`. Runs only when named.",
     compose: Some("restart at capacity"),
-    traits: Traits { fills: Some(Fills::DataSet), decided_by: restart_at_capacity_settings, ..Traits::NONE },
+    traits: Traits {
+        fills: Some(Fills::DataSet),
+        decided_by: restart_at_capacity_settings,
+        ..Traits::NONE
+    },
     needs: Needs::Request,
     destroys: Destroys::Pod,
     graceful: true,
@@ -199,11 +217,11 @@ pub(super) const RESTART_AT_CAPACITY: Spec = Spec {
 fn restart_at_capacity_settings(set: &ManifestSet, redis: &Redis) -> Value {
     let id = &redis.server.id;
     let field = |pointer: String| set.get(&id.workload).and_then(|workload| workload.at(&pointer));
-    let grace = set
-        .get(&id.workload)
-        .and_then(Workload::of)
-        .and_then(|workload| field(format!("{}/terminationGracePeriodSeconds", workload.pod_spec())));
-    let probes = ["startupProbe", "livenessProbe", "readinessProbe"].map(|probe| field(format!("{}/{probe}", id.pointer)));
+    let grace = set.get(&id.workload).and_then(Workload::of).and_then(|workload| {
+        field(format!("{}/terminationGracePeriodSeconds", workload.pod_spec()))
+    });
+    let probes = ["startupProbe", "livenessProbe", "readinessProbe"]
+        .map(|probe| field(format!("{}/{probe}", id.pointer)));
     json!([settings(redis, &["maxmemory"]), probes, grace])
 }
 
@@ -220,5 +238,8 @@ pub(super) const BACKUP_RESTORED: Spec = Spec {
 
 /// The values of these settings, for [`Traits::decided_by`].
 fn settings(redis: &Redis, names: &[&str]) -> Value {
-    names.iter().map(|name| json!(redis.server.config.setting(name).map(|setting| &setting.values))).collect()
+    names
+        .iter()
+        .map(|name| json!(redis.server.config.setting(name).map(|setting| &setting.values)))
+        .collect()
 }

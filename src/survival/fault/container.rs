@@ -10,7 +10,10 @@ use serde_json::Value;
 use std::time::Duration;
 
 /// Lets the container start again after its next end, whatever its restart policy. The kubelet of a cluster does that anyway.
-pub(crate) async fn order_restart(target: &dyn Target, container: &ContainerRef) -> Result<(), TargetError> {
+pub(crate) async fn order_restart(
+    target: &dyn Target,
+    container: &ContainerRef,
+) -> Result<(), TargetError> {
     match target.order(container, Order::Start).await {
         Err(TargetError::Unsupported(_)) => Ok(()),
         ordered => ordered,
@@ -18,7 +21,11 @@ pub(crate) async fn order_restart(target: &dyn Target, container: &ContainerRef)
 }
 
 /// Ends the container and keeps it stopped. It gets SIGTERM first if it has a grace period. Returns whether it outlived that.
-pub(crate) async fn stop_container(target: &dyn Target, container: &ContainerRef, grace: Option<Duration>) -> Result<bool, FaultError> {
+pub(crate) async fn stop_container(
+    target: &dyn Target,
+    container: &ContainerRef,
+    grace: Option<Duration>,
+) -> Result<bool, FaultError> {
     target.order(container, Order::Stop).await?;
     let ended = match grace {
         Some(grace) => terminate_container(target, container, grace).await,
@@ -33,7 +40,11 @@ pub(crate) async fn stop_container(target: &dyn Target, container: &ContainerRef
 }
 
 /// Starts a container unless it runs. The proof is a new process, which may have failed since.
-pub(crate) async fn start_container(target: &dyn Target, container: &ContainerRef, order: Order) -> Result<(), FaultError> {
+pub(crate) async fn start_container(
+    target: &dyn Target,
+    container: &ContainerRef,
+    order: Order,
+) -> Result<(), FaultError> {
     let Some(pod) = target.get(&pod_of(container)).await? else { return Ok(()) };
     let before = ContainerStatus::of(&pod, &container.container);
     if before.is_running() {
@@ -54,11 +65,19 @@ pub(crate) async fn await_container(
     let poll = || async {
         let pod: Value = target.get(&pod_of(container)).await?.unwrap_or_default();
         let status = ContainerStatus::of(&pod, &container.container);
-        Ok(if is_done(&status) { Look::Ready(()) } else { Look::NotYet(format!("{:?}", status.state)) })
+        Ok(if is_done(&status) {
+            Look::Ready(())
+        } else {
+            Look::NotYet(format!("{:?}", status.state))
+        })
     };
     Until::within(limit).on(target.changes()).met(format!("{container} to {verb}"), poll).await
 }
 
 fn pod_of(container: &ContainerRef) -> ObjectKey {
-    ObjectKey { kind: "Pod".into(), namespace: container.namespace.clone(), name: container.pod.clone() }
+    ObjectKey {
+        kind: "Pod".into(),
+        namespace: container.namespace.clone(),
+        name: container.pod.clone(),
+    }
 }

@@ -25,7 +25,12 @@ pub enum Canary {
 ///
 /// # Errors
 /// [`FaultError`] when the peer does not answer before, or still answers.
-pub async fn cut_off<F>(target: &dyn Target, links: &[Link], lost: Loss, ask: impl Fn() -> F) -> Result<Instant, FaultError>
+pub async fn cut_off<F>(
+    target: &dyn Target,
+    links: &[Link],
+    lost: Loss,
+    ask: impl Fn() -> F,
+) -> Result<Instant, FaultError>
 where
     F: Future<Output = Result<Canary, FaultError>>,
 {
@@ -59,7 +64,12 @@ where
 ///
 /// # Errors
 /// [`FaultError`] when one is still lost.
-pub async fn reconnect<F>(target: &dyn Target, links: &[Link], lost: Loss, ask: impl Fn() -> F) -> Result<(), FaultError>
+pub async fn reconnect<F>(
+    target: &dyn Target,
+    links: &[Link],
+    lost: Loss,
+    ask: impl Fn() -> F,
+) -> Result<(), FaultError>
 where
     F: Future<Output = Result<Canary, FaultError>>,
 {
@@ -85,7 +95,11 @@ where
                 return Ok(Look::NotYet(silence));
             }
             let heard = heard.fetch_add(1, Ordering::Relaxed) + 1;
-            Ok(if heard >= in_a_row { Look::Ready(()) } else { Look::NotYet(format!("{heard} of {in_a_row} were heard in a row")) })
+            Ok(if heard >= in_a_row {
+                Look::Ready(())
+            } else {
+                Look::NotYet(format!("{heard} of {in_a_row} were heard in a row"))
+            })
         })
         .await
 }
@@ -101,11 +115,19 @@ mod tests {
     #[case::no_packet_is_lost(SOME, u32::MAX, false)]
     #[case::a_partition(Loss::Every, 40, false)]
     #[tokio::test(start_paused = true)]
-    async fn only_random_loss_may_let_many_requests_through(#[case] loss: Loss, #[case] answered: u32, #[case] is_proven: bool) {
+    async fn only_random_loss_may_let_many_requests_through(
+        #[case] loss: Loss,
+        #[case] answered: u32,
+        #[case] is_proven: bool,
+    ) {
         let asked = AtomicU32::new(0);
         let ask = || async {
             crate::base::wait::pause(Duration::from_secs(2)).await;
-            Ok(if asked.fetch_add(1, Ordering::Relaxed) < answered { Canary::Heard("PONG".into()) } else { Canary::Lost("silent".into()) })
+            Ok(if asked.fetch_add(1, Ordering::Relaxed) < answered {
+                Canary::Heard("PONG".into())
+            } else {
+                Canary::Lost("silent".into())
+            })
         };
         assert_eq!(is_lost(&ask, loss).await.is_ok(), is_proven);
     }

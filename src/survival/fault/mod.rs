@@ -12,7 +12,9 @@ use crate::{
 };
 pub(crate) use container::{await_container, order_restart, start_container, stop_container};
 pub use links::{Canary, cut_off, reconnect};
-pub(crate) use replacement::{Suspension, can_suspend, is_placeholder, resume_replacement, suspend_replacement};
+pub(crate) use replacement::{
+    Suspension, can_suspend, is_placeholder, resume_replacement, suspend_replacement,
+};
 use serde_json::{Value, json};
 use std::time::Duration;
 
@@ -71,7 +73,9 @@ pub(crate) async fn is_gone(target: &dyn Target, pod: &Value) -> Result<(), Faul
         .on(target.changes())
         .met(format!("{key} to be gone"), || async {
             Ok(match target.get(&key).await? {
-                Some(now) if now["metadata"]["uid"] == *uid => Look::NotYet(format!("it is {}", now["status"]["phase"])),
+                Some(now) if now["metadata"]["uid"] == *uid => {
+                    Look::NotYet(format!("it is {}", now["status"]["phase"]))
+                }
                 _ => Look::Ready(()),
             })
         })
@@ -82,20 +86,36 @@ pub(crate) async fn is_gone(target: &dyn Target, pod: &Value) -> Result<(), Faul
 ///
 /// # Errors
 /// [`FaultError`] when the same process still runs after the pod's grace period and the time for a proof.
-pub async fn kill_container(target: &dyn Target, container: &ContainerRef, how: Kill) -> Result<Process, FaultError> {
+pub async fn kill_container(
+    target: &dyn Target,
+    container: &ContainerRef,
+    how: Kill,
+) -> Result<Process, FaultError> {
     let before = target.process(container).await?;
     target.kill(container, how).await?;
     Until::within(Duration::from_secs(30) + PROOF)
         .on(target.changes())
-        .met(format!("another process in {container} than that of {}", crate::base::time::rfc3339(before.started)), || async {
-            match target.process(container).await {
-                Ok(now) if now.restarts > before.restarts || now.started > before.started => Ok(Look::Ready(())),
-                Ok(now) => Ok(Look::NotYet(format!("restarts {}, started {}", now.restarts, crate::base::time::rfc3339(now.started)))),
-                // Between the end and the restart there is no process: that is proof as well.
-                Err(TargetError::Missing(_)) => Ok(Look::Ready(())),
-                Err(error) => Err(FaultError::from(error)),
-            }
-        })
+        .met(
+            format!(
+                "another process in {container} than that of {}",
+                crate::base::time::rfc3339(before.started)
+            ),
+            || async {
+                match target.process(container).await {
+                    Ok(now) if now.restarts > before.restarts || now.started > before.started => {
+                        Ok(Look::Ready(()))
+                    }
+                    Ok(now) => Ok(Look::NotYet(format!(
+                        "restarts {}, started {}",
+                        now.restarts,
+                        crate::base::time::rfc3339(now.started)
+                    ))),
+                    // Between the end and the restart there is no process: that is proof as well.
+                    Err(TargetError::Missing(_)) => Ok(Look::Ready(())),
+                    Err(error) => Err(FaultError::from(error)),
+                }
+            },
+        )
         .await?;
     Ok(before)
 }
@@ -105,7 +125,11 @@ pub(crate) fn grace_period(pod: &Value) -> Duration {
 }
 
 /// Sends SIGTERM, and SIGKILL after the grace period, as the kubelet does. Returns whether SIGKILL was needed.
-pub(crate) async fn terminate_container(target: &dyn Target, container: &ContainerRef, grace: Duration) -> Result<bool, FaultError> {
+pub(crate) async fn terminate_container(
+    target: &dyn Target,
+    container: &ContainerRef,
+    grace: Duration,
+) -> Result<bool, FaultError> {
     let before = target.process(container).await?;
     target.kill(container, Kill::Term).await?;
     let poll = || async {
@@ -115,7 +139,11 @@ pub(crate) async fn terminate_container(target: &dyn Target, container: &Contain
             Err(error) => Err(FaultError::from(error)),
         }
     };
-    match Until::within(grace).on(target.changes()).met(format!("{container} to end by SIGTERM"), poll).await {
+    match Until::within(grace)
+        .on(target.changes())
+        .met(format!("{container} to end by SIGTERM"), poll)
+        .await
+    {
         Err(FaultError::Unproved(_)) => match kill_container(target, container, Kill::Kill).await {
             // It ended before the pod's status showed that.
             Err(FaultError::Target(TargetError::Missing(_))) => Ok(false),
@@ -126,7 +154,10 @@ pub(crate) async fn terminate_container(target: &dyn Target, container: &Contain
 }
 
 /// Does what `kubectl rollout restart` does. Returns whether the strategy is `OnDelete`, so that the caller must delete the old pods.
-pub(crate) async fn restart_workload(target: &dyn Target, workload: &ObjectKey) -> Result<bool, FaultError> {
+pub(crate) async fn restart_workload(
+    target: &dyn Target,
+    workload: &ObjectKey,
+) -> Result<bool, FaultError> {
     let stamp = format!("{:?}", std::time::SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default());
     let patch = json!({ "spec": { "template": { "metadata": { "annotations": { "redis-conformance/restarted": stamp } } } } });
     Ok(target.patch(workload, &patch).await?["spec"]["updateStrategy"]["type"] == "OnDelete")
@@ -140,27 +171,50 @@ pub(crate) async fn can_break_nodes(target: &dyn Target) -> Result<(), TargetErr
 
 /// How long a pod stays bound to an unreachable node.
 pub(crate) fn toleration(pod: &Value) -> Duration {
-    let mut unreachable =
-        json::list(pod, "/spec/tolerations").iter().filter(|toleration| toleration["key"] == "node.kubernetes.io/unreachable");
-    Duration::from_secs(unreachable.find_map(|toleration| toleration["tolerationSeconds"].as_u64()).unwrap_or(300))
+    let mut unreachable = json::list(pod, "/spec/tolerations")
+        .iter()
+        .filter(|toleration| toleration["key"] == "node.kubernetes.io/unreachable");
+    Duration::from_secs(
+        unreachable.find_map(|toleration| toleration["tolerationSeconds"].as_u64()).unwrap_or(300),
+    )
 }
 
 /// Waits until the pods of a lost node are evicted, then deletes them by force, as an administrator does who knows that it is off.
-pub(crate) async fn remove_pods_of_lost_node(target: &dyn Target, node: &str, namespace: &str, slack: Duration) -> Result<(), FaultError> {
+pub(crate) async fn remove_pods_of_lost_node(
+    target: &dyn Target,
+    node: &str,
+    namespace: &str,
+    slack: Duration,
+) -> Result<(), FaultError> {
     let mut pods = target.list("Pod", Some(namespace)).await?;
-    pods.retain(|pod| pod["spec"]["nodeName"] == node && json::controller(pod).is_none_or(|owner| owner["kind"] != "DaemonSet"));
+    pods.retain(|pod| {
+        pod["spec"]["nodeName"] == node
+            && json::controller(pod).is_none_or(|owner| owner["kind"] != "DaemonSet")
+    });
     for pod in &pods {
         let key = key_of(pod);
-        let evicted =
-            Until::within(toleration(pod) + slack).on(target.changes()).met(format!("{key} to be evicted from its lost node"), || async {
-                Ok(match target.get(&key).await?.filter(|now| now["metadata"]["uid"] == pod["metadata"]["uid"]) {
-                    Some(now) if now["metadata"]["deletionTimestamp"].is_null() => Look::NotYet("it is bound to the node".into()),
-                    now => Look::Ready(now.is_some()),
-                })
-            });
+        let evicted = Until::within(toleration(pod) + slack).on(target.changes()).met(
+            format!("{key} to be evicted from its lost node"),
+            || async {
+                Ok(
+                    match target
+                        .get(&key)
+                        .await?
+                        .filter(|now| now["metadata"]["uid"] == pod["metadata"]["uid"])
+                    {
+                        Some(now) if now["metadata"]["deletionTimestamp"].is_null() => {
+                            Look::NotYet("it is bound to the node".into())
+                        }
+                        now => Look::Ready(now.is_some()),
+                    },
+                )
+            },
+        );
         match evicted.await {
             // A pod may tolerate the loss of its node for ever.
-            Ok(true) | Err(FaultError::Unproved(_)) => delete_pod(target, pod, Deletion::ByForce).await?,
+            Ok(true) | Err(FaultError::Unproved(_)) => {
+                delete_pod(target, pod, Deletion::ByForce).await?
+            }
             Ok(false) => {}
             Err(error) => return Err(error),
         }
@@ -177,7 +231,11 @@ pub async fn freeze(target: &dyn Target, container: &ContainerRef) -> Result<Pro
     target.freeze(container).await?;
     Until::within(PROOF)
         .met(format!("every process of {container} to be stopped"), || async {
-            Ok(if target.is_frozen(container).await? { Look::Ready(()) } else { Look::NotYet("it runs".into()) })
+            Ok(if target.is_frozen(container).await? {
+                Look::Ready(())
+            } else {
+                Look::NotYet("it runs".into())
+            })
         })
         .await
         .map(|()| before)
@@ -196,7 +254,11 @@ pub async fn lose_node(target: &dyn Target, node: &str, limit: Duration) -> Resu
 ///
 /// # Errors
 /// [`FaultError`] when it stays NotReady for `limit`.
-pub async fn return_node(target: &dyn Target, node: &str, limit: Duration) -> Result<(), FaultError> {
+pub async fn return_node(
+    target: &dyn Target,
+    node: &str,
+    limit: Duration,
+) -> Result<(), FaultError> {
     target.start_node(node).await?;
     node_is(target, node, "Ready", limit, is_ready).await
 }
@@ -206,7 +268,11 @@ pub async fn return_node(target: &dyn Target, node: &str, limit: Duration) -> Re
 ///
 /// # Errors
 /// [`FaultError`] when a budget keeps a pod for good, a pod has no controller, or one is still there after its grace period and the time for a proof.
-pub async fn drain_node(target: &dyn Target, node: &str, limit: Duration) -> Result<(), FaultError> {
+pub async fn drain_node(
+    target: &dyn Target,
+    node: &str,
+    limit: Duration,
+) -> Result<(), FaultError> {
     cordon_node(target, node).await?;
     let pods = target.list("Pod", None).await?;
     for pod in pods.iter().filter(|pod| pod["spec"]["nodeName"] == node) {
@@ -216,7 +282,12 @@ pub async fn drain_node(target: &dyn Target, node: &str, limit: Duration) -> Res
                 evict(target, &key_of(pod), limit).await?;
                 is_gone(target, pod).await?;
             }
-            None => return Err(FaultError::Kept(format!("{} has no controller to recreate it", key_of(pod)))),
+            None => {
+                return Err(FaultError::Kept(format!(
+                    "{} has no controller to recreate it",
+                    key_of(pod)
+                )));
+            }
         }
     }
     Ok(())
@@ -228,7 +299,8 @@ pub async fn drain_node(target: &dyn Target, node: &str, limit: Duration) -> Res
 /// [`FaultError`] when it stays as it was.
 pub async fn cordon_node(target: &dyn Target, node: &str) -> Result<(), FaultError> {
     target.patch(&node_key(node), &json!({ "spec": { "unschedulable": true } })).await?;
-    node_is(target, node, "unschedulable", PROOF, |node| node["spec"]["unschedulable"] == true).await
+    node_is(target, node, "unschedulable", PROOF, |node| node["spec"]["unschedulable"] == true)
+        .await
 }
 
 async fn evict(target: &dyn Target, pod: &ObjectKey, limit: Duration) -> Result<(), FaultError> {
@@ -240,7 +312,9 @@ async fn evict(target: &dyn Target, pod: &ObjectKey, limit: Duration) -> Result<
         }
     });
     match asked.await {
-        Err(FaultError::Unproved(timed_out)) if !timed_out.blind => Err(FaultError::Kept(timed_out.to_string())),
+        Err(FaultError::Unproved(timed_out)) if !timed_out.blind => {
+            Err(FaultError::Kept(timed_out.to_string()))
+        }
         asked => asked,
     }
 }
@@ -262,13 +336,22 @@ fn is_ready(node: &Value) -> bool {
     json::holds(node, "Ready")
 }
 
-async fn node_is(target: &dyn Target, node: &str, state: &str, limit: Duration, is: impl Fn(&Value) -> bool) -> Result<(), FaultError> {
+async fn node_is(
+    target: &dyn Target,
+    node: &str,
+    state: &str,
+    limit: Duration,
+    is: impl Fn(&Value) -> bool,
+) -> Result<(), FaultError> {
     let key = node_key(node);
     Until::within(limit)
         .on(target.changes())
         .met(format!("node {node} to be {state}"), || async {
-            let Some(node) = target.get(&key).await? else { return Ok(Look::NotYet("there is no such node".into())) };
-            let ready = json::condition(&node, "Ready").map_or("unknown", |ready| json::text(ready, "/status"));
+            let Some(node) = target.get(&key).await? else {
+                return Ok(Look::NotYet("there is no such node".into()));
+            };
+            let ready = json::condition(&node, "Ready")
+                .map_or("unknown", |ready| json::text(ready, "/status"));
             Ok(if is(&node) { Look::Ready(()) } else { Look::NotYet(format!("Ready is {ready}")) })
         })
         .await
@@ -281,6 +364,7 @@ pub fn key_of(object: &Value) -> ObjectKey {
         "" => "Pod",
         kind => kind,
     };
-    let (namespace, name) = (json::text(object, "/metadata/namespace"), json::text(object, "/metadata/name"));
+    let (namespace, name) =
+        (json::text(object, "/metadata/namespace"), json::text(object, "/metadata/name"));
     ObjectKey { kind: kind.into(), namespace: namespace.into(), name: name.into() }
 }

@@ -36,7 +36,10 @@ async fn crash_master(run: &Run) -> Result<bool> {
     if promoted {
         run.await_clients().await?;
     } else if run.observation.borrow().faults.iter().all(|fault| fault.election.is_none()) {
-        run.skip(format!("{} restarted before its timeout, and this target cannot keep it away", master.pod));
+        run.skip(format!(
+            "{} restarted before its timeout, and this target cannot keep it away",
+            master.pod
+        ));
     }
     run.heal().await?;
     Ok(promoted)
@@ -47,9 +50,20 @@ async fn crash_master(run: &Run) -> Result<bool> {
 async fn replace_replica(run: &Run) -> Result<bool> {
     let (before, view) = (run.observation.borrow().before.view.clone(), run.view());
     let is_old = |member: &Member| before.members.iter().any(|old| old.run_id == member.run_id);
-    let was_master_again = run.observation.borrow().views.iter().flat_map(View::masters).any(|(member, _)| !is_old(member));
-    let Some((replica, _)) = view.replicas().find(|(member, _)| is_old(member)) else { return Ok(true) };
-    if !was_master_again || view.topology() != Topology::Sentinel || run.restarts_in_place(replica)? {
+    let was_master_again = run
+        .observation
+        .borrow()
+        .views
+        .iter()
+        .flat_map(View::masters)
+        .any(|(member, _)| !is_old(member));
+    let Some((replica, _)) = view.replicas().find(|(member, _)| is_old(member)) else {
+        return Ok(true);
+    };
+    if !was_master_again
+        || view.topology() != Topology::Sentinel
+        || run.restarts_in_place(replica)?
+    {
         return Ok(true);
     }
     run.inject_fault(FaultKind::Delete, &run.in_pods_of(std::slice::from_ref(replica))).await?;

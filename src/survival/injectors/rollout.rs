@@ -17,21 +17,32 @@ pub(super) async fn inject(run: &Run) -> Result {
         run.skip(format!("a {} has no rollout", workload.kind));
         return Ok(());
     }
-    let members = |is_own: &dyn Fn(&Member) -> bool| run.view().members.into_iter().filter(is_own).collect::<Vec<_>>();
+    let members = |is_own: &dyn Fn(&Member) -> bool| {
+        run.view().members.into_iter().filter(is_own).collect::<Vec<_>>()
+    };
     let is_redis = |member: &Member| servers[0].runs(member);
     let old = members(&is_redis);
     run.begin_fault(&old, "is replaced by a rollout");
     let is_done = restart(run, &[workload].into(), &old, &is_redis).await?;
 
-    let runs_redis = |key: &ObjectKey| servers.iter().any(|server| !server.is_sentinel && server.role.id.workload == *key);
+    let runs_redis = |key: &ObjectKey| {
+        servers.iter().any(|server| !server.is_sentinel && server.role.id.workload == *key)
+    };
     // Sentinels that never ran have a finding already.
     let was_down = |key: &ObjectKey| {
-        run.observation.borrow().before.problems.iter().any(|problem| problem.kind.is_of_a_pod() && problem.workload == key.to_string())
+        run.observation
+            .borrow()
+            .before
+            .problems
+            .iter()
+            .any(|problem| problem.kind.is_of_a_pod() && problem.workload == key.to_string())
     };
     let sentinels = servers.iter().map(|server| &server.role.id.workload);
-    let sentinels: BTreeSet<_> = sentinels.filter(|key| has_rollout(key) && !runs_redis(key) && !was_down(key)).collect();
+    let sentinels: BTreeSet<_> =
+        sentinels.filter(|key| has_rollout(key) && !runs_redis(key) && !was_down(key)).collect();
     if is_done && !sentinels.is_empty() && run.recover(0).await? {
-        let is_sentinel = |member: &Member| sentinels.iter().any(|key| key.to_string() == member.workload);
+        let is_sentinel =
+            |member: &Member| sentinels.iter().any(|key| key.to_string() == member.workload);
         let old = members(&is_sentinel);
         run.update_fault(|fault| fault.pods.extend(old.iter().map(|member| member.pod.clone())));
         restart(run, &sentinels, &old, &is_sentinel).await?;
@@ -40,7 +51,12 @@ pub(super) async fn inject(run: &Run) -> Result {
 }
 
 /// Replaces the `old` members of these workloads. Returns whether the rollout finished.
-async fn restart(run: &Run, workloads: &BTreeSet<&ObjectKey>, old: &[Member], is_own: &dyn Fn(&Member) -> bool) -> Result<bool> {
+async fn restart(
+    run: &Run,
+    workloads: &BTreeSet<&ObjectKey>,
+    old: &[Member],
+    is_own: &dyn Fn(&Member) -> bool,
+) -> Result<bool> {
     // An operator would take back a change of the template.
     let mut is_manual = run.plan.resource().is_some();
     for workload in workloads.iter().filter(|_| run.plan.resource().is_none()) {

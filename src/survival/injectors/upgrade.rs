@@ -3,9 +3,12 @@
 use crate::survival::{Error, Result, run::Run};
 
 pub(super) async fn inject(run: &Run) -> Result {
-    let plan = run.next.take().ok_or_else(|| Error::Undecided("this step needs: Given Redis runs with only what it needs".into()))?;
+    let plan = run.next.take().ok_or_else(|| {
+        Error::Undecided("this step needs: Given Redis runs with only what it needs".into())
+    })?;
     run.add_samples().await?;
-    let redis: Vec<_> = run.view().members.into_iter().filter(|member| !member.is_sentinel).collect();
+    let redis: Vec<_> =
+        run.view().members.into_iter().filter(|member| !member.is_sentinel).collect();
     run.begin_fault(&redis, "gets the new manifests");
     run.upgrade(plan).await
 }

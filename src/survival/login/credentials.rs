@@ -51,7 +51,9 @@ impl Credentials {
     /// Adds a login. A user without a password is tried with every password that is found.
     pub(super) fn add_login(&mut self, user: Option<&str>, password: Option<&str>) {
         match (user, password) {
-            (user, Some(password)) => self.pairs.push(credential(user.unwrap_or("default"), &password.into())),
+            (user, Some(password)) => {
+                self.pairs.push(credential(user.unwrap_or("default"), &password.into()))
+            }
             (Some(user), None) => self.acl_users.push(user.to_owned()),
             (None, None) => self.pairs.push((None, None)),
         }
@@ -60,7 +62,13 @@ impl Credentials {
     /// Adds the passwords and ACL rules of a config or ACL file.
     pub(super) fn add_config(&mut self, config: &Config) {
         for (user, name) in [(None, "requirepass"), (config.value("masteruser"), "masterauth")] {
-            for password in config.settings(name).iter().rev().filter(|line| !line.open).flat_map(|line| &line.values) {
+            for password in config
+                .settings(name)
+                .iter()
+                .rev()
+                .filter(|line| !line.open)
+                .flat_map(|line| &line.values)
+            {
                 self.add_login(user, Some(password));
             }
         }
@@ -70,11 +78,16 @@ impl Credentials {
             let Some(user) = words.next() else { continue };
             self.add_login(Some(user), None);
             for rule in words {
-                if let Some(password) = rule.strip_prefix('>').or((rule == NOPASS).then_some(NOPASS)) {
+                if let Some(password) =
+                    rule.strip_prefix('>').or((rule == NOPASS).then_some(NOPASS))
+                {
                     if !line.open || !password.contains('$') {
                         self.add_login(Some(user), Some(password));
                     }
-                } else if let Some(prefix) = rule.split_once('~').and_then(|(_, pattern)| pattern.trim_end_matches(')').strip_suffix('*')) {
+                } else if let Some(prefix) = rule
+                    .split_once('~')
+                    .and_then(|(_, pattern)| pattern.trim_end_matches(')').strip_suffix('*'))
+                {
                     self.prefixes.push(prefix.replace(['*', '?'], "x"));
                 }
             }
@@ -111,13 +124,25 @@ impl Credentials {
     /// The logins to try, in order.
     pub(super) fn logins(&self) -> Vec<Credential> {
         let by_name = self.acl_users.iter().flat_map(|user| {
-            let named = self.values.iter().filter(move |(name, _)| name.to_lowercase().contains(&user.to_lowercase()));
+            let named = self
+                .values
+                .iter()
+                .filter(move |(name, _)| name.to_lowercase().contains(&user.to_lowercase()));
             named.map(move |(_, password)| credential(user, password))
         });
-        let users =
-            distinct(std::iter::once("default").chain(self.acl_users.iter().chain(&self.other_users).map(String::as_str)), MAX_LOGINS);
-        let crossed = self.values.iter().flat_map(|(_, password)| users.iter().map(move |user| credential(user, password)));
-        let by_key = self.values.iter().map(|(name, password)| credential(name.trim_end_matches("-password"), password));
+        let users = distinct(
+            std::iter::once("default")
+                .chain(self.acl_users.iter().chain(&self.other_users).map(String::as_str)),
+            MAX_LOGINS,
+        );
+        let crossed = self
+            .values
+            .iter()
+            .flat_map(|(_, password)| users.iter().map(move |user| credential(user, password)));
+        let by_key = self
+            .values
+            .iter()
+            .map(|(name, password)| credential(name.trim_end_matches("-password"), password));
         distinct(self.pairs.iter().cloned().chain(by_name).chain(crossed).chain(by_key), MAX_LOGINS)
     }
 
@@ -137,7 +162,11 @@ mod tests {
     #[case("user app on #0a1b %RW~app:*", "anything", "pw\n")]
     #[case("user other on ~app:*", "URL", "rediss://app:%70w@a:1,b:2/0")]
     #[case("user other on (+set ~app:*)", "app-password", "pw")]
-    fn a_login_and_its_prefix_are_found(#[case] rules: &str, #[case] key: &str, #[case] value: &str) {
+    fn a_login_and_its_prefix_are_found(
+        #[case] rules: &str,
+        #[case] key: &str,
+        #[case] value: &str,
+    ) {
         let mut found = Credentials::default();
         found.add_config(&Config::of_text(rules));
         found.add_value(key, value, true);

@@ -39,11 +39,14 @@ fn permitted(reply: &Reply) -> Result<(), Failed> {
     let has = |words: &[&str]| words.iter().any(|word| text.contains(word));
     let failed = match text.split(' ').next().unwrap_or_default() {
         "DENIED" => return Err(Failed::Protected),
-        "READONLY" | "MOVED" | "ASK" | "TRYAGAIN" | "CLUSTERDOWN" | "MASTERDOWN" | "NOREPLICAS" | "MISCONF" | "OOM" => return Ok(()),
+        "READONLY" | "MOVED" | "ASK" | "TRYAGAIN" | "CLUSTERDOWN" | "MASTERDOWN" | "NOREPLICAS"
+        | "MISCONF" | "OOM" => return Ok(()),
         "LOADING" | "BUSY" => Failed::NotYet,
         _ if has(&["max number of clients", "no answer within"]) => Failed::NotYet,
         "NOAUTH" | "WRONGPASS" | "NOPERM" | "ERR" => Failed::Rejected,
-        _ if crate::survival::traffic::was_not_sent(text) && !has(&["TLS", "certificate"]) => Failed::NotYet,
+        _ if crate::survival::traffic::was_not_sent(text) && !has(&["TLS", "certificate"]) => {
+            Failed::NotYet
+        }
         _ => Failed::Transport,
     };
     Err(failed(text.clone()))
@@ -58,15 +61,26 @@ pub(super) async fn reach(client: &Client, endpoint: &Endpoint) -> Result<(), Fa
 }
 
 /// Checks that the login may write and read keys with one of the prefixes, or may ask a Sentinel for a master.
-pub(super) async fn log_in(client: &Client, endpoint: Endpoint, prefixes: &[&str], is_sentinel: bool) -> Result<Granted, Failed> {
+pub(super) async fn log_in(
+    client: &Client,
+    endpoint: Endpoint,
+    prefixes: &[&str],
+    is_sentinel: bool,
+) -> Result<Granted, Failed> {
     let mut rejection = String::new();
     for prefix in prefixes {
         let key = format!("{prefix}0-redis-conformance-login");
         let (needed, wanted): (&[&[&str]], &[&[&str]]) = if is_sentinel {
-            (&[&["SENTINEL", "get-master-addr-by-name", &key]], &[&["SENTINEL", "MASTERS"], &["INFO", "server"]])
+            (
+                &[&["SENTINEL", "get-master-addr-by-name", &key]],
+                &[&["SENTINEL", "MASTERS"], &["INFO", "server"]],
+            )
         } else {
             // XX writes only to a key that exists, and this one does not.
-            (&[&["SET", &key, "", "XX"], &["GET", &key]], &[&["INFO", "server"], &["CONFIG", "GET", "dir"], &["ROLE"]])
+            (
+                &[&["SET", &key, "", "XX"], &["GET", &key]],
+                &[&["INFO", "server"], &["CONFIG", "GET", "dir"], &["ROLE"]],
+            )
         };
         let replies = client.commands(&endpoint, &[needed, wanted].concat(), LIMITS).await?;
         match replies.iter().take(needed.len()).try_for_each(permitted) {

@@ -4,15 +4,29 @@ use crate::{
     manifest::roles::Config,
     survival::{
         replies,
-        traffic::{Answer, Client, Endpoint, Limits, NOBODYS, Secret, TrafficError, Value, was_not_sent},
+        traffic::{
+            Answer, Client, Endpoint, Limits, NOBODYS, Secret, TrafficError, Value, was_not_sent,
+        },
     },
 };
 
 pub(crate) const WRONG_PASSWORD: &str = "of nobody";
 const DEFAULT_USER: &str = "default";
 /// Redis checks the login and the permissions before it gives one of these errors.
-const AFTER_LOGIN: [&str; 12] =
-    ["ASK", "BUSY", "CLUSTERDOWN", "LOADING", "MASTERDOWN", "MISCONF", "MOVED", "NOREPLICAS", "OOM", "READONLY", "TRYAGAIN", "WRONGTYPE"];
+const AFTER_LOGIN: [&str; 12] = [
+    "ASK",
+    "BUSY",
+    "CLUSTERDOWN",
+    "LOADING",
+    "MASTERDOWN",
+    "MISCONF",
+    "MOVED",
+    "NOREPLICAS",
+    "OOM",
+    "READONLY",
+    "TRYAGAIN",
+    "WRONGTYPE",
+];
 
 /// What Redis made of a request without the password.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -61,12 +75,21 @@ impl Stranger {
             return None;
         }
 
-        let pattern = rules.iter().find_map(|rule| if *rule == "allkeys" { Some("*") } else { Some(rule.split_once('~')?.1) });
-        Some(Self { user: (*name != DEFAULT_USER).then(|| (*name).to_owned()), key: pattern.map(|pattern| pattern.replace('*', NOBODYS)) })
+        let pattern = rules.iter().find_map(|rule| {
+            if *rule == "allkeys" { Some("*") } else { Some(rule.split_once('~')?.1) }
+        });
+        Some(Self {
+            user: (*name != DEFAULT_USER).then(|| (*name).to_owned()),
+            key: pattern.map(|pattern| pattern.replace('*', NOBODYS)),
+        })
     }
 
     /// A named user cannot log in without giving some password.
-    pub(crate) async fn try_keys(&self, client: &Client, endpoint: &Endpoint) -> Result<Admission, TrafficError> {
+    pub(crate) async fn try_keys(
+        &self,
+        client: &Client,
+        endpoint: &Endpoint,
+    ) -> Result<Admission, TrafficError> {
         self.try_keys_with(client, endpoint, self.user.as_ref().map(|_| WRONG_PASSWORD)).await
     }
 
@@ -76,7 +99,11 @@ impl Stranger {
         endpoint: &Endpoint,
         password: Option<&str>,
     ) -> Result<Admission, TrafficError> {
-        let endpoint = Endpoint { username: self.user.clone(), password: password.map(Secret::from), ..endpoint.clone() };
+        let endpoint = Endpoint {
+            username: self.user.clone(),
+            password: password.map(Secret::from),
+            ..endpoint.clone()
+        };
         let key = self.key.as_deref().unwrap_or(NOBODYS);
         let read = Admission::of(client.command(&endpoint, &["GET", key]).await?.answer);
         if read != Admission::Restricted || !key.contains(NOBODYS) {
@@ -103,22 +130,42 @@ pub(crate) struct Users {
 }
 
 impl Users {
-    pub(crate) async fn of(client: &Client, endpoint: &Endpoint, config: &Config) -> Result<Self, TrafficError> {
-        let answers = client.commands(endpoint, &[&["CONFIG", "GET", "requirepass"], &["ACL", "LIST"]], Limits::PATIENT).await?;
+    pub(crate) async fn of(
+        client: &Client,
+        endpoint: &Endpoint,
+        config: &Config,
+    ) -> Result<Self, TrafficError> {
+        let answers = client
+            .commands(
+                endpoint,
+                &[&["CONFIG", "GET", "requirepass"], &["ACL", "LIST"]],
+                Limits::PATIENT,
+            )
+            .await?;
         let silence = answers.iter().find_map(|reply| silence_in(&reply.answer));
         let setting = replies::pairs(answers.first().map(replies::items).unwrap_or_default());
         let has_requirepass = match setting.get("requirepass") {
             Some(password) => !password.is_empty(),
-            None => config.unknown("requirepass").is_none() && config.value("requirepass").is_some_and(|password| !password.is_empty()),
+            None => {
+                config.unknown("requirepass").is_none()
+                    && config.value("requirepass").is_some_and(|password| !password.is_empty())
+            }
         };
 
-        let mut lines: Vec<String> = answers.iter().skip(1).flat_map(replies::items).filter_map(Value::text).collect();
+        let mut lines: Vec<String> =
+            answers.iter().skip(1).flat_map(replies::items).filter_map(Value::text).collect();
         let are_listed = !lines.is_empty();
         if !are_listed {
-            lines.extend(config.settings("user").iter().map(|line| format!("user {}", line.values.join(" "))));
+            lines.extend(
+                config
+                    .settings("user")
+                    .iter()
+                    .map(|line| format!("user {}", line.values.join(" "))),
+            );
         }
 
-        let mut strangers: Vec<Stranger> = lines.iter().filter_map(|line| Stranger::of_rules(line)).collect();
+        let mut strangers: Vec<Stranger> =
+            lines.iter().filter_map(|line| Stranger::of_rules(line)).collect();
         if !are_listed && strangers.iter().all(|stranger| stranger.user.is_some()) {
             strangers.push(Stranger::default());
         }
@@ -135,7 +182,9 @@ impl Users {
 fn silence_in(answer: &Answer) -> Option<String> {
     match answer {
         Answer::Unknown(why) => Some(why.clone()),
-        Answer::Refused(why) if was_not_sent(why) || why.contains("max number of clients") => Some(why.clone()),
+        Answer::Refused(why) if was_not_sent(why) || why.contains("max number of clients") => {
+            Some(why.clone())
+        }
         Answer::Refused(_) | Answer::Value(_) => None,
     }
 }
@@ -148,17 +197,29 @@ mod tests {
     #[rstest]
     #[case("NOAUTH Authentication required.", Some(Admission::Refused))]
     #[case("ERR invalid password", Some(Admission::Refused))]
-    #[case("NOPERM this user has no permissions to run the 'get' command", Some(Admission::Restricted))]
+    #[case(
+        "NOPERM this user has no permissions to run the 'get' command",
+        Some(Admission::Restricted)
+    )]
     #[case("NOPERM No permissions to access a key", Some(Admission::UsesKeys))]
     #[case("LOADING Redis is loading the dataset in memory", Some(Admission::UsesKeys))]
     #[case("ERR max number of clients reached", None)]
     #[case("cannot connect to redis:6379: Connection refused", None)]
-    fn only_an_error_about_the_login_is_a_refusal(#[case] error: &str, #[case] expected: Option<Admission>) {
-        assert_eq!(Admission::of(Answer::Refused(error.into())), expected.unwrap_or_else(|| Admission::Unknown(error.into())));
+    fn only_an_error_about_the_login_is_a_refusal(
+        #[case] error: &str,
+        #[case] expected: Option<Admission>,
+    ) {
+        assert_eq!(
+            Admission::of(Answer::Refused(error.into())),
+            expected.unwrap_or_else(|| Admission::Unknown(error.into()))
+        );
     }
 
     #[test]
     fn silence_is_no_refusal() {
-        assert_eq!(Admission::of(Answer::Unknown("no answer".into())), Admission::Unknown("no answer".into()));
+        assert_eq!(
+            Admission::of(Answer::Unknown("no answer".into())),
+            Admission::Unknown("no answer".into())
+        );
     }
 }

@@ -20,14 +20,23 @@ static BUDGET: OnceLock<(u64, Semaphore)> = OnceLock::new();
 /// The bytes to write for a data set of `full` bytes that costs `cost` times its size.
 fn affordable(full: u64, cost: u64, budget: u64) -> Option<u64> {
     let most = budget / cost;
-    if full <= most { Some(full) } else { Some(most.min(SAMPLE)).filter(|sample| *sample >= SMALLEST_SAMPLE) }
+    if full <= most {
+        Some(full)
+    } else {
+        Some(most.min(SAMPLE)).filter(|sample| *sample >= SMALLEST_SAMPLE)
+    }
 }
 
 impl Run {
     /// The user's data size, or else what fits without eviction and with room for a fork.
     pub(in crate::survival) fn data_size(&self, limits: &Capacity) -> Option<u64> {
         let below_maxmemory = limits.maxmemory_bytes.map(|bytes| scale(bytes, 9, 10));
-        let wanted = self.plan.config.data_size.map(|size| size.as_u64()).or(limits.memory_limit_bytes.map(|bytes| scale(bytes, 7, 10)));
+        let wanted = self
+            .plan
+            .config
+            .data_size
+            .map(|size| size.as_u64())
+            .or(limits.memory_limit_bytes.map(|bytes| scale(bytes, 7, 10)));
         wanted.into_iter().chain(below_maxmemory).min()
     }
 
@@ -37,7 +46,8 @@ impl Run {
         let room = self.target().room().await? / 3;
         let wanted = self.plan.config.data_budget.map_or(DEFAULT_BUDGET, |size| size.as_u64());
         let permits = |bytes: u64| u32::try_from(bytes / MIB).unwrap_or(u32::MAX >> 3);
-        let (budget, shares) = BUDGET.get_or_init(|| (wanted.min(room), Semaphore::new(permits(wanted.min(room)) as usize)));
+        let (budget, shares) = BUDGET
+            .get_or_init(|| (wanted.min(room), Semaphore::new(permits(wanted.min(room)) as usize)));
         let cost = cost * (1 + self.view().replicas_of(&self.master()).count() as u64);
         let bytes = affordable(full, cost, *budget).ok_or_else(|| {
             Error::Untested(format!(
@@ -46,8 +56,12 @@ impl Run {
             ))
         })?;
         self.share.take();
-        let share =
-            self.during(async { shares.acquire_many(permits(bytes * cost)).await.map_err(|error| Error::Undecided(error.to_string())) });
+        let share = self.during(async {
+            shares
+                .acquire_many(permits(bytes * cost))
+                .await
+                .map_err(|error| Error::Undecided(error.to_string()))
+        });
         self.share.replace(Some(share.await?));
         self.measure(|capacity| capacity.predicted_for_bytes = (bytes < full).then_some(full));
         Ok(bytes)

@@ -31,7 +31,12 @@ pub(super) enum Forming {
 }
 
 fn known_slots(redis: &Redis) -> usize {
-    redis.cluster.iter().flat_map(|node| &node.slots).map(|(first, last)| usize::from(last - first) + 1).sum()
+    redis
+        .cluster
+        .iter()
+        .flat_map(|node| &node.slots)
+        .map(|(first, last)| usize::from(last - first) + 1)
+        .sum()
 }
 
 fn has_slots(nodes: &[Member]) -> bool {
@@ -40,8 +45,13 @@ fn has_slots(nodes: &[Member]) -> bool {
 
 /// Whether each node has its role, and knows a master for every slot.
 fn is_formed(nodes: &[Member]) -> bool {
-    let has_role = |redis: &Redis| redis.follows.is_some() || redis.myself().is_some_and(|node| !node.slots.is_empty());
-    nodes.iter().filter_map(Member::redis).all(|redis| has_role(redis) && known_slots(redis) == SLOTS)
+    let has_role = |redis: &Redis| {
+        redis.follows.is_some() || redis.myself().is_some_and(|node| !node.slots.is_empty())
+    };
+    nodes
+        .iter()
+        .filter_map(Member::redis)
+        .all(|redis| has_role(redis) && known_slots(redis) == SLOTS)
 }
 
 impl Run {
@@ -77,7 +87,8 @@ impl Run {
     fn cluster_nodes(&self, view: &View) -> Vec<Member> {
         // A cluster needs three masters, so a smaller workload is one part of a cluster of several workloads.
         let is_part = self.expected.pods[0].2 < 3;
-        let nodes = view.redis().filter(|(_, redis)| !redis.cluster.is_empty()).map(|(member, _)| member);
+        let nodes =
+            view.redis().filter(|(_, redis)| !redis.cluster.is_empty()).map(|(member, _)| member);
         nodes.filter(|member| is_part || self.deployment.servers[0].runs(member)).cloned().collect()
     }
 
@@ -106,13 +117,21 @@ impl Run {
         let until = self.deployment.now_ms() + self.timeouts.slack;
         self.watch(async |view| {
             let is_done = is_formed(&self.cluster_nodes(view)) || view.at_ms > until;
-            Ok(if is_done { Poll::Ready(Forming::ByRun(failed.clone())) } else { self.awaiting("the cluster nodes to meet", until) })
+            Ok(if is_done {
+                Poll::Ready(Forming::ByRun(failed.clone()))
+            } else {
+                self.awaiting("the cluster nodes to meet", until)
+            })
         })
         .await
     }
 
     /// Waits until the cluster is formed, or each set-up has failed with all nodes up. Returns those that gave up before that.
-    async fn await_setups<'s>(&self, setups: &[&'s Object], by_pods: bool) -> Result<Vec<&'s Object>> {
+    async fn await_setups<'s>(
+        &self,
+        setups: &[&'s Object],
+        by_pods: bool,
+    ) -> Result<Vec<&'s Object>> {
         let reachable_ms = self.deployment.now_ms() + self.timeouts.dns();
         let mut until = self.deployment.now_ms() + FORMING_MS;
         // By set-up, the attempts that began while a node may have been out of reach.
@@ -178,16 +197,20 @@ impl Run {
 
     /// The log of such a set-up is mixed with that of the server, so it does not show whose fault that is.
     fn failure_in_server_pods(&self) -> Option<FailedSetup> {
-        let workload = setup::in_server_pods(&self.plan.set, &self.plan.roles).filter(|workload| self.plan.can_run(workload))?;
+        let workload = setup::in_server_pods(&self.plan.set, &self.plan.roles)
+            .filter(|workload| self.plan.can_run(workload))?;
         Some(FailedSetup { name: workload.name().to_owned(), log: Log::default(), exit_code: None })
     }
 
     /// Does what `redis-cli --cluster create` does.
     async fn join(&self, nodes: &[Member]) -> Result {
-        let has_replicas = nodes.len() >= WITH_REPLICAS && !setup::asks_for_masters_only(&self.plan.set);
-        let (masters, replicas) = nodes.split_at(if has_replicas { nodes.len() / 2 } else { nodes.len() });
+        let has_replicas =
+            nodes.len() >= WITH_REPLICAS && !setup::asks_for_masters_only(&self.plan.set);
+        let (masters, replicas) =
+            nodes.split_at(if has_replicas { nodes.len() / 2 } else { nodes.len() });
         for (index, master) in masters.iter().enumerate() {
-            let slots = (SLOTS * index / masters.len()..SLOTS * (index + 1) / masters.len()).map(|slot| slot.to_string());
+            let slots = (SLOTS * index / masters.len()..SLOTS * (index + 1) / masters.len())
+                .map(|slot| slot.to_string());
             self.cluster_command(master, "ADDSLOTS", slots.collect()).await?;
         }
         // Masters with the same epoch raise it after they have met. A replica that misses that gets no votes.
@@ -198,15 +221,30 @@ impl Run {
         }
         for (index, node) in nodes.iter().enumerate() {
             for other in &nodes[..index] {
-                self.cluster_command(node, "MEET", vec![other.ip.clone(), self.deployment.endpoint(other)?.port.to_string()]).await?;
+                self.cluster_command(
+                    node,
+                    "MEET",
+                    vec![other.ip.clone(), self.deployment.endpoint(other)?.port.to_string()],
+                )
+                .await?;
             }
         }
         let until = self.deployment.now_ms() + self.timeouts.slack;
         for (replica, master) in replicas.iter().zip(masters.iter().cycle()) {
-            let id = master.redis().and_then(|redis| redis.myself()).map(|node| node.id.clone()).unwrap_or_default();
+            let id = master
+                .redis()
+                .and_then(|redis| redis.myself())
+                .map(|node| node.id.clone())
+                .unwrap_or_default();
             let have_met = self.watch(async |view| {
-                let knows = view.redis().any(|(member, redis)| member.uid == replica.uid && redis.cluster.iter().any(|node| node.id == id));
-                Ok(if knows || view.at_ms > until { Poll::Ready(knows) } else { self.awaiting("the cluster nodes to meet", until) })
+                let knows = view.redis().any(|(member, redis)| {
+                    member.uid == replica.uid && redis.cluster.iter().any(|node| node.id == id)
+                });
+                Ok(if knows || view.at_ms > until {
+                    Poll::Ready(knows)
+                } else {
+                    self.awaiting("the cluster nodes to meet", until)
+                })
             });
             // Nodes that cannot meet are reported as a split cluster.
             if have_met.await? {
@@ -217,12 +255,15 @@ impl Run {
     }
 
     async fn cluster_command(&self, node: &Member, name: &str, arguments: Vec<String>) -> Result {
-        let words: Vec<&str> = ["CLUSTER", name].into_iter().chain(arguments.iter().map(String::as_str)).collect();
-        match self.deployment.client.command(&self.deployment.endpoint(node)?, &words).await?.answer {
+        let words: Vec<&str> =
+            ["CLUSTER", name].into_iter().chain(arguments.iter().map(String::as_str)).collect();
+        match self.deployment.client.command(&self.deployment.endpoint(node)?, &words).await?.answer
+        {
             Answer::Value(_) => Ok(()),
-            Answer::Refused(why) | Answer::Unknown(why) => {
-                Err(Error::Untested(format!("the manifests form no cluster, and CLUSTER {name} fails on {}: {why}", node.pod)))
-            }
+            Answer::Refused(why) | Answer::Unknown(why) => Err(Error::Untested(format!(
+                "the manifests form no cluster, and CLUSTER {name} fails on {}: {why}",
+                node.pod
+            ))),
         }
     }
 }

@@ -20,9 +20,17 @@ pub(crate) struct CommandStats {
 
 impl CommandStats {
     fn add(&mut self, info: &str) {
-        for (name, fields) in info.lines().filter_map(|line| line.strip_prefix("cmdstat_")?.split_once(':')) {
-            let field = |name: &str| fields.split(',').find_map(|field| field.strip_prefix(name)?.parse::<u64>().ok()).unwrap_or(0);
-            let count = self.counts.entry(name.split('|').next().unwrap_or(name).to_owned()).or_default();
+        for (name, fields) in
+            info.lines().filter_map(|line| line.strip_prefix("cmdstat_")?.split_once(':'))
+        {
+            let field = |name: &str| {
+                fields
+                    .split(',')
+                    .find_map(|field| field.strip_prefix(name)?.parse::<u64>().ok())
+                    .unwrap_or(0)
+            };
+            let count =
+                self.counts.entry(name.split('|').next().unwrap_or(name).to_owned()).or_default();
             count.succeeded += field("calls=").saturating_sub(field("failed_calls="));
             count.failed += field("failed_calls=") + field("rejected_calls=");
         }
@@ -30,8 +38,12 @@ impl CommandStats {
 
     /// The calls of one command since an earlier reading; `None` if a restart or a reset has taken its counts.
     pub(crate) fn since(&self, earlier: &Self, command: &str) -> Option<CallCount> {
-        let [old, new] = [earlier, self].map(|stats| stats.counts.get(command).copied().unwrap_or_default());
-        let count = CallCount { succeeded: new.succeeded.checked_sub(old.succeeded)?, failed: new.failed.checked_sub(old.failed)? };
+        let [old, new] =
+            [earlier, self].map(|stats| stats.counts.get(command).copied().unwrap_or_default());
+        let count = CallCount {
+            succeeded: new.succeeded.checked_sub(old.succeeded)?,
+            failed: new.failed.checked_sub(old.failed)?,
+        };
         (self.run_ids == earlier.run_ids).then_some(count)
     }
 }
@@ -45,8 +57,10 @@ impl Run {
         }
         let Ok(info) = self.ask_all(&["INFO", "commandstats"]).await? else { return Ok(None) };
 
-        let mut stats =
-            CommandStats { run_ids: view.redis().map(|(member, _)| member.run_id.clone()).collect(), ..CommandStats::default() };
+        let mut stats = CommandStats {
+            run_ids: view.redis().map(|(member, _)| member.run_id.clone()).collect(),
+            ..CommandStats::default()
+        };
         stats.add(&info);
         Ok(Some(stats))
     }

@@ -64,14 +64,17 @@ impl Run {
     fn set_batches(&self, batches: u64) {
         let keys = |batches| usize::try_from(batches * BATCH).unwrap_or(usize::MAX);
         let shard = &mut self.observation.borrow_mut().shards[0];
-        shard.acknowledged = shard.acknowledged + keys(batches) - keys(self.batches.replace(batches));
+        shard.acknowledged =
+            shard.acknowledged + keys(batches) - keys(self.batches.replace(batches));
     }
 
     fn record_memory(&self, info: &Info, copied: u64) {
         self.measure(|capacity| {
             capacity.data_bytes = capacity.data_bytes.max(info.data_bytes());
             let used = info.number("used_memory_rss") + copied.max(info.number("current_cow_size"));
-            let predicted = capacity.predicted_for_bytes.map(|_| capacity.at_full_size(used.saturating_sub(EMPTY_RSS)));
+            let predicted = capacity
+                .predicted_for_bytes
+                .map(|_| capacity.at_full_size(used.saturating_sub(EMPTY_RSS)));
             // A prediction from a larger sample replaces an earlier one.
             // Redis counts the pages of its program too, which the kernel drops before it kills.
             let used = used.min(capacity.memory_limit_bytes.unwrap_or(u64::MAX));
@@ -81,7 +84,8 @@ impl Run {
 
     /// Writes until the data takes `bytes`, or until Redis takes no more.
     pub(in crate::survival) async fn fill(&self, master: &Member, bytes: u64) -> Result<Filled> {
-        let (endpoint, step, mut evicted) = (self.deployment.endpoint(master)?, (bytes / 32).min(16 << 20), None);
+        let (endpoint, step, mut evicted) =
+            (self.deployment.endpoint(master)?, (bytes / 32).min(16 << 20), None);
         let mut out_of_memory = None;
         let filled = self.while_it_runs(master, "Redis to fill", async |now, info| {
             self.record_memory(info, 0);
@@ -94,27 +98,41 @@ impl Run {
             if info.data_bytes() >= bytes {
                 return Ok(Some(Filled::Done));
             }
-            let is_behind = self.view().replicas_of(now).any(|(_, replica)| replica.offset + BUFFERED < info.number("master_repl_offset"));
-            let is_buffered = info.number("aof_buffer_length") > BUFFERED && info.is("aof_last_write_status", "ok");
+            let is_behind = self
+                .view()
+                .replicas_of(now)
+                .any(|(_, replica)| replica.offset + BUFFERED < info.number("master_repl_offset"));
+            let is_buffered = info.number("aof_buffer_length") > BUFFERED
+                && info.is("aof_last_write_status", "ok");
             if info.is_saving() || is_behind || is_buffered {
                 return Ok(None);
             }
-            let (first, count) = (self.batches.get(), step.min(bytes - info.data_bytes()).div_ceil(BATCH_BYTES));
-            let tally = self.deployment.client.fill(&endpoint, &self.prefix(), first..first + count, false).await?;
+            let (first, count) =
+                (self.batches.get(), step.min(bytes - info.data_bytes()).div_ceil(BATCH_BYTES));
+            let tally = self
+                .deployment
+                .client
+                .fill(&endpoint, &self.prefix(), first..first + count, false)
+                .await?;
             self.set_batches(first + tally.acknowledged / BATCH);
             // The next poll shows why a connection broke.
-            match tally
-                .refused
-                .into_keys()
-                .find(|reply| reply.split(' ').next().is_some_and(|code| code.chars().all(|c| c.is_ascii_uppercase())))
-            {
-                Some(reply) if is_unavailable(&reply) => Err(Error::Untested(format!("Redis cannot be filled: {reply}"))),
+            match tally.refused.into_keys().find(|reply| {
+                reply
+                    .split(' ')
+                    .next()
+                    .is_some_and(|code| code.chars().all(|c| c.is_ascii_uppercase()))
+            }) {
+                Some(reply) if is_unavailable(&reply) => {
+                    Err(Error::Untested(format!("Redis cannot be filled: {reply}")))
+                }
                 // The next poll shows whether it has evicted keys first.
                 Some(reply) if reply.starts_with("OOM") => {
                     out_of_memory = Some(reply);
                     Ok(None)
                 }
-                reply => Ok(reply.filter(|reply| !reply.starts_with("LOADING")).map(Filled::Refused)),
+                reply => {
+                    Ok(reply.filter(|reply| !reply.starts_with("LOADING")).map(Filled::Refused))
+                }
             }
         });
         Ok(filled.await?.unwrap_or(Filled::Ended))
@@ -124,18 +142,40 @@ impl Run {
     pub(in crate::survival) async fn make_room(&self, master: &Member) -> Result {
         let (last, endpoint) = (self.batches.get(), self.deployment.endpoint(master)?);
         let first = last.saturating_sub(scale(last, 2, 100).max(24));
-        let keys = (0..BATCH).map(|index| String::from_utf8_lossy(&key(&self.prefix(), b"{}", index)).into_owned());
+        let keys = (0..BATCH)
+            .map(|index| String::from_utf8_lossy(&key(&self.prefix(), b"{}", index)).into_owned());
         let args = ["DEL".to_owned()].into_iter().chain(keys).collect();
-        let deletion = Load { args, from: FIRST_BATCH + first, to: FIRST_BATCH + last, value_bytes: 0, value_spread: 0 };
-        if let Some(reply) = self.deployment.client.load(&endpoint, deletion).await?.refused.keys().find(|reply| is_unavailable(reply)) {
-            return Err(Error::Untested(format!("Redis is full, and no key can be deleted: {reply}")));
+        let deletion = Load {
+            args,
+            from: FIRST_BATCH + first,
+            to: FIRST_BATCH + last,
+            value_bytes: 0,
+            value_spread: 0,
+        };
+        if let Some(reply) = self
+            .deployment
+            .client
+            .load(&endpoint, deletion)
+            .await?
+            .refused
+            .keys()
+            .find(|reply| is_unavailable(reply))
+        {
+            return Err(Error::Untested(format!(
+                "Redis is full, and no key can be deleted: {reply}"
+            )));
         }
         self.set_batches(first);
         Ok(())
     }
 
     /// Makes Redis save and waits for the end, optionally while keys all over the data set are overwritten. `None` if Redis ends.
-    pub(in crate::survival) async fn save(&self, master: &Member, save: Save, overwrites: bool) -> Result<Option<Saved>> {
+    pub(in crate::survival) async fn save(
+        &self,
+        master: &Member,
+        save: Save,
+        overwrites: bool,
+    ) -> Result<Option<Saved>> {
         let (command, status, copied) = match save {
             Save::Snapshot => ("BGSAVE", "rdb_last_bgsave_status", "rdb_last_cow_size"),
             Save::Rewrite => ("BGREWRITEAOF", "aof_last_bgrewrite_status", "aof_last_cow_size"),
@@ -146,11 +186,17 @@ impl Run {
             let Some((began_ms, cpu_ms)) = began else {
                 match client.command(&endpoint, &[command]).await?.answer {
                     Answer::Refused(reply) if is_unavailable(&reply) => {
-                        return Err(Error::Untested(format!("this event needs {command}: {reply}")));
+                        return Err(Error::Untested(format!(
+                            "this event needs {command}: {reply}"
+                        )));
                     }
-                    Answer::Value(_) => began = Some((self.deployment.now_ms(), info.cpu_ms("_children"))),
+                    Answer::Value(_) => {
+                        began = Some((self.deployment.now_ms(), info.cpu_ms("_children")))
+                    }
                     Answer::Refused(reply)
-                        if reply.starts_with("ERR") && !reply.contains("in progress") && !reply.contains("is active") =>
+                        if reply.starts_with("ERR")
+                            && !reply.contains("in progress")
+                            && !reply.contains("is active") =>
                     {
                         return Ok(Some(Saved { succeeded: false, cpu_ms: 0 }));
                     }
@@ -160,16 +206,25 @@ impl Run {
             };
             if !info.is_saving() {
                 self.record_memory(info, info.number(copied));
-                return Ok(Some(Saved { succeeded: info.is(status, "ok"), cpu_ms: info.cpu_ms("_children").saturating_sub(cpu_ms) }));
+                return Ok(Some(Saved {
+                    succeeded: info.is(status, "ok"),
+                    cpu_ms: info.cpu_ms("_children").saturating_sub(cpu_ms),
+                }));
             }
             self.record_memory(info, 0);
-            let due = (self.deployment.now_ms() - began_ms).min(self.filled_keys() / KEYS_PER_OVERWRITE);
+            let due =
+                (self.deployment.now_ms() - began_ms).min(self.filled_keys() / KEYS_PER_OVERWRITE);
             if overwrites && due > written {
                 // One key of each batch: neighbours share their pages.
                 let key = String::from_utf8_lossy(&key(&self.prefix(), b"{}", 0)).into_owned();
                 let args = ["SET", &key, "{value}", "XX"].map(Into::into).into();
                 let (from, to) = (FIRST_BATCH + written, FIRST_BATCH + due);
-                client.load(&endpoint, Load { args, from, to, value_bytes: VALUE_BYTES, value_spread: 0 }).await?;
+                client
+                    .load(
+                        &endpoint,
+                        Load { args, from, to, value_bytes: VALUE_BYTES, value_spread: 0 },
+                    )
+                    .await?;
                 written = due;
                 self.measure(|capacity| capacity.writes_during_save = Some(written));
             }
@@ -183,9 +238,16 @@ impl Run {
         if self.batches.get() == 0 {
             return Ok(0);
         }
-        let found = self.deployment.client.fill(&self.deployment.endpoint(master)?, &self.prefix(), 0..self.batches.get(), true).await?;
+        let found = self
+            .deployment
+            .client
+            .fill(&self.deployment.endpoint(master)?, &self.prefix(), 0..self.batches.get(), true)
+            .await?;
         match found.refused.into_keys().chain(found.first_unknown).next() {
-            Some(why) => Err(Error::Undecided(format!("the data set of {} could not be read back: {why}", master.pod))),
+            Some(why) => Err(Error::Undecided(format!(
+                "the data set of {} could not be read back: {why}",
+                master.pod
+            ))),
             None => Ok(self.filled_keys() - found.acknowledged),
         }
     }

@@ -32,14 +32,25 @@ impl Info {
 
     /// User and system time of Redis itself, or with `_children` of its children.
     pub(in crate::survival) fn cpu_ms(&self, suffix: &str) -> u64 {
-        let of =
-            |kind| std::time::Duration::try_from_secs_f64(replies::field(&self.0, &format!("used_cpu_{kind}{suffix}"))?.parse().ok()?).ok();
-        ["user", "sys"].into_iter().filter_map(of).sum::<std::time::Duration>().as_millis().try_into().unwrap_or(u64::MAX)
+        let of = |kind| {
+            std::time::Duration::try_from_secs_f64(
+                replies::field(&self.0, &format!("used_cpu_{kind}{suffix}"))?.parse().ok()?,
+            )
+            .ok()
+        };
+        ["user", "sys"]
+            .into_iter()
+            .filter_map(of)
+            .sum::<std::time::Duration>()
+            .as_millis()
+            .try_into()
+            .unwrap_or(u64::MAX)
     }
 
     /// The keys in database 0.
     pub(in crate::survival) fn keys(&self) -> u64 {
-        let keys = replies::field(&self.0, "db0").and_then(|counts| counts.strip_prefix("keys=")?.split(',').next()?.parse().ok());
+        let keys = replies::field(&self.0, "db0")
+            .and_then(|counts| counts.strip_prefix("keys=")?.split(',').next()?.parse().ok());
         keys.unwrap_or(0)
     }
 
@@ -49,7 +60,9 @@ impl Info {
     }
 
     pub(super) fn is_saving(&self) -> bool {
-        ["rdb_bgsave_in_progress", "aof_rewrite_in_progress", "aof_rewrite_scheduled"].iter().any(|name| self.number(name) > 0)
+        ["rdb_bgsave_in_progress", "aof_rewrite_in_progress", "aof_rewrite_scheduled"]
+            .iter()
+            .any(|name| self.number(name) > 0)
     }
 }
 
@@ -61,33 +74,68 @@ impl Run {
 
     /// `None` if the Redis does not answer.
     pub(in crate::survival) async fn info(&self, member: &Member) -> Result<Option<Info>> {
-        Ok(self.deployment.client.command_within(&self.deployment.endpoint(member)?, &["INFO"], LIMITS).await?.text().map(Info))
+        Ok(self
+            .deployment
+            .client
+            .command_within(&self.deployment.endpoint(member)?, &["INFO"], LIMITS)
+            .await?
+            .text()
+            .map(Info))
     }
 
     /// Records and returns the memory limits of the first master. Fails on a target where nothing may be filled.
     pub(in crate::survival) async fn read_limits(&self) -> Result<Capacity> {
         self.target().room().await?;
         let master = self.master();
-        let info = self.info(&master).await?.ok_or_else(|| Error::Untested("Redis does not answer INFO, which this event needs".into()))?;
+        let info = self.info(&master).await?.ok_or_else(|| {
+            Error::Untested("Redis does not answer INFO, which this event needs".into())
+        })?;
         let pod = self.deployment.pod(&master);
         let container = container_spec(&pod.json, &master.container);
-        let limit = container.and_then(|container| Quantity::of(&container["resources"]["limits"]["memory"]).ok()).map(Quantity::units);
+        let limit = container
+            .and_then(|container| Quantity::of(&container["resources"]["limits"]["memory"]).ok())
+            .map(Quantity::units);
         let maxmemory_bytes = Some(info.number("maxmemory")).filter(|bytes| *bytes > 0);
-        let limits = Capacity { maxmemory_bytes, memory_limit_bytes: limit.filter(|bytes| *bytes > 0), ..Capacity::default() };
+        let limits = Capacity {
+            maxmemory_bytes,
+            memory_limit_bytes: limit.filter(|bytes| *bytes > 0),
+            ..Capacity::default()
+        };
         Ok(self.observation.borrow_mut().capacity.insert(limits).clone())
     }
 
     pub(in crate::survival) fn claim_size(&self, member: &Member) -> Option<u64> {
         let id = &self.deployment.server(member).ok()?.role.id;
-        Some(self.plan.roles.redis.iter().find(|redis| redis.server.id == *id)?.claim_size(&Index::of(&self.plan.set))?.0)
+        Some(
+            self.plan
+                .roles
+                .redis
+                .iter()
+                .find(|redis| redis.server.id == *id)?
+                .claim_size(&Index::of(&self.plan.set))?
+                .0,
+        )
     }
 
-    pub(in crate::survival) async fn configure(&self, member: &Member, name: &str, value: u64) -> Result {
-        let reply =
-            self.deployment.client.command(&self.deployment.endpoint(member)?, &["CONFIG", "SET", name, &value.to_string()]).await?;
+    pub(in crate::survival) async fn configure(
+        &self,
+        member: &Member,
+        name: &str,
+        value: u64,
+    ) -> Result {
+        let reply = self
+            .deployment
+            .client
+            .command(
+                &self.deployment.endpoint(member)?,
+                &["CONFIG", "SET", name, &value.to_string()],
+            )
+            .await?;
         match reply.answer {
             Answer::Value(_) => Ok(()),
-            _ => Err(Error::Untested(format!("the data set exceeds --data-budget, and a sample needs CONFIG SET {name}: {reply}"))),
+            _ => Err(Error::Untested(format!(
+                "the data set exceeds --data-budget, and a sample needs CONFIG SET {name}: {reply}"
+            ))),
         }
     }
 
@@ -100,14 +148,19 @@ impl Run {
     ) -> Result<Option<T>> {
         let until = self.deployment.now_ms() + TIMEOUT_MS;
         self.watch(async |view| {
-            let now =
-                view.members.iter().find(|now| (&now.uid, &now.container, now.is_sentinel) == (&member.uid, &member.container, false));
+            let now = view.members.iter().find(|now| {
+                (&now.uid, &now.container, now.is_sentinel)
+                    == (&member.uid, &member.container, false)
+            });
             let Some(now) = now.filter(|now| !now.is_restart_of(member)) else {
                 self.measure(|capacity| capacity.exit = now.and_then(|now| now.last_exit.clone()));
                 return Ok(Poll::Ready(None));
             };
             // A restart shows in the pod's status only after the new process has answered.
-            let info = self.info(member).await?.filter(|info| member.run_id.as_ref().is_none_or(|id| info.is("run_id", id)));
+            let info = self
+                .info(member)
+                .await?
+                .filter(|info| member.run_id.as_ref().is_none_or(|id| info.is("run_id", id)));
             if let Some(result) = match &info {
                 Some(info) => step(now, info).await?,
                 None => None,
@@ -115,10 +168,16 @@ impl Run {
                 return Ok(Poll::Ready(Some(result)));
             }
             if view.at_ms > until {
-                return Err(Error::Undecided(format!("waited {} s for {what}: {view}", TIMEOUT_MS / 1000)));
+                return Err(Error::Undecided(format!(
+                    "waited {} s for {what}: {view}",
+                    TIMEOUT_MS / 1000
+                )));
             }
             // A new text keeps the polls frequent while the data grows.
-            Ok(self.awaiting(format!("{what} ({} MiB)", info.map_or(0, |info| info.data_bytes() >> 20)), until))
+            Ok(self.awaiting(
+                format!("{what} ({} MiB)", info.map_or(0, |info| info.data_bytes() >> 20)),
+                until,
+            ))
         })
         .await
     }

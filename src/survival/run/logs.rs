@@ -29,7 +29,11 @@ const LINES: usize = 160;
 
 impl Log {
     fn of(container: &ContainerRef) -> Self {
-        Self { pod: container.pod.clone(), container: container.container.clone(), ..Self::default() }
+        Self {
+            pod: container.pod.clone(),
+            container: container.container.clone(),
+            ..Self::default()
+        }
     }
 
     fn push(&mut self, line: &[u8]) {
@@ -68,7 +72,10 @@ impl Logs {
     /// Starts to follow each running member that is new.
     pub(super) async fn follow(&self, deployment: &Deployment, view: &View, before_event: bool) {
         for member in view.members.iter().filter(|member| member.answers()) {
-            let (instance, container) = ((member.uid.clone(), member.container.clone(), member.restarts), deployment.container(member));
+            let (instance, container) = (
+                (member.uid.clone(), member.container.clone(), member.restarts),
+                deployment.container(member),
+            );
             if self.followed.borrow().iter().any(|(known, _)| *known == instance) {
                 continue;
             }
@@ -89,11 +96,15 @@ impl Logs {
 
     /// The followed logs, brought up to date, and those of init containers and of servers that never answered.
     pub(super) async fn collect(&self, deployment: &Deployment, view: &View) -> Vec<Log> {
-        let mut logs: Vec<Log> = self.followed.borrow().iter().map(|(_, log)| log.borrow().clone()).collect();
+        let mut logs: Vec<Log> =
+            self.followed.borrow().iter().map(|(_, log)| log.borrow().clone()).collect();
         let before_event = logs.is_empty();
         for member in view.members.iter().filter(|member| !member.node.is_empty()) {
-            for previous in [true, false].into_iter().filter(|previous| !previous || member.restarts > 0) {
-                let log = read(deployment.target.as_ref(), &deployment.container(member), previous).await;
+            for previous in
+                [true, false].into_iter().filter(|previous| !previous || member.restarts > 0)
+            {
+                let log =
+                    read(deployment.target.as_ref(), &deployment.container(member), previous).await;
                 // A start script may print the same first lines each time; Redis' own lines have time stamps.
                 let is_same = |known: &&mut Log| {
                     (&known.pod, &known.container) == (&log.pod, &log.container)
@@ -106,11 +117,24 @@ impl Logs {
                 }
             }
         }
-        for member in view.members.iter().map(|member| (&member.uid, member)).collect::<BTreeMap<_, _>>().into_values() {
+        for member in view
+            .members
+            .iter()
+            .map(|member| (&member.uid, member))
+            .collect::<BTreeMap<_, _>>()
+            .into_values()
+        {
             let pod = deployment.pod(member);
-            let is_server = |name: &str| view.members.iter().any(|other| other.uid == member.uid && other.container == name);
-            for init in ContainerStatus::all(&pod.json).filter(|status| status.kind != ContainerKind::Main && !is_server(status.name)) {
-                let container = ContainerRef { container: init.name.to_owned(), ..deployment.container(member) };
+            let is_server = |name: &str| {
+                view.members.iter().any(|other| other.uid == member.uid && other.container == name)
+            };
+            for init in ContainerStatus::all(&pod.json)
+                .filter(|status| status.kind != ContainerKind::Main && !is_server(status.name))
+            {
+                let container = ContainerRef {
+                    container: init.name.to_owned(),
+                    ..deployment.container(member)
+                };
                 logs.push(read(deployment.target.as_ref(), &container, false).await);
             }
         }
@@ -122,12 +146,20 @@ impl Logs {
 impl Run {
     pub(in crate::survival) async fn warnings(&self) -> Result<Vec<Warning>> {
         let mut warnings = Vec::new();
-        for event in self.deployment.target.list("Event", Some(&self.plan.redis.server.id.workload.namespace)).await? {
+        for event in self
+            .deployment
+            .target
+            .list("Event", Some(&self.plan.redis.server.id.workload.namespace))
+            .await?
+        {
             let Event { type_, reason, message, involved_object, .. } = Event::deserialize(event)?;
-            let [object, reason, message] = [involved_object.name, reason, message].map(Option::unwrap_or_default);
+            let [object, reason, message] =
+                [involved_object.name, reason, message].map(Option::unwrap_or_default);
             if type_.as_deref() == Some("Warning") || reason == "Killing" {
                 // `spec.containers{redis}`.
-                let container = involved_object.field_path.and_then(|path| Some(path.split_once('{')?.1.strip_suffix('}')?.to_owned()));
+                let container = involved_object
+                    .field_path
+                    .and_then(|path| Some(path.split_once('{')?.1.strip_suffix('}')?.to_owned()));
                 warnings.push(Warning { object, container, reason, message });
             }
         }

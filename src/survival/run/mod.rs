@@ -181,15 +181,25 @@ impl Run {
     }
 
     /// Waits until the deployment is healthy or cannot become so, and finds its topology. `limit` is for its pods.
-    pub(crate) async fn start(plan: Plan, target: Arc<dyn Target>, client: Arc<Client>, limit: Option<Duration>) -> Result<Self> {
+    pub(crate) async fn start(
+        plan: Plan,
+        target: Arc<dyn Target>,
+        client: Arc<Client>,
+        limit: Option<Duration>,
+    ) -> Result<Self> {
         let deployment = Deployment::new(target, client, group::servers(&plan));
         let mut run = Self::new(plan, deployment);
         let mut progress = Progress::at_start(&run.timeouts).within(limit);
         run.expect_pods().await?;
         if progress.limit_ms.is_some() {
-            let ready = run.settle(&mut progress, 0, |problem| run.counts_for(Goal::Ready, problem)).await?;
+            let ready = run
+                .settle(&mut progress, 0, |problem| run.counts_for(Goal::Ready, problem))
+                .await?;
             // Some probes pass only on the master, or only once the cluster is formed.
-            if !ready.problems.is_empty() && !ready.view.has_only_master_ready() && ready.view.topology() != Topology::Cluster {
+            if !ready.problems.is_empty()
+                && !ready.view.has_only_master_ready()
+                && ready.view.topology() != Topology::Cluster
+            {
                 let observation = run.observation.get_mut();
                 (observation.topology, observation.before) = (ready.view.topology(), ready);
                 return Ok(run);
@@ -206,13 +216,17 @@ impl Run {
         run.expect_pods().await?;
         run.expected.unready_replicas = run.view().has_only_master_ready();
         if run.view().topology() == Topology::Sentinel {
-            run.settle(&mut progress, 0, |problem| problem.kind != ProblemKind::SentinelWithoutPeers).await?;
+            run.settle(&mut progress, 0, |problem| {
+                problem.kind != ProblemKind::SentinelWithoutPeers
+            })
+            .await?;
             run.hasten_discovery().await?;
         }
         let before = run.settle(&mut progress, 0, |_| true).await?;
         run.expected.masters = Some(before.view.masters().count());
         run.find_shards(&before.view).await?;
-        run.observation.get_mut().open_logins = Box::pin(open_logins::find(&run, &before.view)).await?;
+        run.observation.get_mut().open_logins =
+            Box::pin(open_logins::find(&run, &before.view)).await?;
         let left_out = run.left_out();
         let observation = run.observation.get_mut();
         observation.left_out = left_out;
@@ -250,17 +264,23 @@ impl Run {
         let pod = before.view.members.first().map(|member| &member.uid);
         match (event.spec().needs, before.problems.first()) {
             (Needs::Any | Needs::OldManifests | Needs::Request | Needs::Restore, _) => None,
-            _ if peers(&self.plan.roles, &self.plan.redis)
-                .iter()
-                .any(|(server, is_sentinel)| *is_sentinel && self.plan.missing_image(&server.id).is_some()) =>
+            _ if peers(&self.plan.roles, &self.plan.redis).iter().any(
+                |(server, is_sentinel)| {
+                    *is_sentinel && self.plan.missing_image(&server.id).is_some()
+                },
+            ) =>
             {
                 Some("the Sentinels' image is not available".into())
             }
             (_, Some(_)) => Some("the deployment is not healthy to begin with".into()),
-            _ if *topology != Topology::Sentinel && before.view.members.iter().all(|member| Some(&member.uid) == pod) => {
+            _ if *topology != Topology::Sentinel
+                && before.view.members.iter().all(|member| Some(&member.uid) == pod) =>
+            {
                 Some(format!("{workload} is a single Redis"))
             }
-            (Needs::Replicas, _) if *topology == Topology::Independent => Some(format!("the pods of {workload} do not replicate")),
+            (Needs::Replicas, _) if *topology == Topology::Independent => {
+                Some(format!("the pods of {workload} do not replicate"))
+            }
             _ => None,
         }
     }
@@ -279,7 +299,8 @@ impl Run {
         let mut lost = Comparison::default();
         if self.has_faults() && self.observation.borrow().skipped.is_none() {
             if self.observation.borrow().old_pods_serve {
-                self.observation.borrow_mut().after = Some(Settling { view: self.view(), problems: Vec::new(), waited_ms: 0 });
+                self.observation.borrow_mut().after =
+                    Some(Settling { view: self.view(), problems: Vec::new(), waited_ms: 0 });
             } else {
                 self.await_recovery().await?;
             }
@@ -300,15 +321,29 @@ impl Run {
     /// Adds logs and Kubernetes events to the observation. Fails if they show that the run itself is at fault.
     pub(crate) async fn collect_evidence(&self) -> Result {
         let view = self.view();
-        let (logs, warnings) = (self.logs.collect(&self.deployment, &view).await, self.warnings().await?);
+        let (logs, warnings) =
+            (self.logs.collect(&self.deployment, &view).await, self.warnings().await?);
         let unscheduled = view.members.iter().find(|member| member.state == State::Unscheduled);
-        if let Some(member) = unscheduled.filter(|_| !warnings.iter().any(|warning| warning.reason.contains("Provision"))) {
+        if let Some(member) = unscheduled
+            .filter(|_| !warnings.iter().any(|warning| warning.reason.contains("Provision")))
+        {
             let remedy = "check its scheduler and its volume provisioner";
-            return Err(Error::Undecided(format!("the cluster did not schedule {} and gave no reason: {remedy}", member.pod)));
+            return Err(Error::Undecided(format!(
+                "the cluster did not schedule {} and gave no reason: {remedy}",
+                member.pod
+            )));
         }
-        let is_locked_out = |why: &String| ["WRONGPASS", "NOAUTH", "certificate"].iter().any(|word| why.contains(word));
-        if let Some(member) = view.members.iter().find(|member| matches!(&member.state, State::Silent(why) if is_locked_out(why))) {
-            return Err(Error::Untested(format!("the login of one pod does not work for all: {member}")));
+        let is_locked_out = |why: &String| {
+            ["WRONGPASS", "NOAUTH", "certificate"].iter().any(|word| why.contains(word))
+        };
+        if let Some(member) = view
+            .members
+            .iter()
+            .find(|member| matches!(&member.state, State::Silent(why) if is_locked_out(why)))
+        {
+            return Err(Error::Untested(format!(
+                "the login of one pod does not work for all: {member}"
+            )));
         }
         let stall = self.stall();
         let mut observation = self.observation.borrow_mut();
@@ -319,31 +354,51 @@ impl Run {
     /// Waits for recovery between two steps of a scenario. Returns what did not recover or fail over.
     pub(crate) async fn recovery_error(&self) -> Result<Option<Symptom>> {
         self.recover(self.timeouts.detection).await?;
-        let mut errors = check(&self.observation.borrow()).symptoms.into_iter().filter(|symptom| symptom.severity == Severity::Error);
-        Ok(errors.find(|symptom| matches!(symptom.kind, SymptomKind::NotRecovered(_) | SymptomKind::NotPromoted { .. })))
+        let mut errors = check(&self.observation.borrow())
+            .symptoms
+            .into_iter()
+            .filter(|symptom| symptom.severity == Severity::Error);
+        Ok(errors.find(|symptom| {
+            matches!(symptom.kind, SymptomKind::NotRecovered(_) | SymptomKind::NotPromoted { .. })
+        }))
     }
 
     pub(crate) fn stall(&self) -> Option<String> {
         let (observation, latest) = (self.observation.borrow(), self.view());
-        let tilt = observation.views.iter().chain([&latest]).flat_map(View::sentinels).find(|(_, sentinel)| sentinel.tilt);
-        let slow_sync = observation.capacity.as_ref().and_then(|capacity| capacity.slowest_sync_ms).filter(|ms| *ms >= SLOW_SYNC_MS);
-        self.heartbeat
-            .stall()
-            .or(slow_sync.map(|ms| format!("a sync took {ms} ms")))
-            .or_else(|| tilt.map(|(member, _)| format!("the Sentinel of {} was in TILT mode", member.pod)))
+        let tilt = observation
+            .views
+            .iter()
+            .chain([&latest])
+            .flat_map(View::sentinels)
+            .find(|(_, sentinel)| sentinel.tilt);
+        let slow_sync = observation
+            .capacity
+            .as_ref()
+            .and_then(|capacity| capacity.slowest_sync_ms)
+            .filter(|ms| *ms >= SLOW_SYNC_MS);
+        self.heartbeat.stall().or(slow_sync.map(|ms| format!("a sync took {ms} ms"))).or_else(
+            || tilt.map(|(member, _)| format!("the Sentinel of {} was in TILT mode", member.pod)),
+        )
     }
 
     /// Waits until the deployment is as healthy as before the event and its roles have not changed for `steady_ms`. Returns whether it is.
     pub(super) async fn recover(&self, steady_ms: u64) -> Result<bool> {
         let (settled, is_upgraded) = {
             let observation = self.observation.borrow();
-            (observation.after.as_ref().map(|after| after.problems.is_empty()), observation.is_upgrade())
+            (
+                observation.after.as_ref().map(|after| after.problems.is_empty()),
+                observation.is_upgrade(),
+            )
         };
         // An upgrade has waited for its own recovery.
         if let Some(recovered) = settled.filter(|recovered| !recovered || is_upgraded) {
             return Ok(recovered);
         }
-        let after = self.settle(&mut self.progress(), steady_ms.min(self.steady_ms()), |problem| self.is_new(problem)).await?;
+        let after = self
+            .settle(&mut self.progress(), steady_ms.min(self.steady_ms()), |problem| {
+                self.is_new(problem)
+            })
+            .await?;
         let recovered = after.problems.is_empty();
         if recovered {
             self.sample_services(&after.view).await?;
@@ -361,12 +416,14 @@ impl Run {
     fn is_new(&self, problem: &Problem) -> bool {
         let known = &self.observation.borrow().before.problems;
         let was_up = || {
-            self.shards.borrow().iter().any(|shard| shard.master.pod == problem.pod && shard.master.container == problem.container)
-                && known.iter().all(|old| !old.kind.is_of_a_pod() || old.pod != problem.pod)
+            self.shards.borrow().iter().any(|shard| {
+                shard.master.pod == problem.pod && shard.master.container == problem.container
+            }) && known.iter().all(|old| !old.kind.is_of_a_pod() || old.pod != problem.pod)
         };
         !known.iter().any(|old| {
             // Between two crashes a container is merely not ready.
-            let is_alike = old.kind == problem.kind || old.kind.is_of_a_pod() && problem.kind.is_of_a_pod();
+            let is_alike =
+                old.kind == problem.kind || old.kind.is_of_a_pod() && problem.kind.is_of_a_pod();
             is_alike
                 && (&old.workload, &old.container) == (&problem.workload, &problem.container)
                 && !(problem.kind.is_of_a_pod() && was_up())
@@ -379,26 +436,45 @@ impl Run {
     }
 
     /// Polls until no problem that `counts` is left, or until none of them can go away any more.
-    async fn settle(&self, progress: &mut Progress, steady_ms: u64, counts: impl Fn(&Problem) -> bool) -> Result<Settling> {
+    async fn settle(
+        &self,
+        progress: &mut Progress,
+        steady_ms: u64,
+        counts: impl Fn(&Problem) -> bool,
+    ) -> Result<Settling> {
         Box::pin(self.settle_dyn(progress, steady_ms, &counts)).await
     }
 
     /// Compiled once for all callers.
-    async fn settle_dyn(&self, progress: &mut Progress, steady_ms: u64, counts: &dyn Fn(&Problem) -> bool) -> Result<Settling> {
+    async fn settle_dyn(
+        &self,
+        progress: &mut Progress,
+        steady_ms: u64,
+        counts: &dyn Fn(&Problem) -> bool,
+    ) -> Result<Settling> {
         let (began, mut polls_past_deadline) = (self.deployment.now_ms(), 0);
         self.watch(async |view| {
             progress.record(view);
             let mut problems = view.problems(&self.expected);
             problems.retain(counts);
             if problems.is_empty() {
-                problems.extend(self.selection_problem(view).or_else(|| self.client_problem(view, began)));
+                problems.extend(
+                    self.selection_problem(view).or_else(|| self.client_problem(view, began)),
+                );
             }
             let steady_at = progress.changed_ms + self.steady_window(view, steady_ms);
             if problems.is_empty() && view.at_ms < steady_at {
                 if !progress.is_flapping() {
-                    return Ok(self.awaiting("the failure timeout to pass without a change of roles", steady_at));
+                    return Ok(self.awaiting(
+                        "the failure timeout to pass without a change of roles",
+                        steady_at,
+                    ));
                 }
-                problems.push(Problem::of(ProblemKind::NoMaster, &Default::default(), format!("the roles keep changing: {view}")));
+                problems.push(Problem::of(
+                    ProblemKind::NoMaster,
+                    &Default::default(),
+                    format!("the roles keep changing: {view}"),
+                ));
             }
             self.find_refused_logins(progress, view).await;
             if let Some((what, until)) = progress.awaited(view, &problems, &self.timeouts) {
@@ -410,23 +486,38 @@ impl Run {
             if !problems.is_empty() && polls_past_deadline < 3 && progress.limit_ms.is_none() {
                 return Ok(self.awaiting("one more poll", view.at_ms));
             }
-            Ok(Poll::Ready(Settling { view: view.clone(), problems, waited_ms: view.at_ms - began }))
+            Ok(Poll::Ready(Settling {
+                view: view.clone(),
+                problems,
+                waited_ms: view.at_ms - began,
+            }))
         })
         .await
     }
 
     /// Polls until `decide` has a result.
-    pub(super) async fn watch<T>(&self, mut decide: impl AsyncFnMut(&View) -> Result<Poll<T>>) -> Result<T> {
-        let shortest = Duration::from_millis(20 * self.expected.pods.iter().map(|(_, _, pods)| *pods as u64).sum::<u64>());
+    pub(super) async fn watch<T>(
+        &self,
+        mut decide: impl AsyncFnMut(&View) -> Result<Poll<T>>,
+    ) -> Result<T> {
+        let shortest = Duration::from_millis(
+            20 * self.expected.pods.iter().map(|(_, _, pods)| *pods as u64).sum::<u64>(),
+        );
         wait::poll(shortest, async || decide(&self.poll().await?).await).await
     }
 
     pub(super) fn awaiting<T>(&self, what: impl Into<String>, until_ms: u64) -> Poll<T> {
-        Poll::Pending(what.into(), Duration::from_millis(until_ms.saturating_sub(self.deployment.now_ms())))
+        Poll::Pending(
+            what.into(),
+            Duration::from_millis(until_ms.saturating_sub(self.deployment.now_ms())),
+        )
     }
 
     /// Keeps polling while `work` runs.
-    pub(crate) async fn during<T, E: Into<Error>>(&self, work: impl Future<Output = std::result::Result<T, E>>) -> Result<T> {
+    pub(crate) async fn during<T, E: Into<Error>>(
+        &self,
+        work: impl Future<Output = std::result::Result<T, E>>,
+    ) -> Result<T> {
         tokio::select! {
             biased;
             done = work => done.map_err(Into::into),
@@ -449,7 +540,11 @@ impl Run {
         let began = Instant::now();
         // Progress shows what the polls are for, not each command.
         let mut view = wait::watched(drop, self.deployment.poll()).await?;
-        let service = if let Some(Route::Service(service)) = &*self.route.borrow() { Some(service.key.clone()) } else { None };
+        let service = if let Some(Route::Service(service)) = &*self.route.borrow() {
+            Some(service.key.clone())
+        } else {
+            None
+        };
         if let Some(service) = service.filter(|_| self.plan.resource().is_some()) {
             self.mark_selected(&service, &mut view).await?;
         }
@@ -463,7 +558,9 @@ impl Run {
             let roles = |view: &View| -> Vec<_> {
                 let answering = view.members.iter().filter(|member| member.answers());
                 let tilted = view.sentinels().any(|(_, sentinel)| sentinel.tilt);
-                answering.map(|member| (member.run_id.clone(), member.to_string(), member.ready, tilted)).collect()
+                answering
+                    .map(|member| (member.run_id.clone(), member.to_string(), member.ready, tilted))
+                    .collect()
             };
             let views = &mut self.observation.borrow_mut().views;
             if views.last().is_none_or(|last| roles(last) != roles(&view)) {

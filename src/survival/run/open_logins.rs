@@ -38,11 +38,15 @@ async fn of_member(run: &Run, member: &Member) -> Result<Vec<OpenLogin>> {
         unanswered: unanswered.map(|why| run.plan.redactor.text(&why)),
     };
     let mut open = Vec::new();
-    let mut unanswered = users.silence.as_ref().map(|why| format!("Redis did not list its users: {why}"));
+    let mut unanswered =
+        users.silence.as_ref().map(|why| format!("Redis did not list its users: {why}"));
     for stranger in &users.strangers {
         match stranger.try_keys(client, &endpoint).await? {
             Admission::UsesKeys => open.push(login(stranger.user.clone(), None)),
-            Admission::Unknown(why) => unanswered = Some(format!("a request without it was neither served nor refused: {why}")),
+            Admission::Unknown(why) => {
+                unanswered =
+                    Some(format!("a request without it was neither served nor refused: {why}"))
+            }
             Admission::Refused | Admission::Restricted => {}
         }
     }

@@ -20,12 +20,19 @@ pub(in crate::survival) struct Stuck {
 
 impl Run {
     /// Waits until the `old` members are gone. `is_own` selects the members of their workloads.
-    pub(in crate::survival) async fn await_rollout(&self, old: &[Member], is_own: impl Fn(&Member) -> bool) -> Result<Option<Stuck>> {
+    pub(in crate::survival) async fn await_rollout(
+        &self,
+        old: &[Member],
+        is_own: impl Fn(&Member) -> bool,
+    ) -> Result<Option<Stuck>> {
         let mut progress = self.progress();
         self.watch(async |view| {
             progress.record(view);
-            let (left, new): (Vec<&Member>, Vec<_>) =
-                view.members.iter().filter(|member| is_own(member)).partition(|member| old.iter().any(|old| old.uid == member.uid));
+            let (left, new): (Vec<&Member>, Vec<_>) = view
+                .members
+                .iter()
+                .filter(|member| is_own(member))
+                .partition(|member| old.iter().any(|old| old.uid == member.uid));
             if left.is_empty() {
                 return Ok(Poll::Ready(None));
             }
@@ -36,23 +43,37 @@ impl Run {
             let warnings = if is_waiting { self.warnings().await? } else { Vec::new() };
             let until = progress.advanced_ms + self.timeouts.start();
             let is_moving = left.iter().any(|member| member.terminating);
-            let is_late = |member: &&&Member| progress.member_deadline(member, &self.timeouts) < view.at_ms;
-            let stuck = new.iter().filter(|member| !(is_moving || member.answers() && member.ready)).find(is_late);
-            let reason = match (warnings.into_iter().find(|warning| warning.message.contains("Multi-Attach")), stuck) {
+            let is_late =
+                |member: &&&Member| progress.member_deadline(member, &self.timeouts) < view.at_ms;
+            let stuck = new
+                .iter()
+                .filter(|member| !(is_moving || member.answers() && member.ready))
+                .find(is_late);
+            let reason = match (
+                warnings.into_iter().find(|warning| warning.message.contains("Multi-Attach")),
+                stuck,
+            ) {
                 (Some(warning), _) => warning.message,
                 (None, Some(member)) if member.answers() => format!("{} is not ready", member.pod),
                 (None, Some(member)) => member.to_string(),
-                (None, None) if view.at_ms > until => format!("{} is not replaced: {view}", left[0].pod),
+                (None, None) if view.at_ms > until => {
+                    format!("{} is not replaced: {view}", left[0].pod)
+                }
                 (None, None) => {
                     // A new text keeps the polls frequent while an old and a new Redis may both answer.
                     let started = new.iter().filter(|member| !member.ip.is_empty()).count();
-                    return Ok(self.awaiting(format!("the rollout to replace {} more pods ({started} new)", left.len()), until));
+                    return Ok(self.awaiting(
+                        format!("the rollout to replace {} more pods ({started} new)", left.len()),
+                        until,
+                    ));
                 }
             };
             Ok(Poll::Ready(Some(Stuck {
                 reason,
                 all_serve,
-                lacks_node: new.iter().any(|member| matches!(member.state, State::Unschedulable(_))),
+                lacks_node: new
+                    .iter()
+                    .any(|member| matches!(member.state, State::Unschedulable(_))),
             })))
         })
         .await

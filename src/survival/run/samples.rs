@@ -25,7 +25,11 @@ const TYPES: [(&str, &[&str], &str); 7] = [
     // XREADGROUP would reach the append-only file as a transaction, which an ACL may refuse to replay.
     (
         "pending-stream-entry",
-        &["XADD KEY 1-1 job one", "XGROUP CREATE KEY workers $", "XCLAIM KEY workers worker 0 1-1 FORCE JUSTID"],
+        &[
+            "XADD KEY 1-1 job one",
+            "XGROUP CREATE KEY workers $",
+            "XCLAIM KEY workers worker 0 1-1 FORCE JUSTID",
+        ],
         "XPENDING KEY workers",
     ),
 ];
@@ -40,11 +44,29 @@ pub(super) struct Sample {
 
 impl Run {
     /// Sends commands for one key of a shard.
-    async fn on_key(&self, index: usize, endpoint: &Endpoint, name: &str, commands: &[&str]) -> Result<Vec<Reply>> {
+    async fn on_key(
+        &self,
+        index: usize,
+        endpoint: &Endpoint,
+        name: &str,
+        commands: &[&str],
+    ) -> Result<Vec<Reply>> {
         let key = format!("{}{name}", self.shards.borrow()[index].prefix);
-        let words: Vec<Vec<&str>> =
-            commands.iter().map(|command| command.split(' ').map(|word| if word == "KEY" { &key } else { word }).collect()).collect();
-        Ok(self.deployment.client.commands(endpoint, &words.iter().map(Vec::as_slice).collect::<Vec<_>>(), Limits::PATIENT).await?)
+        let words: Vec<Vec<&str>> = commands
+            .iter()
+            .map(|command| {
+                command.split(' ').map(|word| if word == "KEY" { &key } else { word }).collect()
+            })
+            .collect();
+        Ok(self
+            .deployment
+            .client
+            .commands(
+                endpoint,
+                &words.iter().map(Vec::as_slice).collect::<Vec<_>>(),
+                Limits::PATIENT,
+            )
+            .await?)
     }
 
     /// Writes each type that the ACL and the version allow, unless the shard has them. Returns how many it wrote.
@@ -53,9 +75,14 @@ impl Run {
             return Ok(0);
         }
         for (name, writes, read) in TYPES {
-            let mut answers = self.on_key(index, endpoint, name, &[writes, &[read]].concat()).await?;
+            let mut answers =
+                self.on_key(index, endpoint, name, &[writes, &[read]].concat()).await?;
             if answers.iter().all(|reply| matches!(reply.answer, Answer::Value(_))) {
-                self.shards.borrow_mut()[index].samples.extend(answers.pop().map(|reply| Sample { name, read, answer: reply.answer }));
+                self.shards.borrow_mut()[index].samples.extend(answers.pop().map(|reply| Sample {
+                    name,
+                    read,
+                    answer: reply.answer,
+                }));
             }
         }
         Ok(self.shards.borrow()[index].samples.len())
@@ -63,7 +90,12 @@ impl Run {
 
     /// The same for every master, in addition to its other writes.
     pub(in crate::survival) async fn add_samples(&self) -> Result {
-        for (index, master) in self.masters(&self.view()).into_iter().enumerate().filter_map(|(index, master)| Some((index, master?))) {
+        for (index, master) in self
+            .masters(&self.view())
+            .into_iter()
+            .enumerate()
+            .filter_map(|(index, master)| Some((index, master?)))
+        {
             let count = self.write_samples(index, &self.deployment.endpoint(&master)?).await?;
             self.observation.borrow_mut().shards[index].acknowledged += count;
         }
@@ -71,11 +103,22 @@ impl Run {
     }
 
     /// The names of the samples that this master no longer has.
-    pub(super) async fn missing_samples(&self, index: usize, master: &Member) -> Result<Vec<&'static str>> {
+    pub(super) async fn missing_samples(
+        &self,
+        index: usize,
+        master: &Member,
+    ) -> Result<Vec<&'static str>> {
         let (samples, mut missing) = (self.shards.borrow()[index].samples.clone(), Vec::new());
         for Sample { name, read, answer } in samples {
-            let is_kept = |reply: &Reply| if read == TTL { reply.number() > Some(0) } else { reply.answer == answer };
-            if !self.on_key(index, &self.deployment.endpoint(master)?, name, &[read]).await?.iter().any(is_kept) {
+            let is_kept = |reply: &Reply| {
+                if read == TTL { reply.number() > Some(0) } else { reply.answer == answer }
+            };
+            if !self
+                .on_key(index, &self.deployment.endpoint(master)?, name, &[read])
+                .await?
+                .iter()
+                .any(is_kept)
+            {
                 missing.push(name);
             }
         }
@@ -84,11 +127,20 @@ impl Run {
 
     /// The databases other than 0 that applications name and that the test may select.
     pub(super) async fn other_databases(&self, endpoint: &Endpoint) -> Result<Vec<u32>> {
-        let named: BTreeSet<u32> =
-            self.plan.usage.connections.iter().filter_map(|connection| Some(connection.dial.as_ref()?.database)).collect();
+        let named: BTreeSet<u32> = self
+            .plan
+            .usage
+            .connections
+            .iter()
+            .filter_map(|connection| Some(connection.dial.as_ref()?.database))
+            .collect();
         let mut databases = Vec::new();
         for database in named.into_iter().filter(|database| *database > 0).take(MAX_DATABASES) {
-            let reply = self.deployment.client.command(endpoint, &["SELECT", &database.to_string()]).await?;
+            let reply = self
+                .deployment
+                .client
+                .command(endpoint, &["SELECT", &database.to_string()])
+                .await?;
             databases.extend(matches!(reply.answer, Answer::Value(_)).then_some(database));
         }
         Ok(databases)

@@ -16,7 +16,9 @@ use serde_json::Value;
 
 fn is_about_forming(text: &str) -> bool {
     let text = text.to_lowercase();
-    ["--cluster create", "redis-trib", "addslots", "_cluster_creator"].iter().any(|words| text.contains(words))
+    ["--cluster create", "redis-trib", "addslots", "_cluster_creator"]
+        .iter()
+        .any(|words| text.contains(words))
 }
 
 /// Whether a script or variable of this object forms a cluster.
@@ -36,7 +38,10 @@ pub(super) fn workloads<'s>(set: &'s ManifestSet, roles: &Roles) -> Vec<&'s Obje
             "Job" if forms_cluster(object) => true,
             "CronJob" => false,
             _ if roles.servers().any(|server| server.id.workload == object.key()) => false,
-            _ => index.commands(&workload).iter().any(|command| !command.is_followed && is_about_forming(&command.words.join(" "))),
+            _ => index
+                .commands(&workload)
+                .iter()
+                .any(|command| !command.is_followed && is_about_forming(&command.words.join(" "))),
         };
         if is_setup {
             found.push(object);
@@ -51,21 +56,30 @@ pub(super) fn workloads<'s>(set: &'s ManifestSet, roles: &Roles) -> Vec<&'s Obje
 }
 
 /// Why `down, up` cannot be judged, if the nodes of a Compose Cluster forget each other and a service would form it again.
-pub(crate) fn needed_after_down(set: &ManifestSet, roles: &Roles, redis: &Redis) -> Option<&'static str> {
+pub(crate) fn needed_after_down(
+    set: &ManifestSet,
+    roles: &Roles,
+    redis: &Redis,
+) -> Option<&'static str> {
     let is_of_compose = set.get(&redis.server.id.workload).is_some_and(Object::is_of_compose);
     let forgets = redis.is_cluster() && !matches!(redis.data.volume, Volume::Claim { .. });
     if !is_of_compose || !forgets || workloads(set, roles).is_empty() {
         return None;
     }
-    Some("`down` removes the data of the Cluster, and only in Docker does `up` form it again; keep the data on named volumes")
+    Some(
+        "`down` removes the data of the Cluster, and only in Docker does `up` form it again; keep the data on named volumes",
+    )
 }
 
 /// Whether the start of any pod may form the cluster. A script that no workload mentions is for an administrator.
 pub(super) fn may_be_in_pods(set: &ManifestSet) -> bool {
-    let workloads: String = set.workloads().map(|workload| workload.object.json.to_string()).collect();
+    let workloads: String =
+        set.workloads().map(|workload| workload.object.json.to_string()).collect();
     let is_used = |object: &&Object| {
         Workload::of(object).is_some()
-            || json::map(&object.json, "/data").keys().any(|file| file.ends_with(".sh") && workloads.contains(file))
+            || json::map(&object.json, "/data")
+                .keys()
+                .any(|file| file.ends_with(".sh") && workloads.contains(file))
     };
     set.objects.iter().filter(is_used).any(forms_cluster)
 }
@@ -74,8 +88,16 @@ pub(super) fn may_be_in_pods(set: &ManifestSet) -> bool {
 pub(super) fn in_server_pods<'s>(set: &'s ManifestSet, roles: &Roles) -> Option<&'s Object> {
     let index = Index::of(set);
     for workload in set.workloads() {
-        let has_node = roles.redis.iter().any(|redis| redis.is_cluster() && redis.server.id.workload == workload.object.key());
-        if has_node && index.commands(&workload).iter().any(|command| command.is_redis_cli() && command.creates_cluster()) {
+        let has_node = roles
+            .redis
+            .iter()
+            .any(|redis| redis.is_cluster() && redis.server.id.workload == workload.object.key());
+        if has_node
+            && index
+                .commands(&workload)
+                .iter()
+                .any(|command| command.is_redis_cli() && command.creates_cluster())
+        {
             return Some(workload.object);
         }
     }
@@ -85,8 +107,10 @@ pub(super) fn in_server_pods<'s>(set: &'s ManifestSet, roles: &Roles) -> Option<
 /// Whether the manifests would form the cluster without replicas.
 pub(super) fn asks_for_masters_only(set: &ManifestSet) -> bool {
     let index = Index::of(set);
-    let commands: Vec<Command> = set.workloads().flat_map(|workload| index.commands(&workload)).collect();
-    commands.iter().any(Command::creates_only_masters) && !commands.iter().any(Command::adds_replicas)
+    let commands: Vec<Command> =
+        set.workloads().flat_map(|workload| index.commands(&workload)).collect();
+    commands.iter().any(Command::creates_only_masters)
+        && !commands.iter().any(Command::adds_replicas)
 }
 
 /// A set-up that did not form the cluster.
@@ -131,7 +155,11 @@ impl Attempts {
         let mut attempts = Self { is_over: has_job_ended || has_pod_ended, ..Self::default() };
 
         for pod in pods {
-            let Some(status) = ContainerStatus::all(pod).find(|status| status.kind == ContainerKind::Main) else { continue };
+            let Some(status) =
+                ContainerStatus::all(pod).find(|status| status.kind == ContainerKind::Main)
+            else {
+                continue;
+            };
             let exit = status.exit().or(status.last_exit);
             if exit.is_none() && !status.is_running() {
                 continue;
@@ -158,7 +186,11 @@ impl Attempts {
         if !setup.restart().follows(self.exit_code.unwrap_or(1)) {
             return false;
         }
-        self.failure(target, setup).await.log.last_error().is_none_or(|error| error.contains("Could not connect"))
+        self.failure(target, setup)
+            .await
+            .log
+            .last_error()
+            .is_none_or(|error| error.contains("Could not connect"))
     }
 
     pub(super) async fn failure(&self, target: &dyn Target, setup: &Object) -> FailedSetup {
@@ -192,7 +224,11 @@ mod tests {
     #[case::without_the_option("redis-cli --cluster create a:1 b:1 c:1", true, true)]
     #[case::no_replicas("redis-cli --cluster create $NODES --cluster-replicas 0", true, true)]
     #[case::replicas("redis-cli --cluster create a:1 b:1 c:1 --cluster-replicas 1", true, false)]
-    fn a_start_script_shows_the_set_up_and_its_layout(#[case] script: &str, #[case] is_setup: bool, #[case] has_only_masters: bool) {
+    fn a_start_script_shows_the_set_up_and_its_layout(
+        #[case] script: &str,
+        #[case] is_setup: bool,
+        #[case] has_only_masters: bool,
+    ) {
         let set = nodes(script);
         assert_eq!(in_server_pods(&set, &Roles::of(&set)).is_some(), is_setup);
         assert_eq!(asks_for_masters_only(&set), has_only_masters);

@@ -19,7 +19,9 @@ impl Heartbeat {
             while !sender.is_closed() {
                 let before = Instant::now();
                 pause(BEAT).await;
-                sender.send_modify(|longest| *longest = before.elapsed().saturating_sub(BEAT).max(*longest));
+                sender.send_modify(|longest| {
+                    *longest = before.elapsed().saturating_sub(BEAT).max(*longest)
+                });
             }
         });
         Self(receiver)

@@ -30,14 +30,23 @@ impl Run {
         }
         let barrier = self.raise_barrier(first).await?;
         let pod = self.deployment.pod(first);
-        let is_probed = json::list(&pod.json, "/spec/containers").iter().any(|container| !container["livenessProbe"].is_null());
+        let is_probed = json::list(&pod.json, "/spec/containers")
+            .iter()
+            .any(|container| !container["livenessProbe"].is_null());
         if matches!(barrier, Barrier::Frozen) && is_probed {
-            return Err(Error::Untested(format!("{} cannot be kept away: its liveness probe would restart it", first.pod)));
+            return Err(Error::Untested(format!(
+                "{} cannot be kept away: its liveness probe would restart it",
+                first.pod
+            )));
         }
         let members = self.in_pods_of(victims);
         self.begin_fault(&members, "is stopped");
         let how = match self.freeze_all(&members).await {
-            Err(FaultError::Target(TargetError::Unsupported(_))) if !matches!(barrier, Barrier::Frozen) => Deletion::InOrder,
+            Err(FaultError::Target(TargetError::Unsupported(_)))
+                if !matches!(barrier, Barrier::Frozen) =>
+            {
+                Deletion::InOrder
+            }
             frozen => frozen.map(|()| Deletion::ByForce)?,
         };
         self.update_fault(|fault| fault.was_graceful = matches!(how, Deletion::InOrder));
@@ -49,14 +58,20 @@ impl Run {
         if self.stop_containers(std::slice::from_ref(victim), "crashes", false).await? {
             return Ok(());
         }
-        let (barrier, members) = (self.raise_barrier(victim).await?, self.in_pods_of(std::slice::from_ref(victim)));
+        let (barrier, members) =
+            (self.raise_barrier(victim).await?, self.in_pods_of(std::slice::from_ref(victim)));
         self.begin_fault(&members, "crashes");
         self.freeze_all(&members).await?;
         self.keep_away(&members, barrier, Deletion::ByForce).await
     }
 
     /// Ends Compose containers and keeps them stopped. Returns `false` and does nothing for other pods, and on a cluster.
-    async fn stop_containers(&self, victims: &[Member], verb: &str, is_graceful: bool) -> Result<bool> {
+    async fn stop_containers(
+        &self,
+        victims: &[Member],
+        verb: &str,
+        is_graceful: bool,
+    ) -> Result<bool> {
         for victim in victims {
             if self.service_of(victim).is_none() {
                 return Ok(false);
@@ -72,7 +87,8 @@ impl Run {
             let container = self.deployment.container(victim);
             let grace = is_graceful.then(|| fault::grace_period(&self.deployment.pod(victim).json));
             self.hold_container(&container);
-            let has_outlived_grace = self.during(fault::stop_container(self.target(), &container, grace)).await?;
+            let has_outlived_grace =
+                self.during(fault::stop_container(self.target(), &container, grace)).await?;
             self.update_fault(|fault| fault.outlived_grace |= has_outlived_grace);
         }
         Ok(true)
@@ -80,14 +96,21 @@ impl Run {
 
     /// Kills or terminates Compose containers that their restart policy leaves stopped, if another server can take over.
     /// Returns `false` and does nothing in any other case.
-    pub(crate) async fn end_without_restart(&self, kind: FaultKind, victims: &[Member]) -> Result<bool> {
+    pub(crate) async fn end_without_restart(
+        &self,
+        kind: FaultKind,
+        victims: &[Member],
+    ) -> Result<bool> {
         let (verb, exit_code) = match kind {
             FaultKind::Kill => ("is killed", KILLED),
             FaultKind::Terminate => ("is terminated", 0),
             _ => return Ok(false),
         };
-        let stays_down =
-            |victim: &Member| self.service_of(victim).and_then(Object::life).is_some_and(|life| !life.restart.follows(exit_code));
+        let stays_down = |victim: &Member| {
+            self.service_of(victim)
+                .and_then(Object::life)
+                .is_some_and(|life| !life.restart.follows(exit_code))
+        };
         if !self.can_fail_over() || !victims.iter().all(stays_down) {
             return Ok(false);
         }
@@ -107,8 +130,12 @@ impl Run {
         if !self.has_faults() || !self.can_fail_over() {
             return;
         }
-        for member in view.members.iter().filter(|member| !member.terminating && !self.is_held(member)) {
-            if ContainerStatus::of(&self.deployment.pod(member).json, &member.container).is_left_stopped() {
+        for member in
+            view.members.iter().filter(|member| !member.terminating && !self.is_held(member))
+        {
+            if ContainerStatus::of(&self.deployment.pod(member).json, &member.container)
+                .is_left_stopped()
+            {
                 self.hold_container(&self.deployment.container(member));
             }
         }
@@ -119,19 +146,30 @@ impl Run {
         if !self.tracker.borrow().has_stopped_a_redis {
             return None;
         }
-        let mut sentinels = self.deployment.servers.iter().filter(|server| server.is_sentinel).map(|server| &server.role);
+        let mut sentinels = self
+            .deployment
+            .servers
+            .iter()
+            .filter(|server| server.is_sentinel)
+            .map(|server| &server.role);
         let name = sentinels.find_map(|sentinel| self.monitored_service(sentinel))?;
         let text = format!(
             "Docker passes the lookup of {name} on to the host's DNS server while it is stopped, and if that hangs, the Sentinels enter \
             TILT mode and promote no replica; let them monitor a fixed address"
         );
-        Some(Assumption::new(Kind::Interpreted, Effect::Helps, "that a failed DNS lookup is fast", text))
+        Some(Assumption::new(
+            Kind::Interpreted,
+            Effect::Helps,
+            "that a failed DNS lookup is fast",
+            text,
+        ))
     }
 
     /// Lets the deletion of these Compose containers act as `down` and `up`, if the target can. Does nothing for other pods.
     pub(in crate::survival) async fn order_removal(&self, members: &[Member]) -> Result {
         for member in members.iter().filter(|member| self.service_of(member).is_some()) {
-            let ordered = self.target().order(&self.deployment.container(member), Order::Remove).await;
+            let ordered =
+                self.target().order(&self.deployment.container(member), Order::Remove).await;
             self.tracker.borrow_mut().kept_addresses = Some(ordered.is_ok());
             if !matches!(ordered, Err(TargetError::Unsupported(_))) {
                 ordered?;
@@ -146,15 +184,29 @@ impl Run {
             return None;
         }
         let text = self.risk_of_other_address("a reboot")?;
-        Some(Assumption::new(Kind::Interpreted, Effect::Helps, "the same addresses after a reboot", text))
+        Some(Assumption::new(
+            Kind::Interpreted,
+            Effect::Helps,
+            "the same addresses after a reboot",
+            text,
+        ))
     }
 
     /// The same after `down` and `up`. On a cluster all addresses change, which Docker need not do.
     pub(crate) fn addresses_after_down(&self) -> Option<Assumption> {
         let are_kept = self.tracker.borrow().kept_addresses?;
         let text = self.risk_of_other_address("`down` and `up`")?;
-        let (effect, subject) = if are_kept { (Effect::Helps, "the same addresses") } else { (Effect::Hinders, "new addresses") };
-        Some(Assumption::new(Kind::Interpreted, effect, format!("{subject} after `down` and `up`"), text))
+        let (effect, subject) = if are_kept {
+            (Effect::Helps, "the same addresses")
+        } else {
+            (Effect::Hinders, "new addresses")
+        };
+        Some(Assumption::new(
+            Kind::Interpreted,
+            effect,
+            format!("{subject} after `down` and `up`"),
+            text,
+        ))
     }
 
     /// The record for a Cluster whose nodes forget each other at `down`. Only in Docker does `up` run its set-up again.
@@ -170,12 +222,19 @@ impl Run {
     /// `None` unless Sentinels or Cluster nodes have stored an address that Docker chose.
     fn risk_of_other_address(&self, after: &str) -> Option<String> {
         let servers = &self.deployment.servers;
-        if !servers.iter().any(|server| server.is_sentinel || server.role.config.is_on("cluster-enabled", false)) {
+        if !servers
+            .iter()
+            .any(|server| server.is_sentinel || server.role.config.is_on("cluster-enabled", false))
+        {
             return None;
         }
 
-        let mut services = servers.iter().filter(|server| !server.is_sentinel).filter_map(|server| self.service_of_role(&server.role));
-        let service = services.find(|service| service.life().is_some_and(|life| life.wiring.address.is_none()))?;
+        let mut services = servers
+            .iter()
+            .filter(|server| !server.is_sentinel)
+            .filter_map(|server| self.service_of_role(&server.role));
+        let service = services
+            .find(|service| service.life().is_some_and(|life| life.wiring.address.is_none()))?;
         Some(format!(
             "after {after} Docker may give {} another address, while its peers have stored the old one; set its `ipv4_address`",
             service.subject()
@@ -189,7 +248,9 @@ impl Run {
             return None;
         }
         let is_host = |host: &str| {
-            self.service_of_role(sentinel).and_then(Object::life).is_some_and(|life| life.wiring.uses.as_deref() == Some(host))
+            self.service_of_role(sentinel)
+                .and_then(Object::life)
+                .is_some_and(|life| life.wiring.uses.as_deref() == Some(host))
         };
         sentinel.configured_masters().find(|host| host.parse::<IpAddr>().is_err() && !is_host(host))
     }
@@ -209,7 +270,8 @@ impl Run {
         if members.is_empty() {
             return false;
         }
-        self.tracker.borrow_mut().has_stopped_a_redis |= members.iter().any(|member| !member.is_sentinel);
+        self.tracker.borrow_mut().has_stopped_a_redis |=
+            members.iter().any(|member| !member.is_sentinel);
         self.hold(&members, Lasting::Away(Barrier::Container(container.clone())));
         true
     }
@@ -218,10 +280,17 @@ impl Run {
     pub(super) async fn lift_barrier(&self, members: &[Member], barrier: Barrier) -> Result {
         let target = self.target();
         match barrier {
-            Barrier::Container(container) => self.during(fault::start_container(target, &container, Order::Start)).await,
+            Barrier::Container(container) => {
+                self.during(fault::start_container(target, &container, Order::Start)).await
+            }
             Barrier::Workload(None) => Ok(()),
-            Barrier::Workload(Some(suspension)) => self.during(fault::resume_replacement(target, &suspension)).await,
-            Barrier::Nodes(nodes) => self.during(try_join_all(nodes.iter().map(|node| fault::uncordon_node(target, node)))).await.map(drop),
+            Barrier::Workload(Some(suspension)) => {
+                self.during(fault::resume_replacement(target, &suspension)).await
+            }
+            Barrier::Nodes(nodes) => self
+                .during(try_join_all(nodes.iter().map(|node| fault::uncordon_node(target, node))))
+                .await
+                .map(drop),
             Barrier::Frozen if self.restarts_in_place(&members[0])? => self.kill(members).await,
             Barrier::Frozen => self.delete(members, Deletion::ByForce).await,
         }
@@ -242,7 +311,11 @@ impl Run {
 
     /// The Redis and Sentinels in the pods of these.
     pub(in crate::survival) fn in_pods_of(&self, victims: &[Member]) -> Vec<Member> {
-        self.view().members.into_iter().filter(|member| victims.iter().any(|victim| victim.uid == member.uid)).collect()
+        self.view()
+            .members
+            .into_iter()
+            .filter(|member| victims.iter().any(|victim| victim.uid == member.uid))
+            .collect()
     }
 
     /// Whether its container is started again with the files that it had, and no new pod takes its place.
@@ -258,13 +331,19 @@ impl Run {
     async fn raise_barrier(&self, victim: &Member) -> Result<Barrier> {
         let (target, workload) = (self.target(), self.workload_of(victim)?);
         // A pod with `nodeName` needs no scheduler.
-        let is_pinned = self.plan.set.get(workload).is_some_and(|object| object.at("/spec/template/spec/nodeName").is_some());
+        let is_pinned = self
+            .plan
+            .set
+            .get(workload)
+            .is_some_and(|object| object.at("/spec/template/spec/nodeName").is_some());
         if is_pinned || self.restarts_in_place(victim)? || workload.kind == "DaemonSet" {
             return Ok(Barrier::Frozen);
         }
         if self.plan.resource().is_none() && fault::can_suspend(workload) {
             return Ok(Barrier::Workload(
-                fault::suspend_replacement(target, workload, &self.deployment.pod(victim).json).await?.map(Box::new),
+                fault::suspend_replacement(target, workload, &self.deployment.pod(victim).json)
+                    .await?
+                    .map(Box::new),
             ));
         }
         match target.capability(Capability::NodeFaults).await {
@@ -272,15 +351,24 @@ impl Run {
             allowed => allowed?,
         }
         let is_open = |node: &&Value| node["spec"]["unschedulable"] != true;
-        let nodes: Vec<String> = target.list("Node", None).await?.iter().filter(is_open).map(|node| fault::key_of(node).name).collect();
+        let nodes: Vec<String> = target
+            .list("Node", None)
+            .await?
+            .iter()
+            .filter(is_open)
+            .map(|node| fault::key_of(node).name)
+            .collect();
         try_join_all(nodes.iter().map(|node| fault::cordon_node(target, node))).await?;
         Ok(Barrier::Nodes(nodes))
     }
 
     /// Frozen servers cannot hand over in a preStop hook or at SIGTERM, just as crashed ones cannot.
     async fn freeze_all(&self, members: &[Member]) -> std::result::Result<(), FaultError> {
-        let containers: Vec<_> = members.iter().map(|member| self.deployment.container(member)).collect();
-        try_join_all(containers.iter().map(|container| fault::freeze(self.target(), container))).await.map(drop)
+        let containers: Vec<_> =
+            members.iter().map(|member| self.deployment.container(member)).collect();
+        try_join_all(containers.iter().map(|container| fault::freeze(self.target(), container)))
+            .await
+            .map(drop)
     }
 
     async fn keep_away(&self, members: &[Member], barrier: Barrier, how: Deletion) -> Result {

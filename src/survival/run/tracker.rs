@@ -99,18 +99,29 @@ pub(crate) fn watch_action(run: &Run, step: usize, what: &str, may_be_meant: boo
         return;
     }
 
-    let is_pending = |action: &Action| action.may_be_meant && action.returned.is_some_and(|returned| returned.elapsed() < LATE_EFFECT);
+    let is_pending = |action: &Action| {
+        action.may_be_meant
+            && action.returned.is_some_and(|returned| returned.elapsed() < LATE_EFFECT)
+    };
     if !may_be_meant && tracker.action.as_ref().is_some_and(is_pending) {
         return;
     }
 
     let watch = EffectWatch::new(run.view(), is_healthy, Instant::now());
-    tracker.action = Some(Action { step, what: what.to_owned(), may_be_meant, watch, fault: None, returned: None });
+    tracker.action = Some(Action {
+        step,
+        what: what.to_owned(),
+        may_be_meant,
+        watch,
+        fault: None,
+        returned: None,
+    });
 }
 
 /// Waits for a late effect of the watched action, and counts it as a fault if it has disturbed Redis.
 pub(crate) async fn await_effect(run: &Run) -> Result {
-    let action = run.tracker.borrow().action.as_ref().map(|action| (action.may_be_meant, action.returned));
+    let action =
+        run.tracker.borrow().action.as_ref().map(|action| (action.may_be_meant, action.returned));
     let Some((may_be_meant, returned)) = action else { return Ok(()) };
     if !may_be_meant && run.has_faults() {
         return Ok(());
@@ -120,7 +131,11 @@ pub(crate) async fn await_effect(run: &Run) -> Result {
     run.watch(async |_| {
         let left = until.saturating_duration_since(Instant::now());
         let is_known = !may_be_meant || left.is_zero() || run.tracker.borrow().is_disturbed();
-        Ok(if is_known { Poll::Ready(()) } else { Poll::Pending("the last step to take effect".into(), left) })
+        Ok(if is_known {
+            Poll::Ready(())
+        } else {
+            Poll::Pending("the last step to take effect".into(), left)
+        })
     })
     .await?;
 
@@ -139,13 +154,21 @@ pub(crate) fn count_as_fault(run: &Run) {
     let mut observation = run.observation.borrow_mut();
 
     if action.fault.is_none() {
-        let master = before.master(run.shards.borrow()[0].slot).map_or_else(|| run.master().pod, |master| master.pod.clone());
+        let master = before
+            .master(run.shards.borrow()[0].slot)
+            .map_or_else(|| run.master().pod, |master| master.pod.clone());
         let pods = if effect.pods.is_empty() { vec![master.clone()] } else { Vec::new() };
         let position = observation.views.partition_point(|view| view.at_ms <= before.at_ms);
         observation.views.insert(position, before.clone());
         observation.after = None;
         action.fault = Some(observation.faults.len());
-        observation.faults.push(Fault { at_ms: before.at_ms + 1, what: action.what.clone(), pods, master, ..Fault::default() });
+        observation.faults.push(Fault {
+            at_ms: before.at_ms + 1,
+            what: action.what.clone(),
+            pods,
+            master,
+            ..Fault::default()
+        });
     }
 
     if let Some(fault) = action.fault.and_then(|index| observation.faults.get_mut(index)) {
@@ -163,10 +186,13 @@ pub(super) fn record_poll(run: &Run, previous: &View, view: &View, at: Instant) 
     record_effect(run, view, at, meets(Goal::Recovered) && !run.has_lasting_fault());
 
     let masters = run.masters(view);
-    let is_reachable = masters.iter().all(|master| master.as_ref().is_some_and(|master| master.ready));
-    let is_writable = masters.iter().all(|master| master.as_ref().is_some_and(|master| run.serves(master)));
+    let is_reachable =
+        masters.iter().all(|master| master.as_ref().is_some_and(|master| master.ready));
+    let is_writable =
+        masters.iter().all(|master| master.as_ref().is_some_and(|master| run.serves(master)));
     let has_any_ended = previous.members.iter().any(|old| has_ended(old, view));
-    let has_master_ended = previous.masters().any(|(old, _)| has_ended(old, view) && !run.is_held(old));
+    let has_master_ended =
+        previous.masters().any(|(old, _)| has_ended(old, view) && !run.is_held(old));
 
     let health = &mut run.tracker.borrow_mut().health;
     health.ready.record(at, meets(Goal::Ready), has_any_ended);
@@ -179,7 +205,8 @@ fn record_effect(run: &Run, view: &View, at: Instant, is_healthy: bool) {
     let mut tracker = run.tracker.borrow_mut();
     let Some(action) = &mut tracker.action else { return };
     let was_disturbed = action.watch.effect.began.is_some();
-    let is_over = !action.may_be_meant && action.returned.is_some_and(|returned| at > returned + LATE_EFFECT);
+    let is_over =
+        !action.may_be_meant && action.returned.is_some_and(|returned| at > returned + LATE_EFFECT);
     if is_over && !was_disturbed && action.fault.is_none() {
         tracker.action = None;
         return;

@@ -37,22 +37,32 @@ impl Run {
         if after.problems.is_empty() {
             next.await_new_jobs(&self.plan).await?;
         }
-        next.observation.get_mut().before.problems = self.observation.borrow().before.problems.clone();
+        next.observation.get_mut().before.problems =
+            self.observation.borrow().before.problems.clone();
         if after.problems.is_empty() && next.masters(&after.view).iter().all(Option::is_some) {
             next.route.replace(Some(next.choose_route(&after.view).await?));
-            after = next.settle(&mut next.progress(), next.steady_ms(), |problem| next.is_new(problem)).await?;
+            after = next
+                .settle(&mut next.progress(), next.steady_ms(), |problem| next.is_new(problem))
+                .await?;
         }
         if after.problems.is_empty() {
             upgrade.open_logins = Box::pin(open_logins::find(&next, &after.view)).await?;
             let known = &self.observation.borrow().open_logins;
-            upgrade.open_logins.retain(|new| known.iter().all(|old| old.unanswered.is_some() || !old.is_like(new)));
+            upgrade.open_logins.retain(|new| {
+                known.iter().all(|old| old.unanswered.is_some() || !old.is_like(new))
+            });
         }
         let images = [&self.plan, &next.plan].map(Plan::image);
-        let has_stand_in = self.plan.applied.stand_ins.contains(&images[0]) || next.plan.applied.stand_ins.contains(&images[1]);
+        let has_stand_in = self.plan.applied.stand_ins.contains(&images[0])
+            || next.plan.applied.stand_ins.contains(&images[1]);
         let (left_out, own) = (next.left_out(), next.observation.take());
         let old = self.observation.take();
-        let version = |observation: &Observation| observation.shards.first().and_then(|shard| shard.version.clone());
-        upgrade.one_program = version(&own).filter(|new| has_stand_in && images[0] != images[1] && version(&old).as_ref() == Some(new));
+        let version = |observation: &Observation| {
+            observation.shards.first().and_then(|shard| shard.version.clone())
+        };
+        upgrade.one_program = version(&own).filter(|new| {
+            has_stand_in && images[0] != images[1] && version(&old).as_ref() == Some(new)
+        });
         (upgrade.images, upgrade.shards) = (images, own.shards);
         let Observation { services, stuck_rollout, pulled, .. } = own;
         next.observation.replace(Observation {
@@ -82,12 +92,23 @@ impl Run {
         }
 
         // Pods that a stuck rollout never replaced need no rollback.
-        let is_stuck = self.view().members.iter().any(|member| self.deployment.outdated.contains(&member.uid));
-        let Some(mut plan) = self.next.take().filter(|_| !is_stuck && self.observation.borrow().upgrade.is_some()) else { return Ok(()) };
+        let is_stuck =
+            self.view().members.iter().any(|member| self.deployment.outdated.contains(&member.uid));
+        let Some(mut plan) =
+            self.next.take().filter(|_| !is_stuck && self.observation.borrow().upgrade.is_some())
+        else {
+            return Ok(());
+        };
         let views = self.observation.borrow().views.len();
         let update = self.apply(&mut plan).await?;
         let rollback = match update.refused.first().filter(|_| update.replaced.is_empty()) {
-            Some(refused) => Rollback { lost: 0, failure: Some(format!("the API server refuses {}: {}", refused.object, refused.reason)) },
+            Some(refused) => Rollback {
+                lost: 0,
+                failure: Some(format!(
+                    "the API server refuses {}: {}",
+                    refused.object, refused.reason
+                )),
+            },
             None => self.replace_pods(plan, &update).await?.read_after_rollback().await?,
         };
         let mut observation = self.observation.borrow_mut();
@@ -97,9 +118,15 @@ impl Run {
     }
 
     async fn read_after_rollback(&self) -> Result<Rollback> {
-        let (settled, mut rollback) = (self.observation.borrow().before.clone(), Rollback::default());
+        let (settled, mut rollback) =
+            (self.observation.borrow().before.clone(), Rollback::default());
         rollback.failure = settled.problems.first().map(|problem| problem.text.clone());
-        for (index, master) in self.masters(&settled.view).into_iter().enumerate().filter(|_| settled.problems.is_empty()) {
+        for (index, master) in self
+            .masters(&settled.view)
+            .into_iter()
+            .enumerate()
+            .filter(|_| settled.problems.is_empty())
+        {
             match master {
                 Some(master) => rollback.lost += self.read_earlier(index, &master).await?.0.lost,
                 None => rollback.failure = Some(format!("a master is missing: {}", settled.view)),
@@ -118,20 +145,38 @@ impl Run {
         // A StatefulSet does not replace a pod that is not ready; an administrator deletes it.
         let broken: Vec<Member> = old.iter().filter(|member| !member.ready).cloned().collect();
         for member in &broken {
-            if self.target().get(&self.deployment.key(member)).await?.is_some_and(|live| live["metadata"]["uid"] == member.uid.as_str()) {
+            if self
+                .target()
+                .get(&self.deployment.key(member))
+                .await?
+                .is_some_and(|live| live["metadata"]["uid"] == member.uid.as_str())
+            {
                 self.target().delete(&self.deployment.key(member), None).await?;
             }
         }
-        let deployment = self.deployment.successor(group::servers(&plan), old.iter().map(|member| member.uid.clone()).collect());
-        let mut next = Self { began: self.began, heartbeat: self.heartbeat.clone(), ..Self::new(plan, deployment) };
-        (next.timeouts.detection, next.timeouts.replication) = (self.timeouts.detection, self.timeouts.replication);
+        let deployment = self.deployment.successor(
+            group::servers(&plan),
+            old.iter().map(|member| member.uid.clone()).collect(),
+        );
+        let mut next = Self {
+            began: self.began,
+            heartbeat: self.heartbeat.clone(),
+            ..Self::new(plan, deployment)
+        };
+        (next.timeouts.detection, next.timeouts.replication) =
+            (self.timeouts.detection, self.timeouts.replication);
         next.expected.unready_replicas = self.expected.unready_replicas;
         let before = self.during(Box::pin(next.take_over(self, &old, update))).await?;
         next.expected.masters = Some(before.view.masters().count());
         next.find_shards(&before.view).await?;
         self.route.take();
         let found = next.shards.replace(self.shards.take());
-        for shard in next.shards.get_mut().iter_mut().filter(|shard| found.iter().all(|new| new.monitor != shard.monitor)) {
+        for shard in next
+            .shards
+            .get_mut()
+            .iter_mut()
+            .filter(|shard| found.iter().all(|new| new.monitor != shard.monitor))
+        {
             shard.monitor = found.first().and_then(|new| new.monitor.clone());
         }
         // Until `before` is set, every pod counts as a replacement.
@@ -143,15 +188,28 @@ impl Run {
     }
 
     /// Waits until the `old` pods of the `previous` run are gone and the new ones have settled, or cannot.
-    async fn take_over(&mut self, previous: &Self, old: &[Member], update: &Update) -> Result<Settling> {
+    async fn take_over(
+        &mut self,
+        previous: &Self,
+        old: &[Member],
+        update: &Update,
+    ) -> Result<Settling> {
         self.expect_pods().await?;
         let (began, outdated) = (self.deployment.now_ms(), self.deployment.outdated.clone());
         let is_of_new_pod = |problem: &Problem, run: &Self| {
-            let is_old = run.view().members.iter().any(|member| member.pod == problem.pod && outdated.contains(&member.uid));
+            let is_old = run
+                .view()
+                .members
+                .iter()
+                .any(|member| member.pod == problem.pod && outdated.contains(&member.uid));
             problem.kind.is_of_a_pod() && !is_old && previous.is_new(problem)
         };
         for member in old.iter().rev() {
-            let live = self.target().get(&previous.deployment.server(member)?.role.id.workload).await?.unwrap_or_default();
+            let live = self
+                .target()
+                .get(&previous.deployment.server(member)?.role.id.workload)
+                .await?
+                .unwrap_or_default();
             // The controller of a pod with a blocked sidecar would wait for it for ever.
             let is_manual = if self.plan.resource().is_some() {
                 update.restarted.contains(&member.workload)
@@ -160,7 +218,9 @@ impl Run {
             } || member.blocked_sidecar.is_some();
             if is_manual && self.poll().await?.members.iter().any(|now| now.uid == member.uid) {
                 self.delete(std::slice::from_ref(member), Deletion::InOrder).await?;
-                let settled = self.settle(&mut self.progress(), 0, |problem| is_of_new_pod(problem, self)).await?;
+                let settled = self
+                    .settle(&mut self.progress(), 0, |problem| is_of_new_pod(problem, self))
+                    .await?;
                 if !settled.problems.is_empty() {
                     return Ok(settled);
                 }
@@ -168,14 +228,19 @@ impl Run {
         }
         let mut left = self.poll().await?.members;
         left.retain(|member| outdated.contains(&member.uid));
-        if let Some(stuck) = self.await_rollout(&left, |member| update.replaced.contains(&member.workload)).await? {
+        if let Some(stuck) =
+            self.await_rollout(&left, |member| update.replaced.contains(&member.workload)).await?
+        {
             let view = self.view();
             left.retain(|member| view.members.iter().any(|now| now.uid == member.uid));
             if !stuck.reason.contains("Multi-Attach") {
                 let mut problems = view.problems(&self.expected);
                 problems.retain(|problem| is_of_new_pod(problem, self));
                 if problems.is_empty() {
-                    problems.extend(left.first().map(|member| Problem::of(ProblemKind::NotReady, member, stuck.reason)));
+                    problems
+                        .extend(left.first().map(|member| {
+                            Problem::of(ProblemKind::NotReady, member, stuck.reason)
+                        }));
                 }
                 return Ok(Settling { waited_ms: view.at_ms - began, view, problems });
             }
@@ -184,7 +249,10 @@ impl Run {
         }
         let mut progress = Progress::at_start(&self.timeouts);
         progress.advanced_ms = self.deployment.now_ms();
-        self.settle(&mut progress, 0, |problem| problem.kind.is_of_a_pod() && previous.is_new(problem)).await?;
+        self.settle(&mut progress, 0, |problem| {
+            problem.kind.is_of_a_pod() && previous.is_new(problem)
+        })
+        .await?;
         self.drop_unrelated()?;
         self.expect_pods().await?;
         self.expected.unready_replicas = self.view().has_only_master_ready();
@@ -201,11 +269,18 @@ impl Run {
             self.target().patch(workload, &json!({ "spec": { "replicas": 0 } })).await?;
             let until = self.deployment.now_ms() + self.timeouts.start();
             self.watch(async |view| {
-                let is_left = view.at_ms < until && view.members.iter().any(|now| now.workload == member.workload);
-                Ok(if is_left { self.awaiting(format!("{workload} to release its volume"), until) } else { Poll::Ready(()) })
+                let is_left = view.at_ms < until
+                    && view.members.iter().any(|now| now.workload == member.workload);
+                Ok(if is_left {
+                    self.awaiting(format!("{workload} to release its volume"), until)
+                } else {
+                    Poll::Ready(())
+                })
             })
             .await?;
-            self.target().patch(workload, &json!({ "spec": { "replicas": live["spec"]["replicas"] } })).await?;
+            self.target()
+                .patch(workload, &json!({ "spec": { "replicas": live["spec"]["replicas"] } }))
+                .await?;
         }
         Ok(())
     }
@@ -224,7 +299,9 @@ fn needs_no_real_image(old: &Plan, new: &Plan) -> Result {
         _ => return Ok(()),
     };
     Err(Error::Untested(match reader.reads_files_of(&writer) {
-        Some(Readable::Yes) => format!("by their tags, {reader} reads the files of {writer}, but the images did not run; {remark}"),
+        Some(Readable::Yes) => format!(
+            "by their tags, {reader} reads the files of {writer}, but the images did not run; {remark}"
+        ),
         _ => format!("only {only}; {remark}"),
     }))
 }
@@ -238,6 +315,10 @@ impl Plan {
     /// The image of the Redis under test, as the manifests write it.
     fn image(&self) -> String {
         let id = &self.redis.server.id;
-        self.set.get(&id.workload).and_then(|object| object.str_at(&format!("{}/image", id.pointer))).unwrap_or_default().to_owned()
+        self.set
+            .get(&id.workload)
+            .and_then(|object| object.str_at(&format!("{}/image", id.pointer)))
+            .unwrap_or_default()
+            .to_owned()
     }
 }

@@ -19,11 +19,14 @@ pub(super) struct Writer {
 impl Writer {
     /// Whether it has started and its latest write, if any, was acknowledged.
     pub(super) fn is_writing(&self) -> bool {
-        self.current.is_some() && self.seen.as_ref().is_none_or(|(_, write)| write.is_acknowledged())
+        self.current.is_some()
+            && self.seen.as_ref().is_none_or(|(_, write)| write.is_acknowledged())
     }
 
     pub(super) fn replace(&mut self, next: Option<(Endpoint, Writing)>) {
-        self.replaced.extend(std::mem::replace(&mut self.current, next).map(|(_, old)| tokio::spawn(old.stop())));
+        self.replaced.extend(
+            std::mem::replace(&mut self.current, next).map(|(_, old)| tokio::spawn(old.stop())),
+        );
     }
 
     /// Keeps writing until all connections to the old pod have failed: an outage ends with a write after its last failure.
@@ -36,7 +39,8 @@ impl Writer {
         stopped.extend(join_all(self.replaced).await);
         let mut all = Ledger::default();
         for stopped in stopped {
-            let mut ledger = stopped.map_err(|error| Error::Undecided(format!("a client did not stop: {error}")))??;
+            let mut ledger = stopped
+                .map_err(|error| Error::Undecided(format!("a client did not stop: {error}")))??;
             if ledger.workloads.iter().any(|workload| !workload.complete) {
                 return Err(Error::Undecided("the client pod ended during the event".into()));
             }

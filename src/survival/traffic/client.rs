@@ -4,7 +4,10 @@ use super::{
     Comparison, Endpoint, Ledger, TrafficError, Workload, Writing,
     agent::{
         DISTRUSTED, connect_failed,
-        wire::{Address, Answer, Bytes, Fill, HttpCall, Limits, Load, Op, Outcome, Pipeline, Question, Reply, Tally, Value, Wanted, What},
+        wire::{
+            Address, Answer, Bytes, Fill, HttpCall, Limits, Load, Op, Outcome, Pipeline, Question,
+            Reply, Tally, Value, Wanted, What,
+        },
     },
     compare::compare,
     link::{Link, Records},
@@ -110,7 +113,13 @@ impl Default for HttpRequest {
     /// A GET of nothing, with ten seconds for the answer: longer than a server may wait for its Redis.
     fn default() -> Self {
         let limits = Limits::PATIENT;
-        Self { method: "GET".into(), url: String::new(), headers: Vec::new(), body: Vec::new(), limits }
+        Self {
+            method: "GET".into(),
+            url: String::new(),
+            headers: Vec::new(),
+            body: Vec::new(),
+            limits,
+        }
     }
 }
 
@@ -150,8 +159,12 @@ impl Client {
     ///
     /// # Errors
     /// The agent does not start.
-    pub async fn within(target: Arc<dyn Target>, container: &ContainerRef) -> Result<Self, TrafficError> {
-        let attached = target.attach(container, &["/usr/local/bin/redis-conformance", "__agent"]).await?;
+    pub async fn within(
+        target: Arc<dyn Target>,
+        container: &ContainerRef,
+    ) -> Result<Self, TrafficError> {
+        let attached =
+            target.attach(container, &["/usr/local/bin/redis-conformance", "__agent"]).await?;
         Ok(Self { target: Some(target), ..Self::over(attached).await? })
     }
 
@@ -196,26 +209,51 @@ impl Client {
     ///
     /// # Errors
     /// As [`Self::command`].
-    pub async fn command_within(&self, endpoint: &Endpoint, args: &[&str], limits: Limits) -> Result<Reply, TrafficError> {
-        self.commands(endpoint, &[args], limits).await?.pop().ok_or_else(|| unexpected("a command", &What::Done))
+    pub async fn command_within(
+        &self,
+        endpoint: &Endpoint,
+        args: &[&str],
+        limits: Limits,
+    ) -> Result<Reply, TrafficError> {
+        self.commands(endpoint, &[args], limits)
+            .await?
+            .pop()
+            .ok_or_else(|| unexpected("a command", &What::Done))
     }
 
     /// Several commands pipelined on one connection, with one reply each. A failed connection gives the same failure for each.
     ///
     /// # Errors
     /// As [`Self::command`].
-    pub async fn commands(&self, endpoint: &Endpoint, commands: &[&[&str]], limits: Limits) -> Result<Vec<Reply>, TrafficError> {
+    pub async fn commands(
+        &self,
+        endpoint: &Endpoint,
+        commands: &[&[&str]],
+        limits: Limits,
+    ) -> Result<Vec<Reply>, TrafficError> {
         let names: Vec<&str> = commands.iter().filter_map(|args| args.first().copied()).collect();
-        let encoded = commands.iter().map(|args| args.iter().map(|&arg| arg.into()).collect()).collect();
+        let encoded =
+            commands.iter().map(|args| args.iter().map(|&arg| arg.into()).collect()).collect();
         let op = Op::Commands { address: self.seen(endpoint), commands: encoded, limits };
-        self.replies(format!("{} at {endpoint}", names.join(", ")), op, commands.len(), limits).await
+        self.replies(format!("{} at {endpoint}", names.join(", ")), op, commands.len(), limits)
+            .await
     }
 
     /// One command of a feature, with an outcome for each of its connections.
-    pub(crate) async fn ask(&self, endpoint: &Endpoint, question: Question) -> Result<Vec<Outcome>, TrafficError> {
+    pub(crate) async fn ask(
+        &self,
+        endpoint: &Endpoint,
+        question: Question,
+    ) -> Result<Vec<Outcome>, TrafficError> {
         let count = question.connections;
         let limit = question.limits.exchange() + question.limits.answer() + GRACE;
-        let mut records = self.link.ask(format!("a command at {endpoint}"), Op::Ask { address: self.seen(endpoint), question }).await?;
+        let mut records = self
+            .link
+            .ask(
+                format!("a command at {endpoint}"),
+                Op::Ask { address: self.seen(endpoint), question },
+            )
+            .await?;
         let mut outcomes = Vec::new();
         loop {
             match records.within(limit).await? {
@@ -226,7 +264,13 @@ impl Client {
         }
     }
 
-    async fn replies(&self, doing: String, op: Op, count: usize, limits: Limits) -> Result<Vec<Reply>, TrafficError> {
+    async fn replies(
+        &self,
+        doing: String,
+        op: Op,
+        count: usize,
+        limits: Limits,
+    ) -> Result<Vec<Reply>, TrafficError> {
         let (mut records, mut replies) = (self.link.ask(doing, op).await?, Vec::new());
         loop {
             match records.within(limits.exchange() + GRACE).await? {
@@ -242,10 +286,22 @@ impl Client {
     /// # Errors
     /// The agent is gone, or the load is not through within its limit.
     pub async fn load(&self, endpoint: &Endpoint, load: Load) -> Result<Tally, TrafficError> {
-        let doing = format!("{} for {}..{} at {endpoint}", load.args.first().map_or("", String::as_str), load.from, load.to);
+        let doing = format!(
+            "{} for {}..{} at {endpoint}",
+            load.args.first().map_or("", String::as_str),
+            load.from,
+            load.to
+        );
         // An answer may take long while Redis evicts or rewrites its file on a busy machine.
         let (address, limits) = (self.seen(endpoint), Limits::PATIENT);
-        let op = Op::Pipeline(Pipeline { address, load, seed: seed(), connections: 4, depth: 64, limits });
+        let op = Op::Pipeline(Pipeline {
+            address,
+            load,
+            seed: seed(),
+            connections: 4,
+            depth: 64,
+            limits,
+        });
         match self.link.ask(doing, op).await?.only(LOAD).await? {
             What::Tally(tally) => Ok(tally),
             other => Err(unexpected("a load", &other)),
@@ -260,8 +316,15 @@ impl Client {
         batches: std::ops::Range<u64>,
         only_count: bool,
     ) -> Result<Tally, TrafficError> {
-        let fill = Fill { address: self.seen(endpoint), prefix: prefix.into(), batches, only_count, limits: Limits::PATIENT };
-        match self.link.ask(format!("filling {endpoint}"), Op::Fill(fill)).await?.only(LOAD).await? {
+        let fill = Fill {
+            address: self.seen(endpoint),
+            prefix: prefix.into(),
+            batches,
+            only_count,
+            limits: Limits::PATIENT,
+        };
+        match self.link.ask(format!("filling {endpoint}"), Op::Fill(fill)).await?.only(LOAD).await?
+        {
             What::Tally(tally) => Ok(tally),
             other => Err(unexpected("a fill", &other)),
         }
@@ -271,12 +334,22 @@ impl Client {
     ///
     /// # Errors
     /// The agent is gone, or the workload has no place.
-    pub async fn write(&self, endpoint: &Endpoint, workload: Workload) -> Result<Writing, TrafficError> {
+    pub async fn write(
+        &self,
+        endpoint: &Endpoint,
+        workload: Workload,
+    ) -> Result<Writing, TrafficError> {
         if workload.places.is_empty() {
             return Err(TrafficError::Nowhere);
         }
         let seed = seed();
-        let records = self.link.ask(format!("writing to {endpoint}"), Op::Write(workload.plan(self.seen(endpoint), seed))).await?;
+        let records = self
+            .link
+            .ask(
+                format!("writing to {endpoint}"),
+                Op::Write(workload.plan(self.seen(endpoint), seed)),
+            )
+            .await?;
         Ok(Writing::start(self.clone(), records, workload, seed))
     }
 
@@ -284,7 +357,11 @@ impl Client {
     ///
     /// # Errors
     /// Redis cannot be read, or nothing was acknowledged, so that nothing is proved.
-    pub async fn compare(&self, ledger: &Ledger, endpoint: &Endpoint) -> Result<Comparison, TrafficError> {
+    pub async fn compare(
+        &self,
+        ledger: &Ledger,
+        endpoint: &Endpoint,
+    ) -> Result<Comparison, TrafficError> {
         ledger.proves_something()?;
         let mut databases: BTreeMap<u32, (BTreeSet<&str>, BTreeSet<String>)> = BTreeMap::new();
         for write in &ledger.writes {
@@ -318,9 +395,12 @@ impl Client {
     pub async fn hold(&self, endpoint: &Endpoint, bytes: u64) -> Result<Holding, TrafficError> {
         let limits = Limits::PATIENT;
         let op = Op::Hold { address: self.seen(endpoint), bytes, limits };
-        let mut records = self.link.ask(format!("holding {bytes} bytes of replies of {endpoint}"), op).await?;
+        let mut records =
+            self.link.ask(format!("holding {bytes} bytes of replies of {endpoint}"), op).await?;
         match records.within(limits.exchange() * 10 + GRACE).await? {
-            What::Held { bytes: held, broke } => Ok(Holding { client: self.clone(), records, held, broke }),
+            What::Held { bytes: held, broke } => {
+                Ok(Holding { client: self.clone(), records, held, broke })
+            }
             other => Err(records.unexpected(&other)),
         }
     }
@@ -329,17 +409,27 @@ impl Client {
     ///
     /// # Errors
     /// The agent is gone.
-    pub async fn http(&self, request: &HttpRequest) -> Result<Result<HttpAnswer, String>, TrafficError> {
+    pub async fn http(
+        &self,
+        request: &HttpRequest,
+    ) -> Result<Result<HttpAnswer, String>, TrafficError> {
         let mut headers = request.headers.clone();
-        if !request.body.is_empty() && !headers.iter().any(|(name, _)| name.eq_ignore_ascii_case("content-type")) {
+        if !request.body.is_empty()
+            && !headers.iter().any(|(name, _)| name.eq_ignore_ascii_case("content-type"))
+        {
             headers.push(("Content-Type".into(), "application/json".into()));
         }
         let HttpRequest { method, url, body, limits, .. } = request.clone();
         let doing = format!("{method} {url}");
         let url = self.url(&url);
-        let records = self.link.ask(doing, Op::Http(HttpCall { method, url, headers, body: Bytes(body), limits })).await?;
+        let records = self
+            .link
+            .ask(doing, Op::Http(HttpCall { method, url, headers, body: Bytes(body), limits }))
+            .await?;
         match records.only(limits.exchange() + GRACE).await {
-            Ok(What::Http { status, headers, body }) => Ok(Ok(HttpAnswer { status, headers, body: body.0 })),
+            Ok(What::Http { status, headers, body }) => {
+                Ok(Ok(HttpAnswer { status, headers, body: body.0 }))
+            }
             Ok(other) => Err(unexpected("an HTTP request", &other)),
             Err(TrafficError::Agent { reason, .. }) => Ok(Err(reason)),
             Err(error) => Err(error),
@@ -369,7 +459,10 @@ fn seed() -> u64 {
 }
 
 fn unexpected(doing: &str, what: &What) -> TrafficError {
-    TrafficError::Agent { doing: doing.into(), reason: format!("the agent sent {what:?}, which does not belong here") }
+    TrafficError::Agent {
+        doing: doing.into(),
+        reason: format!("the agent sent {what:?}, which does not belong here"),
+    }
 }
 
 impl Value {

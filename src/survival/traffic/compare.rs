@@ -12,18 +12,26 @@ use std::collections::BTreeMap;
 /// Pure: what was found for the keys of the ledger, and for keys that fit its patterns.
 pub(super) fn compare(ledger: &Ledger, found: Vec<Found>) -> Result<Comparison, TrafficError> {
     ledger.proves_something()?;
-    let mut there: BTreeMap<(u32, String), There> = found.into_iter().map(|found| ((found.db, found.key), found.there)).collect();
+    let mut there: BTreeMap<(u32, String), There> =
+        found.into_iter().map(|found| ((found.db, found.key), found.there)).collect();
     let mut keys: BTreeMap<(u32, &str), Vec<&Write>> = BTreeMap::new();
     for write in &ledger.writes {
         keys.entry((write.db, &write.key)).or_default().push(write);
     }
     let mut judge = Judge {
         result: Comparison { acknowledged: ledger.acknowledged(), ..Comparison::default() },
-        incomplete: ledger.workloads.iter().filter(|planned| !planned.complete).map(|planned| planned.seed).collect(),
+        incomplete: ledger
+            .workloads
+            .iter()
+            .filter(|planned| !planned.complete)
+            .map(|planned| planned.seed)
+            .collect(),
         recorded: ledger.writes.iter().map(|write| (write.seed, write.number)).collect(),
     };
     for ((db, key), mut writes) in keys {
-        let there = there.remove(&(db, key.to_owned())).ok_or_else(|| TrafficError::NotRead { db, key: key.to_owned() })?;
+        let there = there
+            .remove(&(db, key.to_owned()))
+            .ok_or_else(|| TrafficError::NotRead { db, key: key.to_owned() })?;
         // A key has one writer at a time, so that the order of sending is the order of the writes.
         writes.sort_by_key(|write| write.sent_unix_ns);
         if writes.iter().any(|write| matches!(write.kind, WriteKind::Set { .. })) {

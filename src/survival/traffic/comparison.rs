@@ -47,7 +47,11 @@ impl Loss {
     pub(super) fn of(times: impl Iterator<Item = u64>) -> Self {
         times.fold(Self::default(), |loss, at| match loss.writes {
             0 => Self { writes: 1, first_unix_ns: at, last_unix_ns: at },
-            before => Self { writes: before + 1, first_unix_ns: loss.first_unix_ns.min(at), last_unix_ns: loss.last_unix_ns.max(at) },
+            before => Self {
+                writes: before + 1,
+                first_unix_ns: loss.first_unix_ns.min(at),
+                last_unix_ns: loss.last_unix_ns.max(at),
+            },
         })
     }
 }
@@ -88,7 +92,8 @@ impl Comparison {
         }
         self.differences.extend_from_slice(&other.differences);
         self.missed_unix_ns.extend(&other.missed_unix_ns);
-        self.loss = (!self.missed_unix_ns.is_empty()).then(|| Loss::of(self.missed_unix_ns.iter().copied()));
+        self.loss = (!self.missed_unix_ns.is_empty())
+            .then(|| Loss::of(self.missed_unix_ns.iter().copied()));
     }
 
     /// Every acknowledged write is there, and nothing that should not be.
@@ -101,7 +106,9 @@ impl Comparison {
     pub(crate) fn summary(&self) -> String {
         match (self.lost, self.changed) {
             (0, 0) => format!("{} values were written by no client", self.phantom),
-            (0, changed) => format!("{changed} of {} acknowledged writes are changed", self.acknowledged),
+            (0, changed) => {
+                format!("{changed} of {} acknowledged writes are changed", self.acknowledged)
+            }
             (lost, _) => format!("{lost} of {} acknowledged writes are lost", self.acknowledged),
         }
     }
@@ -115,12 +122,21 @@ impl Comparison {
 
 impl fmt::Display for Comparison {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "of {} acknowledged writes {} are kept, {} lost, {} changed", self.acknowledged, self.kept, self.lost, self.changed)?;
+        write!(
+            f,
+            "of {} acknowledged writes {} are kept, {} lost, {} changed",
+            self.acknowledged, self.kept, self.lost, self.changed
+        )?;
         if self.phantom > 0 {
             write!(f, "; {} values that no client wrote", self.phantom)?;
         }
         if self.unknown_kept + self.unknown_lost > 0 {
-            write!(f, "; {} writes had no answer, and {} of them are stored", self.unknown_kept + self.unknown_lost, self.unknown_kept)?;
+            write!(
+                f,
+                "; {} writes had no answer, and {} of them are stored",
+                self.unknown_kept + self.unknown_lost,
+                self.unknown_kept
+            )?;
         }
         match self.differences.first() {
             Some(first) => write!(f, "; first: {first}"),

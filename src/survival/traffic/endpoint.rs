@@ -143,21 +143,41 @@ impl Endpoint {
     /// The same credentials and database for this one server, whatever Sentinels or a cluster say.
     #[must_use]
     pub fn at(&self, host: impl Into<String>, port: u16) -> Self {
-        Self { host: host.into(), port, sentinels: None, sentinel_login: None, cluster: None, ..self.clone() }
+        Self {
+            host: host.into(),
+            port,
+            sentinels: None,
+            sentinel_login: None,
+            cluster: None,
+            ..self.clone()
+        }
     }
 
     /// The same login at the master that these Sentinels name at each connection. A host may be a Service.
     #[must_use]
-    pub fn via_sentinels(&self, master: &str, sentinel_login: &Self, at: Vec<(String, u16)>) -> Self {
+    pub fn via_sentinels(
+        &self,
+        master: &str,
+        sentinel_login: &Self,
+        at: Vec<(String, u16)>,
+    ) -> Self {
         let login = sentinel_login.at("", 0).database(0);
         let sentinels = Sentinels { master: master.to_owned(), at, password: None, tls: None };
-        Self { sentinels: Some(sentinels), sentinel_login: Some(Box::new(login)), cluster: None, ..self.clone() }
+        Self {
+            sentinels: Some(sentinels),
+            sentinel_login: Some(Box::new(login)),
+            cluster: None,
+            ..self.clone()
+        }
     }
 
     /// The same login at the cluster node that owns the slot of `key` at each connection. The user must be allowed to read `key`.
     #[must_use]
     pub fn via_cluster(&self, seeds: Vec<(String, u16)>, key: &str) -> Self {
-        Self { cluster: Some(ClusterRoute { seeds, key: key.to_owned() }), ..self.at(&self.host, self.port).database(0) }
+        Self {
+            cluster: Some(ClusterRoute { seeds, key: key.to_owned() }),
+            ..self.at(&self.host, self.port).database(0)
+        }
     }
 
     /// The same, whose certificate has this name and not that of the host: a pod that is reached by its address.
@@ -171,12 +191,25 @@ impl Endpoint {
 
     /// As the agent needs it, each host by the name that `named` gives it.
     pub(super) fn address(&self, named: &dyn Fn(&str) -> String) -> Address {
-        let all_named = |hosts: &[(String, u16)]| hosts.iter().map(|(host, port)| (named(host), *port)).collect();
-        let cluster = self.cluster.as_ref().map(|cluster| Route::Cluster { seeds: all_named(&cluster.seeds), key: cluster.key.clone() });
+        let all_named = |hosts: &[(String, u16)]| {
+            hosts.iter().map(|(host, port)| (named(host), *port)).collect()
+        };
+        let cluster = self.cluster.as_ref().map(|cluster| Route::Cluster {
+            seeds: all_named(&cluster.seeds),
+            key: cluster.key.clone(),
+        });
         let sentinels = self.sentinels.as_ref().map(|sentinels| {
-            let simple = Self { password: sentinels.password.clone(), tls: sentinels.tls.clone(), ..Self::default() };
+            let simple = Self {
+                password: sentinels.password.clone(),
+                tls: sentinels.tls.clone(),
+                ..Self::default()
+            };
             let login = Box::new(self.sentinel_login.as_deref().unwrap_or(&simple).address(named));
-            Route::Sentinels { master: sentinels.master.clone(), at: all_named(&sentinels.at), login }
+            Route::Sentinels {
+                master: sentinels.master.clone(),
+                at: all_named(&sentinels.at),
+                login,
+            }
         });
         Address {
             host: named(&self.host),
@@ -187,9 +220,16 @@ impl Endpoint {
             tls: self.tls.clone().map(|tls| TlsSettings {
                 trust: Tls { name: tls.name.as_deref().map(named), ..tls },
                 verify: self.verify,
-                identity: self.client_certificate.clone().map(|certificate| (certificate.chain.0, certificate.key.0)),
+                identity: self
+                    .client_certificate
+                    .clone()
+                    .map(|certificate| (certificate.chain.0, certificate.key.0)),
             }),
-            renamed: self.renamed.iter().map(|(command, name)| (command.to_ascii_uppercase(), name.0.clone())).collect(),
+            renamed: self
+                .renamed
+                .iter()
+                .map(|(command, name)| (command.to_ascii_uppercase(), name.0.clone()))
+                .collect(),
             route: sentinels.or(cluster),
         }
     }
@@ -198,8 +238,12 @@ impl Endpoint {
 impl fmt::Display for Endpoint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match (&self.sentinels, &self.cluster) {
-            (Some(sentinels), _) => write!(f, "the master {} in database {}", sentinels.master, self.db),
-            (None, Some(cluster)) => write!(f, "the master of slot {}", super::slot_of(&cluster.key)),
+            (Some(sentinels), _) => {
+                write!(f, "the master {} in database {}", sentinels.master, self.db)
+            }
+            (None, Some(cluster)) => {
+                write!(f, "the master of slot {}", super::slot_of(&cluster.key))
+            }
             (None, None) => write!(f, "{}:{}/{}", self.host, self.port, self.db),
         }
     }
@@ -215,9 +259,14 @@ impl FromStr for Endpoint {
 
     fn from_str(text: &str) -> Result<Self, NotAnEndpoint> {
         let not = |why: &str| NotAnEndpoint(why.to_owned());
-        let info = text.trim().into_connection_info().map_err(|error| not(error.detail().unwrap_or("it does not parse")))?;
+        let info = text
+            .trim()
+            .into_connection_info()
+            .map_err(|error| not(error.detail().unwrap_or("it does not parse")))?;
         let ConnectionAddr::Tcp(host, port) = info.addr() else {
-            return Err(not("only redis:// is read here: no socket, and no rediss://, which does not say whom to trust"));
+            return Err(not(
+                "only redis:// is read here: no socket, and no rediss://, which does not say whom to trust",
+            ));
         };
         let redis = info.redis_settings();
         Ok(Self {
@@ -260,11 +309,20 @@ mod tests {
 
     #[test]
     fn a_password_is_printed_nowhere() {
-        let client_certificate = Some(ClientCertificate { chain: "s3cret".into(), key: "s3cret".into() });
+        let client_certificate =
+            Some(ClientCertificate { chain: "s3cret".into(), key: "s3cret".into() });
         let renamed = [("CONFIG".into(), "s3cret".into())].into();
-        let login = Endpoint { password: Some("s3cret".into()), client_certificate, renamed, ..Endpoint::default() };
+        let login = Endpoint {
+            password: Some("s3cret".into()),
+            client_certificate,
+            renamed,
+            ..Endpoint::default()
+        };
         let endpoint = login.via_sentinels("mymaster", &login, Vec::new());
         let json = serde_json::to_string(&endpoint).expect("JSON");
-        assert!(!format!("{endpoint:?} {endpoint} {:?} {json}", endpoint.address(&str::to_owned)).contains("s3cret"));
+        assert!(
+            !format!("{endpoint:?} {endpoint} {:?} {json}", endpoint.address(&str::to_owned))
+                .contains("s3cret")
+        );
     }
 }

@@ -10,7 +10,9 @@ pub enum TrafficError {
     #[error(transparent)]
     Target(#[from] TargetError),
     /// The agent is gone, or its stream was cut.
-    #[error("{doing}: the agent in the client pod has ended ({how}); see the client pod's state and log")]
+    #[error(
+        "{doing}: the agent in the client pod has ended ({how}); see the client pod's state and log"
+    )]
     Ended {
         /// What was being done.
         doing: String,
@@ -18,7 +20,9 @@ pub enum TrafficError {
         how: String,
     },
     /// The agent does not answer.
-    #[error("{doing}: the agent in the client pod said nothing more for {waited:?}; is its node frozen?")]
+    #[error(
+        "{doing}: the agent in the client pod said nothing more for {waited:?}; is its node frozen?"
+    )]
     Silent {
         /// What was being done.
         doing: String,
@@ -34,7 +38,9 @@ pub enum TrafficError {
         reason: String,
     },
     /// The other end speaks other messages.
-    #[error("the agent speaks version {theirs} of the messages, this program version {ours}: build both from the same source")]
+    #[error(
+        "the agent speaks version {theirs} of the messages, this program version {ours}: build both from the same source"
+    )]
     Version {
         /// What this program speaks.
         ours: u32,
@@ -42,7 +48,9 @@ pub enum TrafficError {
         theirs: u32,
     },
     /// No write was acknowledged where some were wanted, so that a comparison would prove nothing.
-    #[error("no {what} was acknowledged in database {db} ({sent} sent), so that a comparison proves nothing; {example}")]
+    #[error(
+        "no {what} was acknowledged in database {db} ({sent} sent), so that a comparison proves nothing; {example}"
+    )]
     ProvesNothing {
         /// `write`, `string` or `stream entry`.
         what: &'static str,

@@ -50,7 +50,10 @@ impl Judge {
     pub(super) fn unrecorded(&self, content: &Content) -> bool {
         let Content::Literal(bytes) = content else { return false };
         let text = bytes.text();
-        self.incomplete.iter().any(|&seed| value::number_in(&text, seed).is_some_and(|number| !self.recorded.contains(&(seed, number))))
+        self.incomplete.iter().any(|&seed| {
+            value::number_in(&text, seed)
+                .is_some_and(|number| !self.recorded.contains(&(seed, number)))
+        })
     }
 
     /// The agent of one of these writes died before it could report everything.
@@ -62,17 +65,29 @@ impl Judge {
         match there {
             There::Nothing => {}
             There::String { content } if self.unrecorded(content) => self.unknown(true),
-            There::String { content } => self.phantom(db, key, format!("{content} is there, and no write of ours was to this key")),
+            There::String { content } => self.phantom(
+                db,
+                key,
+                format!("{content} is there, and no write of ours was to this key"),
+            ),
             There::Stream { entries, .. } => {
                 for (id, content) in entries {
                     if self.unrecorded(content) {
                         self.unknown(true);
                     } else {
-                        self.phantom(db, key, format!("entry {id} is there, and no write of ours was to this stream"));
+                        self.phantom(
+                            db,
+                            key,
+                            format!("entry {id} is there, and no write of ours was to this stream"),
+                        );
                     }
                 }
             }
-            There::Other { of_type } => self.phantom(db, key, format!("a {of_type} is there, and no write of ours was to this key")),
+            There::Other { of_type } => self.phantom(
+                db,
+                key,
+                format!("a {of_type} is there, and no write of ours was to this key"),
+            ),
         }
     }
 
@@ -84,9 +99,22 @@ impl Judge {
         self.list_difference(what, write.db, &write.key, Some(write.number), detail);
     }
 
-    fn list_difference(&mut self, what: &'static str, db: u32, key: &str, write: Option<u64>, detail: String) {
+    fn list_difference(
+        &mut self,
+        what: &'static str,
+        db: u32,
+        key: &str,
+        write: Option<u64>,
+        detail: String,
+    ) {
         if self.result.differences.len() < MAX_LISTED {
-            self.result.differences.push(Difference { what, db, key: key.to_owned(), write, detail });
+            self.result.differences.push(Difference {
+                what,
+                db,
+                key: key.to_owned(),
+                write,
+                detail,
+            });
         }
     }
 }

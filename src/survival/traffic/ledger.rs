@@ -76,8 +76,9 @@ impl Write {
             Fate::Acknowledged => false,
             Fate::Unknown { .. } => true,
             Fate::Refused { reason } => {
-                let of_the_stream =
-                    reason.starts_with("NOGROUP") || reason.starts_with("BUSYGROUP") || reason.ends_with("entries were pending");
+                let of_the_stream = reason.starts_with("NOGROUP")
+                    || reason.starts_with("BUSYGROUP")
+                    || reason.ends_with("entries were pending");
                 !of_the_stream
             }
         }
@@ -110,7 +111,11 @@ pub fn json_lines<T: Serialize>(items: &[T]) -> Vec<u8> {
     let mut lines = Vec::new();
     for line in items.iter().map(serde_json::to_vec) {
         // Plain data with text keys always serialises; a line that did not would be missed, not invented.
-        lines.extend(line.unwrap_or_else(|error| format!("{{\"error\":{:?}}}", error.to_string()).into_bytes()));
+        lines.extend(
+            line.unwrap_or_else(|error| {
+                format!("{{\"error\":{:?}}}", error.to_string()).into_bytes()
+            }),
+        );
         lines.push(b'\n');
     }
     lines
@@ -140,14 +145,19 @@ impl Ledger {
     #[must_use]
     pub fn is_settled_since(&self, known: usize) -> bool {
         // A writer sends one write at a time: its last one was sent after all its failures were known.
-        let last: BTreeMap<u32, (usize, &Write)> = self.writes.iter().enumerate().map(|(at, write)| (write.writer, (at, write))).collect();
+        let last: BTreeMap<u32, (usize, &Write)> =
+            self.writes.iter().enumerate().map(|(at, write)| (write.writer, (at, write))).collect();
         last.values().all(|(at, write)| *at >= known && write.is_acknowledged())
     }
 
     /// How many servers acknowledged, of those that reported their run id.
     #[must_use]
     pub fn servers(&self) -> usize {
-        let ids = self.writes.iter().filter(|write| write.is_acknowledged()).filter_map(|write| write.run_id.as_deref());
+        let ids = self
+            .writes
+            .iter()
+            .filter(|write| write.is_acknowledged())
+            .filter_map(|write| write.run_id.as_deref());
         ids.collect::<BTreeSet<&str>>().len()
     }
 
@@ -159,15 +169,22 @@ impl Ledger {
         let mut spans: BTreeMap<&str, (u64, u64)> = BTreeMap::new();
         for write in self.writes.iter().filter(|write| write.is_acknowledged()) {
             if let Some(run_id) = &write.run_id {
-                let (first, last) = spans.entry(run_id).or_insert((write.answered_unix_ns, write.sent_unix_ns));
+                let (first, last) =
+                    spans.entry(run_id).or_insert((write.answered_unix_ns, write.sent_unix_ns));
                 *first = (*first).min(write.answered_unix_ns);
                 *last = (*last).max(write.sent_unix_ns);
             }
         }
         let overlaps = |id: &str, first: u64, last: u64| {
-            spans.iter().any(|(&other, &(other_first, other_last))| other != id && first < other_last && other_first < last)
+            spans.iter().any(|(&other, &(other_first, other_last))| {
+                other != id && first < other_last && other_first < last
+            })
         };
-        spans.iter().filter(|&(&id, &(first, last))| overlaps(id, first, last)).map(|(&id, _)| id.to_owned()).collect()
+        spans
+            .iter()
+            .filter(|&(&id, &(first, last))| overlaps(id, first, last))
+            .map(|(&id, _)| id.to_owned())
+            .collect()
     }
 
     /// One JSON object a line: the workloads, then every write.
@@ -185,7 +202,9 @@ impl Ledger {
             let of_db = || self.writes.iter().filter(move |write| write.db == db);
             let example = of_db().find_map(|write| match &write.fate {
                 Fate::Acknowledged => None,
-                Fate::Refused { reason } | Fate::Unknown { reason } => Some(format!("the first was not: {reason}")),
+                Fate::Refused { reason } | Fate::Unknown { reason } => {
+                    Some(format!("the first was not: {reason}"))
+                }
             });
             TrafficError::ProvesNothing {
                 what,
@@ -199,12 +218,19 @@ impl Ledger {
         }
         for planned in &self.workloads {
             for db in planned.workload.places.iter().map(|place| place.db) {
-                let own =
-                    || self.writes.iter().filter(move |write| write.seed == planned.seed && write.db == db && write.is_acknowledged());
-                if planned.workload.kind.strings() && !own().any(|write| matches!(write.kind, WriteKind::Set { .. })) {
+                let own = || {
+                    self.writes.iter().filter(move |write| {
+                        write.seed == planned.seed && write.db == db && write.is_acknowledged()
+                    })
+                };
+                if planned.workload.kind.strings()
+                    && !own().any(|write| matches!(write.kind, WriteKind::Set { .. }))
+                {
                     return Err(nothing("string", db));
                 }
-                if planned.workload.kind.streams() && !own().any(|write| matches!(write.kind, WriteKind::Add { .. })) {
+                if planned.workload.kind.streams()
+                    && !own().any(|write| matches!(write.kind, WriteKind::Add { .. }))
+                {
                     return Err(nothing("stream entry", db));
                 }
             }

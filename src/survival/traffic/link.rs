@@ -54,13 +54,23 @@ impl Link {
         let routes = Arc::new(Mutex::new(Routes::default()));
         let (sender, receiver) = mpsc::unbounded_channel();
         lock(&routes).open.insert(0, sender);
-        let reader = tokio::spawn(read(BufReader::with_capacity(64 * 1024, attached.stdout), Arc::clone(&routes)));
-        let mut records = Records { id: 0, doing: "attaching to the client pod".into(), receiver, routes: Arc::clone(&routes) };
+        let reader = tokio::spawn(read(
+            BufReader::with_capacity(64 * 1024, attached.stdout),
+            Arc::clone(&routes),
+        ));
+        let mut records = Records {
+            id: 0,
+            doing: "attaching to the client pod".into(),
+            receiver,
+            routes: Arc::clone(&routes),
+        };
         let stdin = tokio::sync::Mutex::new(attached.stdin);
         let mut link = Self { stdin, routes, next: AtomicU64::new(1), reader, zero_unix_ns: 0 };
         match records.within(START).await? {
             What::Hello { protocol: PROTOCOL, wall_unix_ns } => link.zero_unix_ns = wall_unix_ns,
-            What::Hello { protocol, .. } => return Err(TrafficError::Version { ours: PROTOCOL, theirs: protocol }),
+            What::Hello { protocol, .. } => {
+                return Err(TrafficError::Version { ours: PROTOCOL, theirs: protocol });
+            }
             other => return Err(records.unexpected(&other)),
         }
         Ok(link)
@@ -72,7 +82,11 @@ impl Link {
     }
 
     /// Sends a request.
-    pub(super) async fn ask(&self, doing: impl Into<String>, op: Op) -> Result<Records, TrafficError> {
+    pub(super) async fn ask(
+        &self,
+        doing: impl Into<String>,
+        op: Op,
+    ) -> Result<Records, TrafficError> {
         let doing = doing.into();
         let id = self.next.fetch_add(1, Ordering::Relaxed);
         let (sender, receiver) = mpsc::unbounded_channel();
@@ -84,7 +98,8 @@ impl Link {
             }
             routes.open.insert(id, sender);
         }
-        let mut line = serde_json::to_vec(&Request { id, op }).map_err(|error| ended(error.to_string()))?;
+        let mut line =
+            serde_json::to_vec(&Request { id, op }).map_err(|error| ended(error.to_string()))?;
         line.push(b'\n');
         let mut stdin = self.stdin.lock().await;
         let written = async {
@@ -92,7 +107,9 @@ impl Link {
             stdin.flush().await
         };
         match timeout(START, written).await {
-            Ok(written) => written.map_err(|error| ended(format!("it takes no requests: {error}")))?,
+            Ok(written) => {
+                written.map_err(|error| ended(format!("it takes no requests: {error}")))?
+            }
             Err(_) => return Err(TrafficError::Silent { doing, waited: START }),
         }
         Ok(Records { id, doing, receiver, routes: Arc::clone(&self.routes) })
@@ -109,10 +126,13 @@ impl Records {
     /// The next record, whenever it comes; an error where the agent has ended before `done`.
     pub(super) async fn next(&mut self) -> Result<What, TrafficError> {
         match self.receiver.recv().await {
-            Some(What::Failed { reason }) => Err(TrafficError::Agent { doing: self.doing.clone(), reason }),
+            Some(What::Failed { reason }) => {
+                Err(TrafficError::Agent { doing: self.doing.clone(), reason })
+            }
             Some(what) => Ok(what),
             None => {
-                let how = lock(&self.routes).ended.clone().unwrap_or_else(|| "its stream was cut".into());
+                let how =
+                    lock(&self.routes).ended.clone().unwrap_or_else(|| "its stream was cut".into());
                 Err(TrafficError::Ended { doing: self.doing.clone(), how })
             }
         }
@@ -142,7 +162,10 @@ impl Records {
     }
 
     pub(super) fn unexpected(&self, what: &What) -> TrafficError {
-        TrafficError::Agent { doing: self.doing.clone(), reason: format!("the agent sent {what:?}, which does not belong here") }
+        TrafficError::Agent {
+            doing: self.doing.clone(),
+            reason: format!("the agent sent {what:?}, which does not belong here"),
+        }
     }
 }
 
@@ -152,13 +175,18 @@ impl Drop for Records {
     }
 }
 
-async fn read(mut lines: BufReader<std::pin::Pin<Box<dyn tokio::io::AsyncRead + Send>>>, routes: Arc<Mutex<Routes>>) {
+async fn read(
+    mut lines: BufReader<std::pin::Pin<Box<dyn tokio::io::AsyncRead + Send>>>,
+    routes: Arc<Mutex<Routes>>,
+) {
     let mut line = Vec::new();
     let how = loop {
         line.clear();
         match lines.read_until(b'\n', &mut line).await {
             Ok(0) => break "its output ended".to_owned(),
-            Ok(_) if line.last() != Some(&b'\n') => break "its output was cut within a line".to_owned(),
+            Ok(_) if line.last() != Some(&b'\n') => {
+                break "its output was cut within a line".to_owned();
+            }
             Ok(_) => {}
             Err(error) => break format!("its output cannot be read: {error}"),
         }

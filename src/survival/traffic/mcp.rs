@@ -5,12 +5,16 @@ use futures::stream::{self, BoxStream, StreamExt as _};
 use http::{HeaderName, HeaderValue};
 use rmcp::{
     Peer, RoleClient, ServiceError, ServiceExt as _,
-    model::{CallToolRequestParams, CallToolResult, ClientConfig, ClientJsonRpcMessage, ServerJsonRpcMessage},
+    model::{
+        CallToolRequestParams, CallToolResult, ClientConfig, ClientJsonRpcMessage,
+        ServerJsonRpcMessage,
+    },
     service::ClientInitializeError,
     transport::{
         DynamicTransportError, StreamableHttpClientTransport,
         streamable_http_client::{
-            SseError, StreamableHttpClient, StreamableHttpClientTransportConfig, StreamableHttpError, StreamableHttpPostResponse,
+            SseError, StreamableHttpClient, StreamableHttpClientTransportConfig,
+            StreamableHttpError, StreamableHttpPostResponse,
         },
     },
 };
@@ -91,25 +95,47 @@ impl Client {
     ///
     /// # Errors
     /// The agent is gone.
-    pub async fn call_tool(&self, url: &str, tool: &str, arguments: Value) -> Result<Called, TrafficError> {
-        self.call_tool_at(&McpEndpoint { url: url.to_owned(), headers: BTreeMap::new() }, tool, arguments).await
+    pub async fn call_tool(
+        &self,
+        url: &str,
+        tool: &str,
+        arguments: Value,
+    ) -> Result<Called, TrafficError> {
+        self.call_tool_at(
+            &McpEndpoint { url: url.to_owned(), headers: BTreeMap::new() },
+            tool,
+            arguments,
+        )
+        .await
     }
 
     /// The same with headers.
     ///
     /// # Errors
     /// The agent is gone.
-    pub async fn call_tool_at(&self, endpoint: &McpEndpoint, tool: &str, arguments: Value) -> Result<Called, TrafficError> {
+    pub async fn call_tool_at(
+        &self,
+        endpoint: &McpEndpoint,
+        tool: &str,
+        arguments: Value,
+    ) -> Result<Called, TrafficError> {
         let mut call = CallToolRequestParams::new(tool.to_owned());
         if let Value::Object(arguments) = arguments {
             call = call.with_arguments(arguments);
         }
-        Ok(match self.in_session(endpoint, |peer| async move { peer.call_tool(call).await }).await? {
-            Ok(Ok(answer)) => answered(&answer),
-            Ok(Err(ServiceError::McpError(error))) => Called::Refused(format!("{} ({})", error.message, error.code.0)),
-            Ok(Err(error)) => Called::Failed(HttpFailure::of_request(error).reason),
-            Err(failure) => Called::Unreached(failure.reason),
-        })
+        Ok(
+            match self
+                .in_session(endpoint, |peer| async move { peer.call_tool(call).await })
+                .await?
+            {
+                Ok(Ok(answer)) => answered(&answer),
+                Ok(Err(ServiceError::McpError(error))) => {
+                    Called::Refused(format!("{} ({})", error.message, error.code.0))
+                }
+                Ok(Err(error)) => Called::Failed(HttpFailure::of_request(error).reason),
+                Err(failure) => Called::Unreached(failure.reason),
+            },
+        )
     }
 
     /// Asks the server for its tools.
@@ -117,11 +143,17 @@ impl Client {
     /// # Errors
     /// The agent is gone.
     pub async fn list_tools(&self, endpoint: &McpEndpoint) -> Result<Listed, TrafficError> {
-        let tool = |tool: rmcp::model::Tool| Tool { name: tool.name.into(), input_schema: tool.input_schema.as_ref().clone().into() };
-        let listed = self.in_session(endpoint, |peer| async move { peer.list_all_tools().await }).await?;
+        let tool = |tool: rmcp::model::Tool| Tool {
+            name: tool.name.into(),
+            input_schema: tool.input_schema.as_ref().clone().into(),
+        };
+        let listed =
+            self.in_session(endpoint, |peer| async move { peer.list_all_tools().await }).await?;
         Ok(match listed.and_then(|answer| answer.map_err(HttpFailure::of_request)) {
             Ok(tools) => Listed::Tools(tools.into_iter().map(tool).collect()),
-            Err(HttpFailure { status: Some(status @ ..500), reason }) => Listed::Rejected { status, reason },
+            Err(HttpFailure { status: Some(status @ ..500), reason }) => {
+                Listed::Rejected { status, reason }
+            }
             Err(failure) => Listed::Unreached(failure.reason),
         })
     }
@@ -133,18 +165,30 @@ impl Client {
         request: impl FnOnce(Peer<RoleClient>) -> F,
     ) -> Result<Result<F::Output, HttpFailure>, TrafficError> {
         let config = StreamableHttpClientTransportConfig::with_uri(endpoint.url.as_str());
-        let transport = StreamableHttpClientTransport::with_client(ThroughPod(self.clone(), endpoint.headers.clone()), config);
+        let transport = StreamableHttpClientTransport::with_client(
+            ThroughPod(self.clone(), endpoint.headers.clone()),
+            config,
+        );
         let doing = format!("a request to {}", endpoint.url);
         let answer = match ClientConfig::default().serve(transport).await {
             Ok(mut session) => {
                 let answer = request(session.peer().clone()).await;
-                session.close().await.map_err(|error| TrafficError::Agent { doing: doing.clone(), reason: error.to_string() })?;
+                session.close().await.map_err(|error| TrafficError::Agent {
+                    doing: doing.clone(),
+                    reason: error.to_string(),
+                })?;
                 Ok(answer)
             }
-            Err(ClientInitializeError::TransportError { error, .. }) => Err(HttpFailure::of_transport(error)),
+            Err(ClientInitializeError::TransportError { error, .. }) => {
+                Err(HttpFailure::of_transport(error))
+            }
             Err(error) => Err(HttpFailure { status: None, reason: error.to_string() }),
         };
-        if self.has_ended() { Err(TrafficError::Ended { doing, how: "the client pod is gone".into() }) } else { Ok(answer) }
+        if self.has_ended() {
+            Err(TrafficError::Ended { doing, how: "the client pod is gone".into() })
+        } else {
+            Ok(answer)
+        }
     }
 }
 
@@ -173,7 +217,15 @@ impl HttpFailure {
 }
 
 fn answered(answer: &CallToolResult) -> Called {
-    let text = || answer.content.iter().filter_map(|block| block.as_text()).map(|text| text.text.as_str()).collect::<Vec<_>>().join("\n");
+    let text = || {
+        answer
+            .content
+            .iter()
+            .filter_map(|block| block.as_text())
+            .map(|text| text.text.as_str())
+            .collect::<Vec<_>>()
+            .join("\n")
+    };
     if answer.is_error == Some(true) {
         return Called::Refused(text());
     }
@@ -196,11 +248,13 @@ impl ThroughPod {
         body: Vec<u8>,
     ) -> Result<HttpAnswer, Problem> {
         let text = |value: &HeaderValue| String::from_utf8_lossy(value.as_bytes()).into_owned();
-        let mut headers: Vec<(String, String)> = headers.iter().map(|(name, value)| (name.to_string(), text(value))).collect();
+        let mut headers: Vec<(String, String)> =
+            headers.iter().map(|(name, value)| (name.to_string(), text(value))).collect();
         headers.push(("Accept".into(), "application/json, text/event-stream".into()));
         headers.extend(session.map(|session| (SESSION.into(), session.into())));
         headers.extend(self.1.clone());
-        let mut request = HttpRequest { method: method.into(), url: url.into(), headers, body, limits: LIMITS };
+        let mut request =
+            HttpRequest { method: method.into(), url: url.into(), headers, body, limits: LIMITS };
         let answer = self.exchange(&request).await?;
         // Many frameworks redirect between `/mcp` and `/mcp/`. No other redirect is followed.
         if !matches!(answer.status, 307 | 308) {
@@ -231,24 +285,42 @@ impl StreamableHttpClient for ThroughPod {
         _: Option<String>,
         headers: HashMap<HeaderName, HeaderValue>,
     ) -> Result<StreamableHttpPostResponse, Problem> {
-        let answer = self.send("POST", &uri, session_id.as_deref(), &headers, serde_json::to_vec(&message)?).await?;
+        let answer = self
+            .send("POST", &uri, session_id.as_deref(), &headers, serde_json::to_vec(&message)?)
+            .await?;
         let session = header(&answer, SESSION).map(ToOwned::to_owned);
         match answer.status {
             202 | 204 => return Ok(StreamableHttpPostResponse::Accepted),
-            200 if matches!(message, ClientJsonRpcMessage::Notification(_)) => return Ok(StreamableHttpPostResponse::Accepted),
+            200 if matches!(message, ClientJsonRpcMessage::Notification(_)) => {
+                return Ok(StreamableHttpPostResponse::Accepted);
+            }
             404 if session_id.is_some() => return Err(StreamableHttpError::SessionExpired),
             _ => {}
         }
-        if header(&answer, "content-type").is_some_and(|kind| kind.starts_with("text/event-stream")) {
+        if header(&answer, "content-type").is_some_and(|kind| kind.starts_with("text/event-stream"))
+        {
             let body = stream::once(async { Ok::<_, Infallible>(Cursor::new(answer.body)) });
-            return Ok(StreamableHttpPostResponse::Sse(SseStream::from_bytes_stream(Box::pin(body)).boxed(), session));
+            return Ok(StreamableHttpPostResponse::Sse(
+                SseStream::from_bytes_stream(Box::pin(body)).boxed(),
+                session,
+            ));
         }
         match serde_json::from_slice::<ServerJsonRpcMessage>(&answer.body) {
-            Ok(message) if !matches!(answer.status, 401 | 403 | 404 | 421) => Ok(StreamableHttpPostResponse::Json(message, session)),
+            Ok(message) if !matches!(answer.status, 401 | 403 | 404 | 421) => {
+                Ok(StreamableHttpPostResponse::Json(message, session))
+            }
             _ => {
-                let start: String = String::from_utf8_lossy(&answer.body).chars().take(200).collect();
-                let reason = format!("status {}: {}", answer.status, start.split_whitespace().collect::<Vec<_>>().join(" "));
-                Err(StreamableHttpError::Client(HttpFailure { status: Some(answer.status), reason }))
+                let start: String =
+                    String::from_utf8_lossy(&answer.body).chars().take(200).collect();
+                let reason = format!(
+                    "status {}: {}",
+                    answer.status,
+                    start.split_whitespace().collect::<Vec<_>>().join(" ")
+                );
+                Err(StreamableHttpError::Client(HttpFailure {
+                    status: Some(answer.status),
+                    reason,
+                }))
             }
         }
     }

@@ -25,7 +25,10 @@ mod writing;
 
 pub use agent::{
     NOBODYS,
-    wire::{Answer, Bytes, Content, EntryId, Fate, Limits, Load, NotEntryId, Place, Reply, Standing, Tally, Tls, Value, Verify, WriteKind},
+    wire::{
+        Answer, Bytes, Content, EntryId, Fate, Limits, Load, NotEntryId, Place, Reply, Standing,
+        Tally, Tls, Value, Verify, WriteKind,
+    },
 };
 pub(crate) use agent::{
     is_unresolved, was_not_sent,

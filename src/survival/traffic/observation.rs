@@ -108,12 +108,19 @@ impl Client {
         let (known, servers) = servers
             .into_iter()
             .map(|server| {
-                let (address, name) = (self.seen(&server.endpoint), server.host.map(|host| self.host(&host)));
-                ((server.name, server.sentinel_of.is_some()), Server { address, name, sentinel_of: server.sentinel_of })
+                let (address, name) =
+                    (self.seen(&server.endpoint), server.host.map(|host| self.host(&host)));
+                (
+                    (server.name, server.sentinel_of.is_some()),
+                    Server { address, name, sentinel_of: server.sentinel_of },
+                )
             })
             .unzip();
         let every_ms = u64::try_from(EVERY.as_millis()).unwrap_or(u64::MAX);
-        let records = self.link.ask("observing", Op::Observe { servers, every_ms, limits: Limits::default() }).await?;
+        let records = self
+            .link
+            .ask("observing", Op::Observe { servers, every_ms, limits: Limits::default() })
+            .await?;
         Ok(Observing { client: self.clone(), records, servers: known })
     }
 }
@@ -132,11 +139,22 @@ impl Observing {
                 What::Observed(Observed { server, standing, from_ns, until_ns }) => {
                     let (server, sentinel) = self.servers.get(server).cloned().unwrap_or_default();
                     let (from_unix_ns, until_unix_ns) = (zero + from_ns, zero + until_ns);
-                    seen.spans.push(Span { server, sentinel, standing, from_unix_ns, until_unix_ns });
+                    seen.spans.push(Span {
+                        server,
+                        sentinel,
+                        standing,
+                        from_unix_ns,
+                        until_unix_ns,
+                    });
                 }
                 What::Published { server, channel, message, at_ns } => {
                     let (sentinel, _) = self.servers.get(server).cloned().unwrap_or_default();
-                    seen.published.push(Published { sentinel, channel, message, at_unix_ns: zero + at_ns });
+                    seen.published.push(Published {
+                        sentinel,
+                        channel,
+                        message,
+                        at_unix_ns: zero + at_ns,
+                    });
                 }
                 What::Done => return Ok(seen),
                 other => return Err(self.records.unexpected(&other)),
@@ -150,12 +168,19 @@ impl Observation {
     #[must_use]
     pub fn two_writable(&self) -> Option<TwoWritable<'_>> {
         let writable = self.writable();
-        let pairs = writable.iter().enumerate().flat_map(|(at, one)| writable[at + 1..].iter().map(move |other| (one, other)));
+        let pairs = writable
+            .iter()
+            .enumerate()
+            .flat_map(|(at, one)| writable[at + 1..].iter().map(move |other| (one, other)));
         pairs
             .filter(|(one, other)| one.0 != other.0)
             .filter_map(|(one, other)| {
                 let (from, until) = (one.1.max(other.1), one.2.min(other.2));
-                (until > from).then_some(TwoWritable { servers: [one.0, other.0], from_unix_ns: from, until_unix_ns: until })
+                (until > from).then_some(TwoWritable {
+                    servers: [one.0, other.0],
+                    from_unix_ns: from,
+                    until_unix_ns: until,
+                })
             })
             .max_by_key(TwoWritable::time)
     }
@@ -164,7 +189,9 @@ impl Observation {
     /// that was gone for a while does.
     fn writable(&self) -> Vec<(&str, u64, u64)> {
         let is_hiccup = |span: &Span| {
-            span.standing == Standing::Silent && Duration::from_nanos(span.until_unix_ns.saturating_sub(span.from_unix_ns)) < HICCUP
+            span.standing == Standing::Silent
+                && Duration::from_nanos(span.until_unix_ns.saturating_sub(span.from_unix_ns))
+                    < HICCUP
         };
         let mut spans: Vec<&Span> = self.spans.iter().filter(|span| !is_hiccup(span)).collect();
         spans.sort_by_key(|span| (&span.server, span.from_unix_ns));
@@ -173,7 +200,11 @@ impl Observation {
         for span in spans {
             if span.standing == Standing::Writable {
                 match times.last_mut() {
-                    Some(time) if before.is_some_and(|before| before.standing == Standing::Writable && before.server == span.server) => {
+                    Some(time)
+                        if before.is_some_and(|before| {
+                            before.standing == Standing::Writable && before.server == span.server
+                        }) =>
+                    {
                         time.2 = span.until_unix_ns;
                     }
                     _ => times.push((&span.server, span.from_unix_ns, span.until_unix_ns)),
@@ -187,16 +218,24 @@ impl Observation {
     /// When the server called itself master after it had done something else.
     #[must_use]
     pub fn again_master(&self, server: &str) -> Option<&Span> {
-        let mut spans: Vec<&Span> = self.spans.iter().filter(|span| span.server == server).collect();
+        let mut spans: Vec<&Span> =
+            self.spans.iter().filter(|span| span.server == server).collect();
         spans.sort_by_key(|span| span.from_unix_ns);
-        let is_master = |span: &&&Span| matches!(span.standing, Standing::Writable | Standing::Master { .. });
-        spans.iter().skip_while(|span| !is_master(span)).skip_while(is_master).find(is_master).copied()
+        let is_master =
+            |span: &&&Span| matches!(span.standing, Standing::Writable | Standing::Master { .. });
+        spans
+            .iter()
+            .skip_while(|span| !is_master(span))
+            .skip_while(is_master)
+            .find(is_master)
+            .copied()
     }
 
     /// Servers that took writes, in the order in which they began to.
     #[must_use]
     pub fn masters(&self) -> Vec<&str> {
-        let mut writable: Vec<&Span> = self.spans.iter().filter(|span| span.standing == Standing::Writable).collect();
+        let mut writable: Vec<&Span> =
+            self.spans.iter().filter(|span| span.standing == Standing::Writable).collect();
         writable.sort_by_key(|span| span.from_unix_ns);
         let mut names: Vec<&str> = writable.iter().map(|span| span.server.as_str()).collect();
         names.dedup();
@@ -222,7 +261,11 @@ mod tests {
     #[test]
     fn masters_that_follow_each_other_are_never_two() {
         let refuses = Standing::Master { refuses: "NOREPLICAS".into() };
-        let seen = seen(&[("a", Standing::Writable, 0, 100), ("a", refuses, 110, 900), ("b", Standing::Writable, 200, 900)]);
+        let seen = seen(&[
+            ("a", Standing::Writable, 0, 100),
+            ("a", refuses, 110, 900),
+            ("b", Standing::Writable, 200, 900),
+        ]);
         assert_eq!(seen.two_writable(), None);
         assert_eq!(seen.masters(), ["a", "b"]);
     }

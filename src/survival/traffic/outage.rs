@@ -35,7 +35,8 @@ impl Outage {
         let last = writes.iter().rev().find(|write| write.is_missed())?.answered_unix_ns;
         // Sent after the failure was known: one that was on its way at the same time says nothing about recovery.
         let acknowledged_after = |time: u64| {
-            let later = writes.iter().filter(|write| write.is_acknowledged() && write.sent_unix_ns >= time);
+            let later =
+                writes.iter().filter(|write| write.is_acknowledged() && write.sent_unix_ns >= time);
             later.map(|write| write.answered_unix_ns).min()
         };
         let missed = || writes.iter().filter(|write| write.is_missed());
@@ -58,12 +59,19 @@ impl Outage {
     /// One after the other, each with what the comparison found lost over it: a fault begins another one where Redis had served again before it.
     /// `faults_unix_ns` are in order.
     #[must_use]
-    pub fn each(writes: &[Write], faults_unix_ns: &[u64], comparison: Option<&Comparison>) -> Vec<Self> {
+    pub fn each(
+        writes: &[Write],
+        faults_unix_ns: &[u64],
+        comparison: Option<&Comparison>,
+    ) -> Vec<Self> {
         let (mut rest, mut outages): (Vec<&Write>, _) = (writes.iter().collect(), Vec::new());
         for fault in faults_unix_ns {
-            let (before, since): (Vec<&Write>, _) = rest.iter().partition(|write| write.answered_unix_ns < *fault);
+            let (before, since): (Vec<&Write>, _) =
+                rest.iter().partition(|write| write.answered_unix_ns < *fault);
             let outage = Self::of(before);
-            if outage.as_ref().is_none_or(|outage| outage.settled_unix_ns.is_some_and(|settled| settled <= *fault)) {
+            if outage.as_ref().is_none_or(|outage| {
+                outage.settled_unix_ns.is_some_and(|settled| settled <= *fault)
+            }) {
                 outages.extend(outage);
                 rest = since;
             }
@@ -85,8 +93,14 @@ impl Outage {
     fn compare(outages: &mut [Self], comparison: &Comparison) {
         let (mut from, count) = (0, outages.len());
         for (number, outage) in outages.iter_mut().enumerate() {
-            let until = if number + 1 == count { u64::MAX } else { outage.settled_unix_ns.unwrap_or(u64::MAX) };
-            outage.loss = Some(Loss::of(comparison.missed_unix_ns.iter().copied().filter(|at| (from..until).contains(at))));
+            let until = if number + 1 == count {
+                u64::MAX
+            } else {
+                outage.settled_unix_ns.unwrap_or(u64::MAX)
+            };
+            outage.loss = Some(Loss::of(
+                comparison.missed_unix_ns.iter().copied().filter(|at| (from..until).contains(at)),
+            ));
             from = until;
         }
     }
@@ -94,14 +108,17 @@ impl Outage {
     /// From the first failure until writes were acknowledged again for good; `None` while they are not.
     #[must_use]
     pub fn recovery_time(&self) -> Option<Duration> {
-        self.settled_unix_ns.map(|settled| Duration::from_nanos(settled.saturating_sub(self.began_unix_ns)))
+        self.settled_unix_ns
+            .map(|settled| Duration::from_nanos(settled.saturating_sub(self.began_unix_ns)))
     }
 
     /// From the first acknowledged write that was lost until the outage began: zero where nothing was lost.
     #[must_use]
     pub fn recovery_point(&self) -> Duration {
         let lost = self.loss.as_ref().filter(|loss| loss.writes > 0);
-        lost.map_or(Duration::ZERO, |loss| Duration::from_nanos(self.began_unix_ns.saturating_sub(loss.first_unix_ns)))
+        lost.map_or(Duration::ZERO, |loss| {
+            Duration::from_nanos(self.began_unix_ns.saturating_sub(loss.first_unix_ns))
+        })
     }
 }
 
@@ -113,7 +130,12 @@ impl fmt::Display for Outage {
         }
         write!(f, " ({} refused, {} unknown; first: {})", self.refused, self.unknown, self.reason)?;
         match &self.loss {
-            Some(loss) => write!(f, "; RPO {} ms, {} acknowledged writes lost", self.recovery_point().as_millis(), loss.writes),
+            Some(loss) => write!(
+                f,
+                "; RPO {} ms, {} acknowledged writes lost",
+                self.recovery_point().as_millis(),
+                loss.writes
+            ),
             None => Ok(()),
         }
     }
@@ -131,18 +153,21 @@ mod tests {
 
     /// Sent and answered in milliseconds, and by whom.
     fn ledger(writes: &[(u64, u64, Fate, Option<&str>)]) -> Ledger {
-        let write = |(number, (sent, answered, fate, run_id)): (usize, &(u64, u64, Fate, Option<&str>))| Write {
-            seed: 1,
-            number: number as u64,
-            writer: 0,
-            db: 0,
-            key: format!("k:{number}"),
-            kind: WriteKind::Set { content: Content::of(number.to_string().as_bytes()) },
-            fate: fate.clone(),
-            sent_unix_ns: sent * 1_000_000,
-            answered_unix_ns: answered * 1_000_000,
-            run_id: run_id.map(Into::into),
-        };
+        let write =
+            |(number, (sent, answered, fate, run_id)): (usize, &(u64, u64, Fate, Option<&str>))| {
+                Write {
+                    seed: 1,
+                    number: number as u64,
+                    writer: 0,
+                    db: 0,
+                    key: format!("k:{number}"),
+                    kind: WriteKind::Set { content: Content::of(number.to_string().as_bytes()) },
+                    fate: fate.clone(),
+                    sent_unix_ns: sent * 1_000_000,
+                    answered_unix_ns: answered * 1_000_000,
+                    run_id: run_id.map(Into::into),
+                }
+            };
         Ledger { writes: writes.iter().enumerate().map(write).collect(), workloads: Vec::new() }
     }
 
@@ -160,7 +185,10 @@ mod tests {
         assert!(!writes.is_settled_since(0), "the second writer still waits");
         writes.writes[4].writer = 1;
         assert!(writes.is_settled_since(0));
-        assert!(!writes.is_settled_since(writes.writes.len()), "what is under way now is not known yet");
+        assert!(
+            !writes.is_settled_since(writes.writes.len()),
+            "what is under way now is not known yet"
+        );
     }
 
     #[test]
@@ -178,13 +206,19 @@ mod tests {
         let outage = ledger.outage().expect("an outage");
         assert_eq!(outage.recovery_time(), Some(Duration::from_millis(160)));
         assert_eq!(outage.first_acknowledged_unix_ns, Some(130_000_000));
-        assert_eq!((outage.refused, outage.unknown, outage.recovered, outage.reason.as_str()), (1, 1, true, "no answer"));
+        assert_eq!(
+            (outage.refused, outage.unknown, outage.recovered, outage.reason.as_str()),
+            (1, 1, true, "no answer")
+        );
     }
 
     #[rstest]
     #[case::after_redis_served_again(50, 30)]
     #[case::while_it_was_not_there(15, 80)]
-    fn a_fault_begins_another_one_where_redis_had_served_again(#[case] second_fault: u64, #[case] longest: u64) {
+    fn a_fault_begins_another_one_where_redis_had_served_again(
+        #[case] second_fault: u64,
+        #[case] longest: u64,
+    ) {
         let writes = ledger(&[
             (0, 1, Fate::Acknowledged, None),
             (10, 20, refused("gone"), None),
@@ -193,16 +227,23 @@ mod tests {
             (75, 90, Fate::Acknowledged, None),
         ]);
         let faults = [5, second_fault].map(|at| at * 1_000_000);
-        let comparison = Comparison { missed_unix_ns: vec![1_000_000, 40_000_000], ..Comparison::default() };
+        let comparison =
+            Comparison { missed_unix_ns: vec![1_000_000, 40_000_000], ..Comparison::default() };
         let outages = Outage::each(&writes.writes, &faults, Some(&comparison));
-        assert_eq!(Outage::longest(&outages).and_then(Outage::recovery_time), Some(Duration::from_millis(longest)));
-        let lost: usize = outages.iter().filter_map(|outage| outage.loss.as_ref()).map(|loss| loss.writes).sum();
+        assert_eq!(
+            Outage::longest(&outages).and_then(Outage::recovery_time),
+            Some(Duration::from_millis(longest))
+        );
+        let lost: usize =
+            outages.iter().filter_map(|outage| outage.loss.as_ref()).map(|loss| loss.writes).sum();
         assert_eq!((lost, outages[0].recovery_point()), (2, Duration::from_millis(9)));
     }
 
     #[test]
     fn without_a_later_success_it_has_no_end() {
-        let outage = ledger(&[(0, 1, Fate::Acknowledged, None), (2, 3, refused("LOADING"), None)]).outage().expect("an outage");
+        let outage = ledger(&[(0, 1, Fate::Acknowledged, None), (2, 3, refused("LOADING"), None)])
+            .outage()
+            .expect("an outage");
         assert!(!outage.recovered && outage.recovery_time().is_none());
     }
 
@@ -211,15 +252,22 @@ mod tests {
     #[case("BUSYGROUP Consumer Group name already exists")]
     #[case("0 of 2 entries were pending")]
     fn what_a_redis_at_work_says_of_a_group_is_no_outage(#[case] reason: &str) {
-        assert_eq!(ledger(&[(0, 1, Fate::Acknowledged, None), (2, 3, refused(reason), None)]).outage(), None);
+        assert_eq!(
+            ledger(&[(0, 1, Fate::Acknowledged, None), (2, 3, refused(reason), None)]).outage(),
+            None
+        );
     }
 
     #[rstest]
     #[case::one_after_the_other(&[(0, "a"), (10, "a"), (20, "b"), (30, "b")], &[])]
     #[case::in_turns(&[(0, "a"), (10, "b"), (20, "a"), (30, "b")], &["a", "b"])]
     #[case::a_third_apart(&[(0, "a"), (10, "b"), (20, "a"), (30, "c")], &["a", "b"])]
-    fn servers_that_acknowledge_in_turns_are_reported(#[case] writes: &[(u64, &str)], #[case] expected: &[&str]) {
-        let writes: Vec<_> = writes.iter().map(|(at, by)| (*at, at + 1, Fate::Acknowledged, Some(*by))).collect();
+    fn servers_that_acknowledge_in_turns_are_reported(
+        #[case] writes: &[(u64, &str)],
+        #[case] expected: &[&str],
+    ) {
+        let writes: Vec<_> =
+            writes.iter().map(|(at, by)| (*at, at + 1, Fate::Acknowledged, Some(*by))).collect();
         assert_eq!(ledger(&writes).servers_at_once(), expected);
     }
 }

@@ -77,7 +77,9 @@ impl Client {
     /// In a task of its own: a request that is dropped half written would spoil the next one.
     async fn send(&self, relay: u64, bytes: Vec<u8>) -> anyhow::Result<()> {
         let client = self.clone();
-        let sent = async move { client.link.ask("sending", Op::Send { relay, bytes: Bytes(bytes) }).await?.next().await };
+        let sent = async move {
+            client.link.ask("sending", Op::Send { relay, bytes: Bytes(bytes) }).await?.next().await
+        };
         tokio::spawn(sent).await??;
         Ok(())
     }

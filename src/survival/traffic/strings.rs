@@ -8,7 +8,8 @@ use super::{
 
 /// `writes` are all writes to the key in the order in which they were sent.
 pub(super) fn judge(judge: &mut Judge, db: u32, key: &str, writes: &[&Write], there: &There) {
-    let acknowledged: Vec<&Write> = writes.iter().copied().filter(|write| write.is_acknowledged()).collect();
+    let acknowledged: Vec<&Write> =
+        writes.iter().copied().filter(|write| write.is_acknowledged()).collect();
     let content = match there {
         There::Nothing => None,
         There::String { content } => Some(content),
@@ -16,7 +17,8 @@ pub(super) fn judge(judge: &mut Judge, db: u32, key: &str, writes: &[&Write], th
         There::Other { of_type } => return other_type(judge, db, key, writes, of_type),
     };
     // Values are unique, so that a value names its write.
-    let there = content.and_then(|content| writes.iter().copied().find(|write| value(write) == Some(content)));
+    let there = content
+        .and_then(|content| writes.iter().copied().find(|write| value(write) == Some(content)));
     for unknown in writes.iter().filter(|write| write.is_unknown()) {
         judge.unknown(there == Some(*unknown));
     }
@@ -32,7 +34,14 @@ pub(super) fn judge(judge: &mut Judge, db: u32, key: &str, writes: &[&Write], th
                 if write.sent_unix_ns <= there.sent_unix_ns {
                     judge.kept();
                 } else {
-                    judge.lost(write, format!("{} was acknowledged, the earlier {} is there", describe(write), describe(there)));
+                    judge.lost(
+                        write,
+                        format!(
+                            "{} was acknowledged, the earlier {} is there",
+                            describe(write),
+                            describe(there)
+                        ),
+                    );
                 }
             }
         }
@@ -49,7 +58,10 @@ pub(super) fn judge(judge: &mut Judge, db: u32, key: &str, writes: &[&Write], th
                 if is_unrecorded {
                     judge.kept();
                 } else {
-                    judge.changed(last, format!("{} was acknowledged, {content} is there", describe(last)));
+                    judge.changed(
+                        last,
+                        format!("{} was acknowledged, {content} is there", describe(last)),
+                    );
                 }
             }
         }
@@ -60,7 +72,10 @@ fn other_type(judge: &mut Judge, db: u32, key: &str, writes: &[&Write], of_type:
     judge.phantom(db, key, format!("a {of_type} is there, where only strings were written"));
     for write in writes {
         if write.is_acknowledged() {
-            judge.changed(write, format!("{} was acknowledged, a {of_type} is there", describe(write)));
+            judge.changed(
+                write,
+                format!("{} was acknowledged, a {of_type} is there", describe(write)),
+            );
         } else if write.is_unknown() {
             judge.unknown(false);
         }

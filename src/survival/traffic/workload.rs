@@ -38,10 +38,11 @@ impl Place {
     pub(in crate::survival) fn makes(&self, key: &str) -> bool {
         let key = key.strip_suffix(":stream").unwrap_or(key);
         match self.key.split_once("{}") {
-            Some((before, after)) => key
-                .strip_prefix(before)
-                .and_then(|rest| rest.strip_suffix(after))
-                .is_some_and(|number| !number.is_empty() && number.bytes().all(|byte| byte.is_ascii_digit())),
+            Some((before, after)) => {
+                key.strip_prefix(before).and_then(|rest| rest.strip_suffix(after)).is_some_and(
+                    |number| !number.is_empty() && number.bytes().all(|byte| byte.is_ascii_digit()),
+                )
+            }
             None => key == self.key,
         }
     }
@@ -175,8 +176,14 @@ mod tests {
     #[test]
     fn a_place_knows_its_own_keys() {
         let place = Place::new(0, "mcp:postgres:tenant:{}");
-        assert!(place.makes("mcp:postgres:tenant:12") && place.makes("mcp:postgres:tenant:12:stream"));
-        assert!(!place.makes("mcp:postgres:tenant:fedfina") && !place.makes("mcp:postgres:tenant:") && !place.makes("mcp:minio:tenant:1"));
+        assert!(
+            place.makes("mcp:postgres:tenant:12") && place.makes("mcp:postgres:tenant:12:stream")
+        );
+        assert!(
+            !place.makes("mcp:postgres:tenant:fedfina")
+                && !place.makes("mcp:postgres:tenant:")
+                && !place.makes("mcp:minio:tenant:1")
+        );
         assert_eq!(Place::new(0, "a[b]*{}").glob(), "a\\[b\\]\\**");
     }
 }

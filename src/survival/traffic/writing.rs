@@ -38,7 +38,11 @@ pub struct Progress {
 
 impl fmt::Display for Progress {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} acknowledged, {} refused, {} unknown", self.acknowledged, self.refused, self.unknown)?;
+        write!(
+            f,
+            "{} acknowledged, {} refused, {} unknown",
+            self.acknowledged, self.refused, self.unknown
+        )?;
         if self.ended { f.write_str(", ended") } else { Ok(()) }
     }
 }
@@ -62,9 +66,13 @@ impl fmt::Debug for Writing {
 
 impl Writing {
     pub(super) fn start(client: Client, records: Records, workload: Workload, seed: u64) -> Self {
-        let (id, limit, counted) = (records.id, workload.limits.exchange() * 2 + GRACE, workload.count.is_some());
+        let (id, limit, counted) =
+            (records.id, workload.limits.exchange() * 2 + GRACE, workload.count.is_some());
         let zero = client.link.zero_unix_ns;
-        let ledger = Ledger { writes: Vec::new(), workloads: vec![Planned { seed, workload, complete: false }] };
+        let ledger = Ledger {
+            writes: Vec::new(),
+            workloads: vec![Planned { seed, workload, complete: false }],
+        };
         let ledger = Arc::new(Mutex::new(ledger));
         let (sender, progress) = watch::channel(Progress::default());
         let collector = tokio::spawn(collect(records, zero, seed, Arc::clone(&ledger), sender));
@@ -95,10 +103,19 @@ impl Writing {
     /// [`TrafficError::TooFew`] with what was seen last.
     pub async fn acknowledged(&self, wanted: u64, limit: Duration) -> Result<(), TrafficError> {
         let mut progress = self.progress.clone();
-        let enough = progress.wait_for(|progress| progress.acknowledged >= wanted || progress.ended);
+        let enough =
+            progress.wait_for(|progress| progress.acknowledged >= wanted || progress.ended);
         let writes = format!("{wanted} acknowledged writes");
         let reached = matches!(at_most(limit, &writes, enough).await, Some(Ok(progress)) if progress.acknowledged >= wanted);
-        if reached { Ok(()) } else { Err(TrafficError::TooFew { wanted, waited: limit, seen: self.progress.borrow().to_string() }) }
+        if reached {
+            Ok(())
+        } else {
+            Err(TrafficError::TooFew {
+                wanted,
+                waited: limit,
+                seen: self.progress.borrow().to_string(),
+            })
+        }
     }
 
     /// Waits until every writer has come through since its last failure; `false` where that does not happen in time.
@@ -146,8 +163,12 @@ impl Writing {
         match timeout_at(Instant::now() + limit, &mut self.collector).await {
             Ok(Ok(Ok(()) | Err(TrafficError::Ended { .. }))) => Ok(self.so_far()),
             Ok(Ok(Err(error))) => Err(error),
-            Ok(Err(error)) => Err(TrafficError::Ended { doing: "writing".into(), how: error.to_string() }),
-            Err(_) => Err(TrafficError::Silent { doing: "ending the writers".into(), waited: limit }),
+            Ok(Err(error)) => {
+                Err(TrafficError::Ended { doing: "writing".into(), how: error.to_string() })
+            }
+            Err(_) => {
+                Err(TrafficError::Silent { doing: "ending the writers".into(), waited: limit })
+            }
         }
     }
 }
@@ -172,7 +193,9 @@ async fn collect(
                 run_ids.insert(connection, run_id.map(Arc::from));
             }
             Ok(What::Written(written)) => {
-                let run_id = written.connection.and_then(|connection| run_ids.get(&connection).cloned().flatten());
+                let run_id = written
+                    .connection
+                    .and_then(|connection| run_ids.get(&connection).cloned().flatten());
                 progress.send_modify(|progress| match &written.fate {
                     Fate::Acknowledged => progress.acknowledged += 1,
                     Fate::Refused { .. } => progress.refused += 1,
@@ -196,5 +219,16 @@ async fn collect(
 
 fn write(written: Written, zero: u64, seed: u64, run_id: Option<Arc<str>>) -> Write {
     let Written { write: number, writer, db, key, kind, fate, sent_ns, answered_ns, .. } = written;
-    Write { seed, number, writer, db, key, kind, fate, sent_unix_ns: zero + sent_ns, answered_unix_ns: zero + answered_ns, run_id }
+    Write {
+        seed,
+        number,
+        writer,
+        db,
+        key,
+        kind,
+        fate,
+        sent_unix_ns: zero + sent_ns,
+        answered_unix_ns: zero + answered_ns,
+        run_id,
+    }
 }

@@ -7,12 +7,14 @@ use crate::plan::mutants::{
 use serde_json::json;
 
 /// A dispatcher that keeps its first connection to Redis; a restart and a cut link each show it in their own way.
-const NEVER_RECONNECTS: Change =
-    Change::Objects(|all| set(object(all, "ConfigMap", "agentsmith-config"), "/data/RECONNECT", json!("false")));
+const NEVER_RECONNECTS: Change = Change::Objects(|all| {
+    set(object(all, "ConfigMap", "agentsmith-config"), "/data/RECONNECT", json!("false"))
+});
 
 /// A dispatcher that reconnects and stays ready, but no longer waits for jobs.
-const LISTENS_ONCE: Change =
-    Change::Objects(|all| set(object(all, "ConfigMap", "agentsmith-config"), "/data/LISTEN_AGAIN", json!("false")));
+const LISTENS_ONCE: Change = Change::Objects(|all| {
+    set(object(all, "ConfigMap", "agentsmith-config"), "/data/LISTEN_AGAIN", json!("false"))
+});
 
 /// All of them.
 pub(super) const MUTANTS: &[Mutant] = &[
@@ -44,7 +46,10 @@ pub(super) const MUTANTS: &[Mutant] = &[
                 }),
             )
         }),
-        killer: Killer { step: "Redis has 1 replica", message: "changes the number of its replicas" },
+        killer: Killer {
+            step: "Redis has 1 replica",
+            message: "changes the number of its replicas",
+        },
     },
     Mutant {
         name: "directory-of-the-node",
@@ -53,9 +58,13 @@ pub(super) const MUTANTS: &[Mutant] = &[
         change: Change::Objects(|all| {
             let mounts = json!([{ "name": "data", "mountPath": "/data" }]);
             let volumes = json!([{ "name": "data", "hostPath": { "path": "/var/lib/redis" } }]);
-            set_in_redis(all, "/volumeMounts", mounts) && set(redis_workload(all), "/spec/template/spec/volumes", volumes)
+            set_in_redis(all, "/volumeMounts", mounts)
+                && set(redis_workload(all), "/spec/template/spec/volumes", volumes)
         }),
-        killer: Killer { step: "no object is a PersistentVolume or a claim", message: "the node's directory" },
+        killer: Killer {
+            step: "no object is a PersistentVolume or a claim",
+            message: "the node's directory",
+        },
     },
     Mutant {
         name: "claim-added",
@@ -70,7 +79,10 @@ pub(super) const MUTANTS: &[Mutant] = &[
                 }),
             )
         }),
-        killer: Killer { step: "no object is a PersistentVolume or a claim", message: "redis-data" },
+        killer: Killer {
+            step: "no object is a PersistentVolume or a claim",
+            message: "redis-data",
+        },
     },
     Mutant {
         name: "snapshots-by-default",
@@ -91,7 +103,10 @@ pub(super) const MUTANTS: &[Mutant] = &[
         guarantee: "BUS-5",
         what: "RECONNECT is false",
         change: NEVER_RECONNECTS,
-        killer: Killer { step: "the job in flight is reported lost", message: "the job is unknown: the dispatcher does not answer" },
+        killer: Killer {
+            step: "the job in flight is reported lost",
+            message: "the job is unknown: the dispatcher does not answer",
+        },
     },
     Mutant {
         name: "dispatcher-gives-up-on-silence",
@@ -118,14 +133,18 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "limit-of-256mi",
         guarantee: "BUS-6",
         what: "the memory limit is 256Mi",
-        change: Change::Objects(|all| set_in_redis(all, "/resources/limits/memory", json!("256Mi"))),
+        change: Change::Objects(|all| {
+            set_in_redis(all, "/resources/limits/memory", json!("256Mi"))
+        }),
         killer: Killer { step: "Redis is limited to", message: "256Mi" },
     },
     Mutant {
         name: "store-as-large-as-its-limit",
         guarantee: "BUS-6",
         what: "the memory limit is 256Mi, and the store is filled",
-        change: Change::Objects(|all| set_in_redis(all, "/resources/limits/memory", json!("256Mi"))),
+        change: Change::Objects(|all| {
+            set_in_redis(all, "/resources/limits/memory", json!("256Mi"))
+        }),
         killer: Killer { step: "Redis was not OOM-killed", message: "OOMKilled" },
     },
     Mutant {
@@ -133,13 +152,22 @@ pub(super) const MUTANTS: &[Mutant] = &[
         guarantee: "BUS-7",
         what: "the liveness probe is removed",
         change: Change::Objects(|all| remove_in_redis(all, "/livenessProbe")),
-        killer: Killer { step: "the container is restarted within", message: "there is no liveness probe" },
+        killer: Killer {
+            step: "the container is restarted within",
+            message: "there is no liveness probe",
+        },
     },
     Mutant {
         name: "liveness-always-holds",
         guarantee: "BUS-7",
         what: "liveness is redis-cli ping || true",
-        change: Change::Objects(|all| set_in_redis(all, "/livenessProbe/exec/command", json!(["sh", "-c", "redis-cli ping || true"]))),
+        change: Change::Objects(|all| {
+            set_in_redis(
+                all,
+                "/livenessProbe/exec/command",
+                json!(["sh", "-c", "redis-cli ping || true"]),
+            )
+        }),
         killer: Killer { step: "the liveness probe runs", message: "|| true" },
     },
     Mutant {
@@ -147,7 +175,9 @@ pub(super) const MUTANTS: &[Mutant] = &[
         guarantee: "BUS-7",
         what: "readiness asks whether the port is open",
         change: Change::Objects(|all| {
-            let mut probe = match redis_workload(all).and_then(|redis| redis.pointer("/spec/template/spec/containers/0/readinessProbe")) {
+            let mut probe = match redis_workload(all)
+                .and_then(|redis| redis.pointer("/spec/template/spec/containers/0/readinessProbe"))
+            {
                 Some(serde_json::Value::Object(probe)) => probe.clone(),
                 _ => return false,
             };
@@ -168,14 +198,18 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "privileges-may-grow",
         guarantee: "BUS-8",
         what: "allowPrivilegeEscalation: true",
-        change: Change::Objects(|all| set_in_redis(all, "/securityContext/allowPrivilegeEscalation", json!(true))),
+        change: Change::Objects(|all| {
+            set_in_redis(all, "/securityContext/allowPrivilegeEscalation", json!(true))
+        }),
         killer: Killer { step: "it cannot gain privileges", message: "NoNewPrivs" },
     },
     Mutant {
         name: "node-port",
         guarantee: "BUS-9",
         what: "the Service is a NodePort",
-        change: Change::Objects(|all| set(object(all, "Service", "redis"), "/spec/type", json!("NodePort"))),
+        change: Change::Objects(|all| {
+            set(object(all, "Service", "redis"), "/spec/type", json!("NodePort"))
+        }),
         killer: Killer { step: "no object exposes Redis", message: "NodePort" },
     },
     Mutant {
@@ -191,41 +225,65 @@ pub(super) const MUTANTS: &[Mutant] = &[
                 }),
             )
         }),
-        killer: Killer { step: "no object exposes Redis", message: "ingress-nginx/tcp-services leads to Service" },
+        killer: Killer {
+            step: "no object exposes Redis",
+            message: "ingress-nginx/tcp-services leads to Service",
+        },
     },
     Mutant {
         name: "service-renamed",
         guarantee: "BUS-10",
         what: "the Service is called redis-bus",
-        change: Change::Objects(|all| set(object(all, "Service", "redis"), "/metadata/name", json!("redis-bus"))),
-        killer: Killer { step: "PING from a client pod to \"redis\"", message: "cannot connect to redis:6379" },
+        change: Change::Objects(|all| {
+            set(object(all, "Service", "redis"), "/metadata/name", json!("redis-bus"))
+        }),
+        killer: Killer {
+            step: "PING from a client pod to \"redis\"",
+            message: "cannot connect to redis:6379",
+        },
     },
     Mutant {
         name: "nothing-is-evicted",
         guarantee: "BUS-11",
         what: "--maxmemory-policy noeviction",
-        change: Change::Objects(|all| option(all, "--maxmemory-policy", &["--maxmemory-policy", "noeviction"])),
+        change: Change::Objects(|all| {
+            option(all, "--maxmemory-policy", &["--maxmemory-policy", "noeviction"])
+        }),
         killer: Killer { step: "no write was refused", message: "OOM" },
     },
     Mutant {
         name: "any-key-is-evicted",
         guarantee: "BUS-11",
         what: "--maxmemory-policy allkeys-random",
-        change: Change::Objects(|all| option(all, "--maxmemory-policy", &["--maxmemory-policy", "allkeys-random"])),
+        change: Change::Objects(|all| {
+            option(all, "--maxmemory-policy", &["--maxmemory-policy", "allkeys-random"])
+        }),
         killer: Killer { step: "of the evicted keys had been idle", message: "percent of" },
     },
     Mutant {
         name: "streams-live-for-ever",
         guarantee: "BUS-12",
         what: "STREAM_TTL_SECONDS is 0: EXPIRE is left out",
-        change: Change::Objects(|all| set(object(all, "ConfigMap", "agentsmith-config"), "/data/STREAM_TTL_SECONDS", json!("0"))),
+        change: Change::Objects(|all| {
+            set(
+                object(all, "ConfigMap", "agentsmith-config"),
+                "/data/STREAM_TTL_SECONDS",
+                json!("0"),
+            )
+        }),
         killer: Killer { step: "its stream has a time to live", message: "no time to live" },
     },
     Mutant {
         name: "streams-live-two-minutes",
         guarantee: "BUS-12",
         what: "STREAM_TTL_SECONDS is 120",
-        change: Change::Objects(|all| set(object(all, "ConfigMap", "agentsmith-config"), "/data/STREAM_TTL_SECONDS", json!("120"))),
+        change: Change::Objects(|all| {
+            set(
+                object(all, "ConfigMap", "agentsmith-config"),
+                "/data/STREAM_TTL_SECONDS",
+                json!("120"),
+            )
+        }),
         killer: Killer { step: "its stream was given at least", message: "and not after 7200 s" },
     },
     Mutant {
@@ -233,27 +291,39 @@ pub(super) const MUTANTS: &[Mutant] = &[
         guarantee: "BUS-13",
         what: "the ServiceAccount is not among the resources",
         change: Change::Objects(|all| without(all, "ServiceAccount", "dispatcher")),
-        killer: Killer { step: "every pod has its ServiceAccount", message: "serviceaccount \"dispatcher\" not found" },
+        killer: Killer {
+            step: "every pod has its ServiceAccount",
+            message: "serviceaccount \"dispatcher\" not found",
+        },
     },
     Mutant {
         name: "configuration-left-out",
         guarantee: "BUS-13",
         what: "the ConfigMap is not among the resources",
         change: Change::Objects(|all| without(all, "ConfigMap", "agentsmith-config")),
-        killer: Killer { step: "every pod has its ServiceAccount", message: "configmap \"agentsmith-config\" not found" },
+        killer: Killer {
+            step: "every pod has its ServiceAccount",
+            message: "configmap \"agentsmith-config\" not found",
+        },
     },
     Mutant {
         name: "claim-without-append-only-file",
         guarantee: "BUS-14",
         what: "the variant's --appendonly yes is dropped",
         change: Change::Objects(|all| option(all, "--appendonly", &[])),
-        killer: Killer { step: "no acknowledged writes are lost", message: "first: lost in database" },
+        killer: Killer {
+            step: "no acknowledged writes are lost",
+            message: "first: lost in database",
+        },
     },
     Mutant {
         name: "second-bus-behind-the-service",
         guarantee: "BUS-15",
         what: "replicas: 2",
         change: Change::Objects(|all| set(redis_workload(all), "/spec/replicas", json!(2))),
-        killer: Killer { step: "only one Redis answered at any time", message: "several Redis answered" },
+        killer: Killer {
+            step: "only one Redis answered at any time",
+            message: "several Redis answered",
+        },
     },
 ];

@@ -10,7 +10,10 @@ use crate::plan::{
 };
 
 pub(super) const SYSTEM: BuiltIn = BuiltIn {
-    topics: &[("Applications that cache in Redis", &["aikernel/steps/cache/", "aikernel/steps/metrics.rs", "aikernel/steps/rewrite.rs"])],
+    topics: &[(
+        "Applications that cache in Redis",
+        &["aikernel/steps/cache/", "aikernel/steps/metrics.rs", "aikernel/steps/rewrite.rs"],
+    )],
     servers: &[CACHE_CLIENT],
     mutants: &[mutants::MUTANTS],
     generic_mutants: GenericMutants::OfFailoverAndUses,

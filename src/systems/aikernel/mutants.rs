@@ -2,7 +2,10 @@
 
 use crate::plan::mutants::{
     Change, Killer, Mutant,
-    change::{CONTAINER, add_variable, file, object, option, push, remove, set, set_in_redis, text, without},
+    change::{
+        CONTAINER, add_variable, file, object, option, push, remove, set, set_in_redis, text,
+        without,
+    },
 };
 use serde_json::json;
 
@@ -19,45 +22,76 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "one-replica-less",
         guarantee: "HA-1",
         what: "replicas: 2",
-        change: Change::Objects(|all| set(object(all, "StatefulSet", "redis"), "/spec/replicas", json!(2))),
-        killer: Killer { step: "there is one master with 2 replicas", message: "2 Redis are asked for" },
+        change: Change::Objects(|all| {
+            set(object(all, "StatefulSet", "redis"), "/spec/replicas", json!(2))
+        }),
+        killer: Killer {
+            step: "there is one master with 2 replicas",
+            message: "2 Redis are asked for",
+        },
     },
     Mutant {
         name: "names-of-ready-pods-alone",
         guarantee: "HA-2",
         what: "the headless Service does not publish addresses of pods that are not ready",
-        change: Change::Objects(|all| remove(object(all, "Service", "redis-headless"), "/spec/publishNotReadyAddresses")),
+        change: Change::Objects(|all| {
+            remove(object(all, "Service", "redis-headless"), "/spec/publishNotReadyAddresses")
+        }),
         killer: Killer { step: "Redis runs", message: "of 3 ready" },
     },
     Mutant {
         name: "quorum-of-all",
         guarantee: "HA-3",
         what: "all three Sentinels must agree",
-        change: Change::Objects(|all| file(all, "redis-scripts", "start-sentinel", "6379 $QUORUM", "6379 3")),
+        change: Change::Objects(|all| {
+            file(all, "redis-scripts", "start-sentinel", "6379 $QUORUM", "6379 3")
+        }),
         killer: Killer { step: "the quorum is a majority", message: "wants 3 of 3 to agree" },
     },
     Mutant {
         name: "names-that-are-not-resolved",
         guarantee: "HA-3",
         what: "sentinel resolve-hostnames is dropped",
-        change: Change::Objects(|all| file(all, "redis-config", "sentinel.conf", "sentinel resolve-hostnames yes\n", "")),
+        change: Change::Objects(|all| {
+            file(all, "redis-config", "sentinel.conf", "sentinel resolve-hostnames yes\n", "")
+        }),
         killer: Killer { step: "Redis runs", message: "container sentinel" },
     },
     Mutant {
         name: "nobody-to-take-over",
         guarantee: "HA-4",
         what: "replica-priority 0 for every Redis",
-        change: Change::Objects(|all| file(all, "redis-config", "redis.conf", "dir /data\n", "dir /data\nreplica-priority 0\n")),
-        killer: Killer { step: "another Redis is master within", message: "most Sentinels to name another master" },
+        change: Change::Objects(|all| {
+            file(
+                all,
+                "redis-config",
+                "redis.conf",
+                "dir /data\n",
+                "dir /data\nreplica-priority 0\n",
+            )
+        }),
+        killer: Killer {
+            step: "another Redis is master within",
+            message: "most Sentinels to name another master",
+        },
     },
     Mutant {
         name: "master-returns-empty",
         guarantee: "HA-4",
         what: "a master that restarts deletes its files and stays master",
         change: Change::Objects(|all| {
-            file(all, "redis-scripts", "start-redis", "may_lead() {", "may_lead() {\n  rm -rf /data/appendonlydir /data/dump.rdb; return")
+            file(
+                all,
+                "redis-scripts",
+                "start-redis",
+                "may_lead() {",
+                "may_lead() {\n  rm -rf /data/appendonlydir /data/dump.rdb; return",
+            )
         }),
-        killer: Killer { step: "no write is lost except the last ones", message: "that the replicas had before the fault" },
+        killer: Killer {
+            step: "no write is lost except the last ones",
+            message: "that the replicas had before the fault",
+        },
     },
     Mutant {
         name: "sentinels-that-do-not-know-each-other",
@@ -68,21 +102,34 @@ pub(super) const MUTANTS: &[Mutant] = &[
             file(all, "redis-scripts", "start-sentinel", "6379 $QUORUM", &id)
         }),
         // Nothing is broken before the Sentinels know each other, and these never do.
-        killer: Killer { step: "one Sentinel is cut off from the healthy master", message: "reaches 0 of 2 other Sentinels" },
+        killer: Killer {
+            step: "one Sentinel is cut off from the healthy master",
+            message: "reaches 0 of 2 other Sentinels",
+        },
     },
     Mutant {
         name: "one-vote-is-enough",
         guarantee: "HA-5",
         what: "the quorum is 1",
-        change: Change::Objects(|all| file(all, "redis-scripts", "start-sentinel", "6379 $QUORUM", "6379 1")),
-        killer: Killer { step: "the same Redis stays master", message: "was made master in the place of" },
+        change: Change::Objects(|all| {
+            file(all, "redis-scripts", "start-sentinel", "6379 $QUORUM", "6379 1")
+        }),
+        killer: Killer {
+            step: "the same Redis stays master",
+            message: "was made master in the place of",
+        },
     },
     Mutant {
         name: "down-after-half-a-second",
         guarantee: "HA-6",
         what: "down-after-milliseconds 500",
-        change: Change::Objects(|all| file(all, "redis-config", "sentinel.conf", "mymaster 5000", "mymaster 500")),
-        killer: Killer { step: "the same Redis stays master", message: "was made master in the place of" },
+        change: Change::Objects(|all| {
+            file(all, "redis-config", "sentinel.conf", "mymaster 5000", "mymaster 500")
+        }),
+        killer: Killer {
+            step: "the same Redis stays master",
+            message: "was made master in the place of",
+        },
     },
     Mutant {
         name: "always-the-first-pod",
@@ -90,54 +137,99 @@ pub(super) const MUTANTS: &[Mutant] = &[
         what: "a Redis that starts follows redis-0, which is master",
         change: Change::Objects(|all| {
             let start = "[ \"$master\" = \"$me\" ] || set --";
-            file(all, "redis-scripts", "start-redis", start, &format!("master=redis-0.$DOMAIN\n{start}"))
+            file(
+                all,
+                "redis-scripts",
+                "start-redis",
+                start,
+                &format!("master=redis-0.$DOMAIN\n{start}"),
+            )
         }),
-        killer: Killer { step: "the old master rejoins as a replica", message: "came back as a master" },
+        killer: Killer {
+            step: "the old master rejoins as a replica",
+            message: "came back as a master",
+        },
     },
     Mutant {
         name: "nobody-may-follow",
         guarantee: "HA-7",
         what: "masterauth is left out",
-        change: Change::Objects(|all| file(all, "redis-scripts", "start-redis", "masterauth \"$password\"\n", "")),
+        change: Change::Objects(|all| {
+            file(all, "redis-scripts", "start-redis", "masterauth \"$password\"\n", "")
+        }),
         killer: Killer { step: "Redis runs", message: "of 3 ready" },
     },
     Mutant {
         name: "no-replica-needed",
         guarantee: "HA-8",
         what: "min-replicas-to-write 0",
-        change: Change::Objects(|all| option(all, "--min-replicas-to-write", &["--min-replicas-to-write", "0"])),
-        killer: Killer { step: "the isolated master refuses writes", message: "it acknowledges them" },
+        change: Change::Objects(|all| {
+            option(all, "--min-replicas-to-write", &["--min-replicas-to-write", "0"])
+        }),
+        killer: Killer {
+            step: "the isolated master refuses writes",
+            message: "it acknowledges them",
+        },
     },
     Mutant {
         name: "always-ready",
         guarantee: "HA-8",
         what: "the readiness probe accepts any answer, even NOAUTH",
-        change: Change::Objects(|all| set_in_redis(all, "/readinessProbe/exec/command", json!(["redis-cli", "ping"]))),
-        killer: Killer { step: "the pod leaves the Service within", message: "still among the ready endpoints" },
+        change: Change::Objects(|all| {
+            set_in_redis(all, "/readinessProbe/exec/command", json!(["redis-cli", "ping"]))
+        }),
+        killer: Killer {
+            step: "the pod leaves the Service within",
+            message: "still among the ready endpoints",
+        },
     },
     Mutant {
         name: "replicas-count-for-a-minute",
         guarantee: "HA-9",
         what: "min-replicas-max-lag 60 and repl-timeout 60",
         change: Change::Objects(|all| {
-            file(all, "redis-config", "redis.conf", "min-replicas-max-lag 3", "min-replicas-max-lag 60")
-                && file(all, "redis-config", "redis.conf", "repl-timeout 15", "repl-timeout 60")
+            file(
+                all,
+                "redis-config",
+                "redis.conf",
+                "min-replicas-max-lag 3",
+                "min-replicas-max-lag 60",
+            ) && file(all, "redis-config", "redis.conf", "repl-timeout 15", "repl-timeout 60")
         }),
-        killer: Killer { step: "at the same time for at most 12 seconds", message: "both took writes for" },
+        killer: Killer {
+            step: "at the same time for at most 12 seconds",
+            message: "both took writes for",
+        },
     },
     Mutant {
         name: "lag-of-a-minute",
         guarantee: "HA-9",
         what: "min-replicas-max-lag 60",
-        change: Change::Objects(|all| file(all, "redis-config", "redis.conf", "min-replicas-max-lag 3", "min-replicas-max-lag 60")),
-        killer: Killer { step: "two masters accepted writes at the same time", message: "both took writes for" },
+        change: Change::Objects(|all| {
+            file(
+                all,
+                "redis-config",
+                "redis.conf",
+                "min-replicas-max-lag 3",
+                "min-replicas-max-lag 60",
+            )
+        }),
+        killer: Killer {
+            step: "two masters accepted writes at the same time",
+            message: "both took writes for",
+        },
     },
     Mutant {
         name: "no-anti-affinity",
         guarantee: "HA-10",
         what: "there is no anti-affinity",
-        change: Change::Objects(|all| remove(object(all, "StatefulSet", "redis"), "/spec/template/spec/affinity")),
-        killer: Killer { step: "the manifests ask to spread the Redis pods", message: "no anti-affinity rule selects" },
+        change: Change::Objects(|all| {
+            remove(object(all, "StatefulSet", "redis"), "/spec/template/spec/affinity")
+        }),
+        killer: Killer {
+            step: "the manifests ask to spread the Redis pods",
+            message: "no anti-affinity rule selects",
+        },
     },
     Mutant {
         name: "apart-if-possible",
@@ -146,39 +238,62 @@ pub(super) const MUTANTS: &[Mutant] = &[
         change: Change::Objects(|all| {
             let term = json!({ "topologyKey": "kubernetes.io/hostname", "labelSelector": { "matchLabels": { "app": "redis" } } });
             let rules = json!({ "preferredDuringSchedulingIgnoredDuringExecution": [{ "weight": 100, "podAffinityTerm": term }] });
-            set(object(all, "StatefulSet", "redis"), "/spec/template/spec/affinity/podAntiAffinity", rules)
+            set(
+                object(all, "StatefulSet", "redis"),
+                "/spec/template/spec/affinity/podAntiAffinity",
+                rules,
+            )
         }),
-        killer: Killer { step: "Pending because of its anti-affinity", message: "every Redis pod got a node" },
+        killer: Killer {
+            step: "Pending because of its anti-affinity",
+            message: "every Redis pod got a node",
+        },
     },
     Mutant {
         name: "one-is-enough",
         guarantee: "HA-11",
         what: "minAvailable: 1",
-        change: Change::Objects(|all| set(object(all, "PodDisruptionBudget", "redis"), "/spec/minAvailable", json!(1))),
-        killer: Killer { step: "the eviction of a second Redis is refused", message: "was evicted while" },
+        change: Change::Objects(|all| {
+            set(object(all, "PodDisruptionBudget", "redis"), "/spec/minAvailable", json!(1))
+        }),
+        killer: Killer {
+            step: "the eviction of a second Redis is refused",
+            message: "was evicted while",
+        },
     },
     Mutant {
         name: "no-budget",
         guarantee: "HA-11",
         what: "there is no PodDisruptionBudget",
         change: Change::Objects(|all| without(all, "PodDisruptionBudget", "redis")),
-        killer: Killer { step: "the eviction of a second Redis is refused", message: "was evicted while" },
+        killer: Killer {
+            step: "the eviction of a second Redis is refused",
+            message: "was evicted while",
+        },
     },
     Mutant {
         name: "data-on-no-claim",
         guarantee: "HA-12",
         what: "the data is on an emptyDir",
         change: Change::Objects(|all| {
-            push(object(all, "StatefulSet", "redis"), "/spec/template/spec/volumes", json!({ "name": "data", "emptyDir": {} }))
-                && remove(object(all, "StatefulSet", "redis"), "/spec/volumeClaimTemplates")
+            push(
+                object(all, "StatefulSet", "redis"),
+                "/spec/template/spec/volumes",
+                json!({ "name": "data", "emptyDir": {} }),
+            ) && remove(object(all, "StatefulSet", "redis"), "/spec/volumeClaimTemplates")
         }),
-        killer: Killer { step: "each Redis has a claim of its own", message: "keeps its data on no claim" },
+        killer: Killer {
+            step: "each Redis has a claim of its own",
+            message: "keeps its data on no claim",
+        },
     },
     Mutant {
         name: "snapshots-by-default-times",
         guarantee: "HA-13",
         what: "only the two slower of the default save rules are left",
-        change: Change::Objects(|all| file(all, "redis-config", "redis.conf", "save 60 10000\n", "save 3600 1 300 100\n")),
+        change: Change::Objects(|all| {
+            file(all, "redis-config", "redis.conf", "save 60 10000\n", "save 3600 1 300 100\n")
+        }),
         killer: Killer { step: "Redis takes a snapshot after", message: "save is" },
     },
     Mutant {
@@ -206,9 +321,16 @@ pub(super) const MUTANTS: &[Mutant] = &[
         guarantee: "HA-14",
         what: "the password's file has mode 0644",
         change: Change::Objects(|all| {
-            set(object(all, "StatefulSet", "redis"), "/spec/template/spec/volumes/2/secret/defaultMode", json!(0o644))
+            set(
+                object(all, "StatefulSet", "redis"),
+                "/spec/template/spec/volumes/2/secret/defaultMode",
+                json!(0o644),
+            )
         }),
-        killer: Killer { step: "is mounted with a restricted mode", message: "every user of the container can read it" },
+        killer: Killer {
+            step: "is mounted with a restricted mode",
+            message: "every user of the container can read it",
+        },
     },
     Mutant {
         name: "password-in-a-pattern",
@@ -216,15 +338,30 @@ pub(super) const MUTANTS: &[Mutant] = &[
         what: "sed puts the password into the configuration",
         change: Change::Objects(|all| {
             let quoted = "$(sed 's/[\\\\\"]/\\\\&/g' /run/secrets/redis/password)";
-            file(all, "redis-scripts", "start-redis", quoted, "$(echo PASSWORD | sed \"s/PASSWORD/$(cat /run/secrets/redis/password)/\")")
+            file(
+                all,
+                "redis-scripts",
+                "start-redis",
+                quoted,
+                "$(echo PASSWORD | sed \"s/PASSWORD/$(cat /run/secrets/redis/password)/\")",
+            )
         }),
-        killer: Killer { step: "Redis runs with a base64 password", message: "sed takes characters of the password" },
+        killer: Killer {
+            step: "Redis runs with a base64 password",
+            message: "sed takes characters of the password",
+        },
     },
     Mutant {
         name: "quick-start-without-placeholder",
         guarantee: "HA-14",
         what: "the Secret of the manifests has another password than the placeholder of the document",
-        change: Change::Objects(|all| set(object(all, "Secret", "redis-password"), "/stringData/password", json!("kq3Zr81mWx"))),
+        change: Change::Objects(|all| {
+            set(
+                object(all, "Secret", "redis-password"),
+                "/stringData/password",
+                json!("kq3Zr81mWx"),
+            )
+        }),
         killer: Killer { step: "each answer is \"PONG\"", message: "WRONGPASS" },
     },
     Mutant {
@@ -232,16 +369,31 @@ pub(super) const MUTANTS: &[Mutant] = &[
         guarantee: "HA-15",
         what: "the policy does not let Sentinels reach each other",
         change: Change::Objects(|all| {
-            set(object(all, "NetworkPolicy", "redis"), "/spec/ingress/0/ports", json!([{ "port": 6379, "protocol": "TCP" }]))
+            set(
+                object(all, "NetworkPolicy", "redis"),
+                "/spec/ingress/0/ports",
+                json!([{ "port": 6379, "protocol": "TCP" }]),
+            )
         }),
-        killer: Killer { step: "there is one master with 2 replicas", message: "reaches 0 of 2 other Sentinels" },
+        killer: Killer {
+            step: "there is one master with 2 replicas",
+            message: "reaches 0 of 2 other Sentinels",
+        },
     },
     Mutant {
         name: "everybody-of-the-namespace",
         guarantee: "HA-15",
         what: "the policy's selector for clients lacks the label app: catalog-api",
-        change: Change::Objects(|all| remove(object(all, "NetworkPolicy", "redis"), "/spec/ingress/0/from/1/podSelector/matchLabels")),
-        killer: Killer { step: "and Prometheus reach the Redis pods", message: "label app: unrelated reaches port 6379" },
+        change: Change::Objects(|all| {
+            remove(
+                object(all, "NetworkPolicy", "redis"),
+                "/spec/ingress/0/from/1/podSelector/matchLabels",
+            )
+        }),
+        killer: Killer {
+            step: "and Prometheus reach the Redis pods",
+            message: "label app: unrelated reaches port 6379",
+        },
     },
     Mutant {
         name: "labels-of-the-set-for-its-clients",
@@ -251,34 +403,56 @@ pub(super) const MUTANTS: &[Mutant] = &[
             let client = "/spec/ingress/0/from/1/podSelector/matchLabels/part-of";
             set(object(all, "NetworkPolicy", "redis"), client, json!("aikernel"))
         }),
-        killer: Killer { step: "and Prometheus reach the Redis pods", message: "does not reach port 6379" },
+        killer: Killer {
+            step: "and Prometheus reach the Redis pods",
+            message: "does not reach port 6379",
+        },
     },
     Mutant {
         name: "plain-port-beside-tls",
         guarantee: "HA-19",
         what: "Redis listens without TLS as well, on port 6380",
-        change: Change::Objects(|all| option(all, "--tls-port", &["--tls-port", "6379", "--port", "6380"])),
-        killer: Killer { step: "no Redis and no Sentinel answers without TLS", message: "answers without TLS on port 6380" },
+        change: Change::Objects(|all| {
+            option(all, "--tls-port", &["--tls-port", "6379", "--port", "6380"])
+        }),
+        killer: Killer {
+            step: "no Redis and no Sentinel answers without TLS",
+            message: "answers without TLS on port 6380",
+        },
     },
     Mutant {
         name: "certificate-without-the-pods",
         guarantee: "HA-19",
         what: "the runbook's certificate does not have the names of the pods",
-        change: Change::File { name: "README.md", from: "DNS:*.redis-headless.aikernel.svc.cluster.local,", to: "" },
-        killer: Killer { step: "answers without TLS", message: "its certificate is not for redis-0.redis-headless" },
+        change: Change::File {
+            name: "README.md",
+            from: "DNS:*.redis-headless.aikernel.svc.cluster.local,",
+            to: "",
+        },
+        killer: Killer {
+            step: "answers without TLS",
+            message: "its certificate is not for redis-0.redis-headless",
+        },
     },
     Mutant {
         name: "four-nodes",
         guarantee: "HA-20",
         what: "replicas: 4",
-        change: Change::Objects(|all| set(object(all, "StatefulSet", "redis"), "/spec/replicas", json!(4))),
-        killer: Killer { step: "an odd number of Sentinels", message: "4 Sentinels bear the loss of no more" },
+        change: Change::Objects(|all| {
+            set(object(all, "StatefulSet", "redis"), "/spec/replicas", json!(4))
+        }),
+        killer: Killer {
+            step: "an odd number of Sentinels",
+            message: "4 Sentinels bear the loss of no more",
+        },
     },
     Mutant {
         name: "budget-of-three-for-five",
         guarantee: "HA-20",
         what: "overlays/five leaves minAvailable at 2",
-        change: Change::Objects(|all| set(object(all, "PodDisruptionBudget", "redis"), "/spec/minAvailable", json!(2))),
+        change: Change::Objects(|all| {
+            set(object(all, "PodDisruptionBudget", "redis"), "/spec/minAvailable", json!(2))
+        }),
         killer: Killer { step: "the budget keeps a majority of 5", message: "keeps 2 of 5" },
     },
     Mutant {
@@ -286,28 +460,50 @@ pub(super) const MUTANTS: &[Mutant] = &[
         guarantee: "HA-20",
         what: "the runbook's SENTINEL RESET is left out on the way back to three",
         change: Change::Runbook { block: "scale-to-three", without: "sentinel reset" },
-        killer: Killer { step: "the runbook's \"scale-to-three\" procedure is run", message: "the runbook's scale-to-three fails" },
+        killer: Killer {
+            step: "the runbook's \"scale-to-three\" procedure is run",
+            message: "the runbook's scale-to-three fails",
+        },
     },
     Mutant {
         name: "copy-before-the-snapshot",
         guarantee: "HA-21",
         what: "the runbook's wait for LASTSAVE is left out",
         change: Change::Runbook { block: "backup", without: "until test" },
-        killer: Killer { step: "the runbook's \"backup\" procedure is run", message: "No such file" },
+        killer: Killer {
+            step: "the runbook's \"backup\" procedure is run",
+            message: "No such file",
+        },
     },
     Mutant {
         name: "writes-while-the-master-steps-down",
         guarantee: "HA-22",
         what: "the master that steps down goes on taking writes",
-        change: Change::Objects(|all| file(all, "redis-scripts", "step-down", "/scripts/cli CLIENT PAUSE 15000 WRITE > /dev/null\n", "")),
-        killer: Killer { step: "the runbook's \"failover\" procedure is run", message: "not every replica has everything" },
+        change: Change::Objects(|all| {
+            file(
+                all,
+                "redis-scripts",
+                "step-down",
+                "/scripts/cli CLIENT PAUSE 15000 WRITE > /dev/null\n",
+                "",
+            )
+        }),
+        killer: Killer {
+            step: "the runbook's \"failover\" procedure is run",
+            message: "not every replica has everything",
+        },
     },
     Mutant {
         name: "nothing-left-to-read",
         guarantee: "HA-23",
         what: "texts are compressed from the first byte on",
-        change: Change::Objects(|all| file(all, "catalog-api", "appsettings.json", "Bytes\": 1024", "Bytes\": 0")),
-        killer: Killer { step: "values of up to 1024 bytes are stored as plain text", message: "cannot be read in Redis" },
+        change: Change::Objects(|all| {
+            file(all, "catalog-api", "appsettings.json", "Bytes\": 1024", "Bytes\": 0")
+        }),
+        killer: Killer {
+            step: "values of up to 1024 bytes are stored as plain text",
+            message: "cannot be read in Redis",
+        },
     },
     Mutant {
         name: "lifetimes-swapped",
@@ -319,20 +515,42 @@ pub(super) const MUTANTS: &[Mutant] = &[
                 .into_iter()
                 .all(|(from, to)| file(all, "catalog-api", "appsettings.json", from, to))
         }),
-        killer: Killer { step: "the cached items have these TTLs", message: "after it was cached for 600 s" },
+        killer: Killer {
+            step: "the cached items have these TTLs",
+            message: "after it was cached for 600 s",
+        },
     },
     Mutant {
         name: "no-service-without-redis",
         guarantee: "HA-23",
         what: "AbortOnConnectFail is true",
-        change: Change::Objects(|all| file(all, "catalog-api", "appsettings.json", "ConnectFail\": false", "ConnectFail\": true")),
-        killer: Killer { step: "each client answers without Redis", message: "has ended with exit code 1" },
+        change: Change::Objects(|all| {
+            file(
+                all,
+                "catalog-api",
+                "appsettings.json",
+                "ConnectFail\": false",
+                "ConnectFail\": true",
+            )
+        }),
+        killer: Killer {
+            step: "each client answers without Redis",
+            message: "has ended with exit code 1",
+        },
     },
     Mutant {
         name: "impatient",
         guarantee: "HA-23",
         what: "SyncTimeout is 500",
-        change: Change::Objects(|all| file(all, "catalog-api", "appsettings.json", "SyncTimeout\": 5000", "SyncTimeout\": 500")),
+        change: Change::Objects(|all| {
+            file(
+                all,
+                "catalog-api",
+                "appsettings.json",
+                "SyncTimeout\": 5000",
+                "SyncTimeout\": 500",
+            )
+        }),
         killer: Killer { step: "each client waits 5000 ms", message: "ms for an answer" },
     },
     Mutant {
@@ -340,7 +558,13 @@ pub(super) const MUTANTS: &[Mutant] = &[
         guarantee: "HA-24",
         what: "resources are kept for one second",
         change: Change::Objects(|all| {
-            file(all, "catalog-api", "appsettings.json", "ResourceCacheTtlSeconds\": 300", "ResourceCacheTtlSeconds\": 1")
+            file(
+                all,
+                "catalog-api",
+                "appsettings.json",
+                "ResourceCacheTtlSeconds\": 300",
+                "ResourceCacheTtlSeconds\": 1",
+            )
         }),
         killer: Killer { step: "the hit rate is at least 90 percent", message: "requests in" },
     },
@@ -348,15 +572,23 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "full-cache-refuses",
         guarantee: "HA-24",
         what: "maxmemory-policy noeviction",
-        change: Change::Objects(|all| file(all, "redis-config", "redis.conf", "policy allkeys-lru", "policy noeviction")),
-        killer: Killer { step: "clients request more items than the cache can hold", message: "a full cache refuses" },
+        change: Change::Objects(|all| {
+            file(all, "redis-config", "redis.conf", "policy allkeys-lru", "policy noeviction")
+        }),
+        killer: Killer {
+            step: "clients request more items than the cache can hold",
+            message: "a full cache refuses",
+        },
     },
     Mutant {
         name: "old-texts-stay",
         guarantee: "HA-24",
         what: "clients do not invalidate what they change",
         change: Change::Objects(|all| add_variable(all, "catalog-api", "INVALIDATION", "never")),
-        killer: Killer { step: "every client sees each change within 5 seconds", message: "the last after" },
+        killer: Killer {
+            step: "every client sees each change within 5 seconds",
+            message: "the last after",
+        },
     },
     Mutant {
         name: "knows-one-redis",
@@ -364,7 +596,11 @@ pub(super) const MUTANTS: &[Mutant] = &[
         what: "half of the clients know only redis-0",
         change: Change::Objects(|all| {
             let client = object(all, "Deployment", "catalog-api");
-            let others = [1, 2].map(|other| format!("redis-{other}.redis-headless.aikernel.svc.cluster.local:6379,")).concat();
+            let others = [1, 2]
+                .map(|other| {
+                    format!("redis-{other}.redis-headless.aikernel.svc.cluster.local:6379,")
+                })
+                .concat();
             text(client, &format!("{CONTAINER}/env/1/value"), &others, "")
         }),
         killer: Killer { step: "every client reads from the cache again", message: "has none" },
@@ -380,17 +616,31 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "no-room-but-for-data",
         guarantee: "HA-26",
         what: "maxmemory is the container's limit",
-        change: Change::Objects(|all| file(all, "redis-config", "redis.conf", "maxmemory 1gb", "maxmemory 3gb")),
-        killer: Killer { step: "maxmemory is below the memory limit", message: "maxmemory is 3221225472" },
+        change: Change::Objects(|all| {
+            file(all, "redis-config", "redis.conf", "maxmemory 1gb", "maxmemory 3gb")
+        }),
+        killer: Killer {
+            step: "maxmemory is below the memory limit",
+            message: "maxmemory is 3221225472",
+        },
     },
     Mutant {
         name: "never-rewritten",
         guarantee: "HA-26",
         what: "auto-aof-rewrite-percentage 0",
         change: Change::Objects(|all| {
-            file(all, "redis-config", "redis.conf", "appendonly yes\n", "appendonly yes\nauto-aof-rewrite-percentage 0\n")
+            file(
+                all,
+                "redis-config",
+                "redis.conf",
+                "appendonly yes\n",
+                "appendonly yes\nauto-aof-rewrite-percentage 0\n",
+            )
         }),
-        killer: Killer { step: "the append-only file is rewritten", message: "aof_current_size is 14" },
+        killer: Killer {
+            step: "the append-only file is rewritten",
+            message: "aof_current_size is 14",
+        },
     },
     Mutant {
         name: "sentinels-that-forget-themselves",
@@ -399,26 +649,52 @@ pub(super) const MUTANTS: &[Mutant] = &[
         change: Change::Objects(|all| {
             // With a name the others would know it again.
             file(all, "redis-scripts", "start-sentinel", "(myid|", "(")
-                && file(all, "redis-scripts", "start-sentinel", "sentinel announce-ip $HOSTNAME.$DOMAIN\n", "")
+                && file(
+                    all,
+                    "redis-scripts",
+                    "start-sentinel",
+                    "sentinel announce-ip $HOSTNAME.$DOMAIN\n",
+                    "",
+                )
         }),
-        killer: Killer { step: "all Sentinels agree on the master", message: "counts 2 replicas and" },
+        killer: Killer {
+            step: "all Sentinels agree on the master",
+            message: "counts 2 replicas and",
+        },
     },
     Mutant {
         name: "password-by-its-path",
         guarantee: "HA-16",
         what: "the exporter gets the path of the password's file for the password",
         change: Change::Objects(|all| {
-            let environment = json!([{ "name": "REDIS_PASSWORD", "value": "/run/secrets/redis/password" }]);
-            set(object(all, "StatefulSet", "redis"), "/spec/template/spec/containers/2/env", environment)
+            let environment =
+                json!([{ "name": "REDIS_PASSWORD", "value": "/run/secrets/redis/password" }]);
+            set(
+                object(all, "StatefulSet", "redis"),
+                "/spec/template/spec/containers/2/env",
+                environment,
+            )
         }),
-        killer: Killer { step: "each exporter says that its Redis is up", message: "shows redis_up 0" },
+        killer: Killer {
+            step: "each exporter says that its Redis is up",
+            message: "shows redis_up 0",
+        },
     },
     Mutant {
         name: "metrics-port-by-another-name",
         guarantee: "HA-16",
         what: "the ServiceMonitor asks for port http-metrics",
-        change: Change::Objects(|all| set(object(all, "ServiceMonitor", "redis"), "/spec/endpoints/0/port", json!("http-metrics"))),
-        killer: Killer { step: "a ServiceMonitor selects each exporter", message: "asks for port http-metrics" },
+        change: Change::Objects(|all| {
+            set(
+                object(all, "ServiceMonitor", "redis"),
+                "/spec/endpoints/0/port",
+                json!("http-metrics"),
+            )
+        }),
+        killer: Killer {
+            step: "a ServiceMonitor selects each exporter",
+            message: "asks for port http-metrics",
+        },
     },
     Mutant {
         name: "metrics-on-another-port",
@@ -426,10 +702,20 @@ pub(super) const MUTANTS: &[Mutant] = &[
         what: "the exporter listens on port 9122",
         change: Change::Objects(|all| {
             let exporter = "/spec/template/spec/containers/2";
-            set(object(all, "StatefulSet", "redis"), &format!("{exporter}/args"), json!(["--web.listen-address=:9122"]))
-                && set(object(all, "StatefulSet", "redis"), &format!("{exporter}/ports/0/containerPort"), json!(9122))
+            set(
+                object(all, "StatefulSet", "redis"),
+                &format!("{exporter}/args"),
+                json!(["--web.listen-address=:9122"]),
+            ) && set(
+                object(all, "StatefulSet", "redis"),
+                &format!("{exporter}/ports/0/containerPort"),
+                json!(9122),
+            )
         }),
-        killer: Killer { step: "serves these metrics on port 9121", message: "listens on port 9122" },
+        killer: Killer {
+            step: "serves these metrics on port 9121",
+            message: "listens on port 9122",
+        },
     },
     Mutant {
         name: "lag-turned-round",
@@ -439,21 +725,39 @@ pub(super) const MUTANTS: &[Mutant] = &[
             let lag = "redis_connected_slave_offset_bytes - on (instance) group_left redis_master_repl_offset > 33554432";
             set(object(all, "PrometheusRule", "redis"), "/spec/groups/0/rules/7/expr", json!(lag))
         }),
-        killer: Killer { step: "MiB between master and replica", message: "RedisReplicationLag does not fire" },
+        killer: Killer {
+            step: "MiB between master and replica",
+            message: "RedisReplicationLag does not fire",
+        },
     },
     Mutant {
         name: "alarm-at-95-percent",
         guarantee: "HA-17",
         what: "memory is high above 95 percent",
-        change: Change::Objects(|all| text(object(all, "PrometheusRule", "redis"), "/spec/groups/0/rules/1/expr", "> 0.9", "> 0.95")),
-        killer: Killer { step: "at 91 percent of maxmemory in use", message: "RedisMemoryHigh does not fire" },
+        change: Change::Objects(|all| {
+            text(
+                object(all, "PrometheusRule", "redis"),
+                "/spec/groups/0/rules/1/expr",
+                "> 0.9",
+                "> 0.95",
+            )
+        }),
+        killer: Killer {
+            step: "at 91 percent of maxmemory in use",
+            message: "RedisMemoryHigh does not fire",
+        },
     },
     Mutant {
         name: "alarm-at-once",
         guarantee: "HA-17",
         what: "a Redis is down after one minute",
-        change: Change::Objects(|all| set(object(all, "PrometheusRule", "redis"), "/spec/groups/0/rules/0/for", json!("1m"))),
-        killer: Killer { step: "an alert fires after 5 minutes", message: "an alert fires: RedisDown" },
+        change: Change::Objects(|all| {
+            set(object(all, "PrometheusRule", "redis"), "/spec/groups/0/rules/0/for", json!("1m"))
+        }),
+        killer: Killer {
+            step: "an alert fires after 5 minutes",
+            message: "an alert fires: RedisDown",
+        },
     },
     Mutant {
         name: "metric-renamed",
@@ -461,8 +765,16 @@ pub(super) const MUTANTS: &[Mutant] = &[
         what: "a panel asks for redis_connected_client",
         change: Change::Objects(|all| {
             let dashboard = object(all, "ConfigMap", "redis-dashboard");
-            text(dashboard, "/data/redis-cache-dashboard.json", "redis_connected_clients", "redis_connected_client")
+            text(
+                dashboard,
+                "/data/redis-cache-dashboard.json",
+                "redis_connected_clients",
+                "redis_connected_client",
+            )
         }),
-        killer: Killer { step: "every metric in the dashboard", message: "redis_connected_client{" },
+        killer: Killer {
+            step: "every metric in the dashboard",
+            message: "redis_connected_client{",
+        },
     },
 ];

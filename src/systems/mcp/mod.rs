@@ -14,7 +14,10 @@ use crate::plan::{
 pub(super) const SYSTEM: BuiltIn = BuiltIn {
     files: &["REDIS_DATABASE_PATTERN.md", steps::TEMPLATE],
     topics: &[
-        ("MCP servers and their databases", &["mcp/steps/databases.rs", "mcp/steps/tables.rs", "mcp/steps/template.rs"]),
+        (
+            "MCP servers and their databases",
+            &["mcp/steps/databases.rs", "mcp/steps/tables.rs", "mcp/steps/template.rs"],
+        ),
         ("Tenants of MCP servers", &["mcp/steps/tenants/"]),
     ],
     servers: &[SERVER, OBJECT_STORE],
@@ -24,7 +27,10 @@ pub(super) const SYSTEM: BuiltIn = BuiltIn {
     tour: &[
         ("MCP-P5", "Data on a PersistentVolumeClaim survives a restart"),
         ("MCP-P6", "Without a claim it is lost, although the append-only file is on"),
-        ("MCP-R2", "An MCP server (it offers tools to AI assistants) reloads its tenants from Redis"),
+        (
+            "MCP-R2",
+            "An MCP server (it offers tools to AI assistants) reloads its tenants from Redis",
+        ),
     ],
     related: workloads::related,
     started_on_demand: workloads::started_on_demand,

@@ -77,7 +77,11 @@ impl Container {
     }
 
     /// Also returns whether user namespaces need `CAP_SYS_ADMIN` there. Pods never get it: they run inside such a namespace.
-    async fn create(docker: Docker, image: &str, with_admin: bool) -> Result<(Self, bool), DockerError> {
+    async fn create(
+        docker: Docker,
+        image: &str,
+        with_admin: bool,
+    ) -> Result<(Self, bool), DockerError> {
         let (name, tag) = image.rsplit_once(':').unwrap_or((image, "latest"));
         let request = GenericImage::new(name, tag)
             .with_entrypoint("/bin/sh")
@@ -102,9 +106,19 @@ impl Container {
                 return Err(DockerError::not_started(&error));
             }
         };
-        let mut leash = attach(&docker, container.id(), ["/bin/sh", "-c", LEASH].map(String::from).to_vec(), Vec::new()).await?.1;
-        let StartExecResults::Attached { output, .. } = &mut leash else { return Err(DockerError::Lost("it prints nothing".into())) };
-        let answer = output.try_next().await.map_err(|error| DockerError::Lost(error.to_string()))?;
+        let mut leash = attach(
+            &docker,
+            container.id(),
+            ["/bin/sh", "-c", LEASH].map(String::from).to_vec(),
+            Vec::new(),
+        )
+        .await?
+        .1;
+        let StartExecResults::Attached { output, .. } = &mut leash else {
+            return Err(DockerError::Lost("it prints nothing".into()));
+        };
+        let answer =
+            output.try_next().await.map_err(|error| DockerError::Lost(error.to_string()))?;
         let needs_admin = answer.is_some_and(|answer| answer.as_ref() == b"yes\n");
         Ok((Self { docker, container, _leash: leash }, needs_admin))
     }
@@ -117,9 +131,15 @@ impl Container {
             match self.docker.inspect_image(name).await {
                 // What was made to stand for an image is not that image.
                 Ok(image)
-                    if image.config.as_ref().and_then(|config| config.labels.as_ref()).is_some_and(|labels| {
-                        labels.get(STANDS_FOR).is_some_and(|label| crate::targets::image_store::Docker::is_stand_in(name, label))
-                    }) => {}
+                    if image
+                        .config
+                        .as_ref()
+                        .and_then(|config| config.labels.as_ref())
+                        .is_some_and(|labels| {
+                            labels.get(STANDS_FOR).is_some_and(|label| {
+                                crate::targets::image_store::Docker::is_stand_in(name, label)
+                            })
+                        }) => {}
                 Ok(_) => there.push(name.as_str()),
                 // It comes from its registry.
                 Err(Refusal::DockerResponseServerError { status_code: 400 | 404, .. }) => {}
@@ -131,7 +151,9 @@ impl Container {
         }
         let mut archive = tempfile::tempfile().map_err(DockerError::Here)?;
         let mut stream = self.docker.export_images(&there);
-        while let Some(bytes) = stream.try_next().await.map_err(|error| DockerError::of("to give its images", error))? {
+        while let Some(bytes) =
+            stream.try_next().await.map_err(|error| DockerError::of("to give its images", error))?
+        {
             archive.write_all(&bytes).map_err(DockerError::Here)?;
         }
         Ok(Some(archive))
@@ -141,7 +163,10 @@ impl Container {
     pub(super) async fn bring(&self, archive: File) -> Result<(), DockerError> {
         let stream = ReaderStream::new(tokio::fs::File::from_std(archive));
         let options = UploadToContainerOptionsBuilder::new().path("/").build();
-        let sent = self.docker.upload_to_container(self.container.id(), Some(options), body_try_stream(stream)).await;
+        let sent = self
+            .docker
+            .upload_to_container(self.container.id(), Some(options), body_try_stream(stream))
+            .await;
         sent.map_err(|error| DockerError::of("to copy files into the container", error))
     }
 
@@ -153,15 +178,26 @@ impl Container {
         conversation: Option<Conversation>,
         signals: &mut Signals,
     ) -> Result<u8, DockerError> {
-        let script = if conversation.is_some() { COMMAND.to_owned() } else { format!("{COMMAND} <{}", files::INPUT) };
+        let script = if conversation.is_some() {
+            COMMAND.to_owned()
+        } else {
+            format!("{COMMAND} <{}", files::INPUT)
+        };
         let words = ["/bin/sh", "-c", &script, "sh", "redis-conformance"].map(String::from);
         let arguments = arguments.iter().map(|argument| argument.to_string_lossy().into_owned());
-        let (id, attached) = attach(&self.docker, self.container.id(), words.into_iter().chain(arguments).collect(), environment).await?;
+        let (id, attached) = attach(
+            &self.docker,
+            self.container.id(),
+            words.into_iter().chain(arguments).collect(),
+            environment,
+        )
+        .await?;
         let Attached { stdin, stdout } = streams(attached)?;
         let mut stdout = BufReader::new(stdout);
         let mut pid = String::new();
         stdout.read_line(&mut pid).await.map_err(|error| DockerError::Lost(error.to_string()))?;
-        let mut followed = pin!(self.follow(Attached { stdin, stdout: Box::pin(stdout) }, conversation));
+        let mut followed =
+            pin!(self.follow(Attached { stdin, stdout: Box::pin(stdout) }, conversation));
         loop {
             tokio::select! {
                 ended = &mut followed => break ended?,
@@ -175,27 +211,43 @@ impl Container {
     }
 
     /// Returns at the end of the command's output.
-    async fn follow(&self, command: Attached, conversation: Option<Conversation>) -> Result<(), DockerError> {
+    async fn follow(
+        &self,
+        command: Attached,
+        conversation: Option<Conversation>,
+    ) -> Result<(), DockerError> {
         if let Some(Conversation { converse, .. }) = conversation {
             let words = ["redis-conformance", "__agent"].map(String::from).to_vec();
-            let agent = streams(attach(&self.docker, self.container.id(), words, Vec::new()).await?.1)?;
-            return converse(command, agent).await.map_err(|error| DockerError::Here(io::Error::other(format!("{error:#}"))));
+            let agent =
+                streams(attach(&self.docker, self.container.id(), words, Vec::new()).await?.1)?;
+            return converse(command, agent)
+                .await
+                .map_err(|error| DockerError::Here(io::Error::other(format!("{error:#}"))));
         }
         let mut output = ReaderStream::new(command.stdout);
-        while let Some(bytes) = output.try_next().await.map_err(|error| DockerError::Lost(error.to_string()))? {
+        while let Some(bytes) =
+            output.try_next().await.map_err(|error| DockerError::Lost(error.to_string()))?
+        {
             pass_on(&bytes, &mut io::stdout()).map_err(DockerError::Here)?;
         }
         Ok(())
     }
 
     /// What of this process's environment the command needs: settings of ours, and how to reach registries. `more` is added to it.
-    pub(super) fn environment(&self, variables: &[String], more: &[(String, String)]) -> Vec<String> {
+    pub(super) fn environment(
+        &self,
+        variables: &[String],
+        more: &[(String, String)],
+    ) -> Vec<String> {
         let goes = |name: &str| {
             let name = name.to_ascii_uppercase();
             name.starts_with("REDIS_CONFORMANCE_")
-                || ["NO_COLOR", "COLUMNS", "HTTP_PROXY", "HTTPS_PROXY", "NO_PROXY"].contains(&name.as_str())
+                || ["NO_COLOR", "COLUMNS", "HTTP_PROXY", "HTTPS_PROXY", "NO_PROXY"]
+                    .contains(&name.as_str())
         };
-        let texts = env::vars_os().filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
+        let texts = env::vars_os().filter_map(|(name, value)| {
+            Some((name.into_string().ok()?, value.into_string().ok()?))
+        });
         let inside = (INSIDE.to_owned(), self.container.id().chars().take(12).collect());
         texts
             .filter(|(name, _)| goes(name) || variables.contains(name))
@@ -208,13 +260,18 @@ impl Container {
     /// The exit code of a command whose output has ended.
     async fn code(&self, id: &str) -> Result<u8, DockerError> {
         // Docker notes the end a moment after the output's.
-        let code = Until::within(Duration::from_secs(10)).met("Docker to note the exit code", || async {
-            let about = self.docker.inspect_exec(id).await.map_err(|error| DockerError::Lost(error.to_string()))?;
-            Ok::<_, DockerError>(match about.exit_code {
-                Some(code) if about.running != Some(true) => Look::Ready(code),
-                _ => Look::NotYet("it still runs".into()),
-            })
-        });
+        let code =
+            Until::within(Duration::from_secs(10)).met("Docker to note the exit code", || async {
+                let about = self
+                    .docker
+                    .inspect_exec(id)
+                    .await
+                    .map_err(|error| DockerError::Lost(error.to_string()))?;
+                Ok::<_, DockerError>(match about.exit_code {
+                    Some(code) if about.running != Some(true) => Look::Ready(code),
+                    _ => Look::NotYet("it still runs".into()),
+                })
+            });
         match u8::try_from(code.await?) {
             // Our program never ends so by itself.
             Ok(137) | Err(_) => Err(DockerError::Lost("its processes were killed".into())),
@@ -227,7 +284,8 @@ impl Container {
         let unwritable = |cause| DockerError::Unwritable { path: path.to_path_buf(), cause };
         let there = files::place(path).map_err(unwritable)?;
         let there = if path.is_dir() { there.join(".") } else { there };
-        let options = DownloadFromContainerOptionsBuilder::new().path(&there.to_string_lossy()).build();
+        let options =
+            DownloadFromContainerOptionsBuilder::new().path(&there.to_string_lossy()).build();
         let mut stream = self.docker.download_from_container(self.container.id(), Some(options));
         let mut archive = tempfile::tempfile().map_err(unwritable)?;
         loop {
@@ -235,7 +293,9 @@ impl Container {
                 Ok(Some(bytes)) => archive.write_all(&bytes).map_err(unwritable)?,
                 Ok(None) => return files::unpack(archive, path).map_err(unwritable),
                 Err(Refusal::DockerResponseServerError { status_code: 404, .. }) => return Ok(()),
-                Err(error) => return Err(DockerError::of("to copy files from the container", error)),
+                Err(error) => {
+                    return Err(DockerError::of("to copy files from the container", error));
+                }
             }
         }
     }
@@ -269,9 +329,13 @@ async fn attach(
 
 /// The standard input and output of a command. Its standard error goes to ours.
 fn streams(started: StartExecResults) -> Result<Attached, DockerError> {
-    let StartExecResults::Attached { output, input } = started else { return Err(DockerError::Lost("it prints nothing".into())) };
+    let StartExecResults::Attached { output, input } = started else {
+        return Err(DockerError::Lost("it prints nothing".into()));
+    };
     let stdout = output.map(|written| match written.map_err(io::Error::other)? {
-        LogOutput::StdErr { message } => pass_on(&message, &mut io::stderr()).map(|()| Default::default()),
+        LogOutput::StdErr { message } => {
+            pass_on(&message, &mut io::stderr()).map(|()| Default::default())
+        }
         other => Ok(other.into_bytes()),
     });
     Ok(Attached { stdin: input, stdout: Box::pin(StreamReader::new(stdout)) })

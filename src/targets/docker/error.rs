@@ -86,7 +86,9 @@ impl DockerError {
         } else {
             static START: std::sync::LazyLock<String> = std::sync::LazyLock::new(|| {
                 let (start, install) = (Os::THIS.start_docker(), Os::THIS.install_docker());
-                format!("Start Docker with {start}. To install it: {install}. If it listens elsewhere, name the address in DOCKER_HOST.")
+                format!(
+                    "Start Docker with {start}. To install it: {install}. If it listens elsewhere, name the address in DOCKER_HOST."
+                )
             });
             START.as_str()
         };
@@ -101,18 +103,26 @@ impl DockerError {
     /// Docker did not do what it was asked for.
     pub(super) fn of(doing: &'static str, error: Refusal) -> Self {
         match error {
-            Refusal::DockerResponseServerError { message, .. } => Self::Refused { doing, reason: message },
+            Refusal::DockerResponseServerError { message, .. } => {
+                Self::Refused { doing, reason: message }
+            }
             other => Self::Lost(format!("{doing}: {other}")),
         }
     }
 }
 
 fn remedy_for_image(name: &str) -> String {
-    let make = format!("redis-conformance image {name} --tools /bin/busybox --output node.tar && docker load --input node.tar");
+    let make = format!(
+        "redis-conformance image {name} --tools /bin/busybox --output node.tar && docker load --input node.tar"
+    );
     // Only a release knows its repository and has a published image.
-    let Some(repository) = option_env!("GITHUB_REPOSITORY") else { return format!("Make it from the programs of this machine: {make}") };
+    let Some(repository) = option_env!("GITHUB_REPOSITORY") else {
+        return format!("Make it from the programs of this machine: {make}");
+    };
     let published = format!("ghcr.io/{}:{}", repository.to_lowercase(), env!("CARGO_PKG_VERSION"));
-    format!("Get it: docker pull {published} && docker tag {published} {name}\nOr make it from the programs of this machine: {make}")
+    format!(
+        "Get it: docker pull {published} && docker tag {published} {name}\nOr make it from the programs of this machine: {make}"
+    )
 }
 
 /// The image is missing.

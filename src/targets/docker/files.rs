@@ -21,22 +21,34 @@ pub(super) fn place(path: &Path) -> io::Result<PathBuf> {
 }
 
 /// An archive of files and folders, to be unpacked at the root.
-pub(super) fn pack(paths: &[PathBuf], input: &[u8], images: Option<File>) -> Result<File, DockerError> {
+pub(super) fn pack(
+    paths: &[PathBuf],
+    input: &[u8],
+    images: Option<File>,
+) -> Result<File, DockerError> {
     let mut archive = Builder::new(tempfile::tempfile().map_err(DockerError::Here)?);
     archive.mode(HeaderMode::Deterministic);
     let mut header = Header::new_gnu();
     header.set_size(input.len() as u64);
     header.set_mode(0o600);
-    archive.append_data(&mut header, below_root(Path::new(INPUT)), input).map_err(DockerError::Here)?;
+    archive
+        .append_data(&mut header, below_root(Path::new(INPUT)), input)
+        .map_err(DockerError::Here)?;
     if let Some(mut images) = images {
-        images.rewind().and_then(|()| archive.append_file(below_root(Path::new(IMAGES)), &mut images)).map_err(DockerError::Here)?;
+        images
+            .rewind()
+            .and_then(|()| archive.append_file(below_root(Path::new(IMAGES)), &mut images))
+            .map_err(DockerError::Here)?;
     }
     let mut packed = BTreeSet::new();
     for path in paths {
-        let mut open = vec![place(path).map_err(|cause| DockerError::Unreadable { path: path.clone(), cause })?];
+        let mut open = vec![
+            place(path).map_err(|cause| DockerError::Unreadable { path: path.clone(), cause })?,
+        ];
         while let Some(path) = open.pop() {
             if packed.insert(path.clone()) {
-                let below = add(&mut archive, &path).map_err(|cause| DockerError::Unreadable { path, cause })?;
+                let below = add(&mut archive, &path)
+                    .map_err(|cause| DockerError::Unreadable { path, cause })?;
                 open.extend(below);
             }
         }
@@ -74,7 +86,8 @@ fn add(archive: &mut Builder<File>, path: &Path) -> io::Result<Vec<PathBuf>> {
 
 /// Whether a folder stays here: a hidden one, such as `.git`, or a cache, such as `target`.
 fn is_left_out(folder: &Path) -> bool {
-    folder.file_name().is_some_and(|name| name.to_string_lossy().starts_with('.')) || folder.join("CACHEDIR.TAG").exists()
+    folder.file_name().is_some_and(|name| name.to_string_lossy().starts_with('.'))
+        || folder.join("CACHEDIR.TAG").exists()
 }
 
 /// Unpacks what came from the container: the contents of the folder `path`, or that file. They belong to this user. A file that is in the folder
@@ -92,7 +105,8 @@ pub(super) fn unpack(mut archive: File, path: &Path) -> io::Result<()> {
         }
         return Ok(());
     }
-    let mut file = archive.entries()?.next().ok_or_else(|| io::Error::other("Docker sent no file"))??;
+    let mut file =
+        archive.entries()?.next().ok_or_else(|| io::Error::other("Docker sent no file"))??;
     io::copy(&mut file, &mut File::create(path)?).map(drop)
 }
 
@@ -105,15 +119,29 @@ mod tests {
     fn manifests_go_along_but_no_hidden_folder_no_cache_and_no_circle() {
         let folder = tempfile::tempdir().expect("a folder");
         let top = folder.path().canonicalize().expect("it exists");
-        for name in ["k8s/redis.yaml", "k8s/.git/config", "k8s/target/CACHEDIR.TAG", "k8s/target/large", "elsewhere.yaml"] {
+        for name in [
+            "k8s/redis.yaml",
+            "k8s/.git/config",
+            "k8s/target/CACHEDIR.TAG",
+            "k8s/target/large",
+            "elsewhere.yaml",
+        ] {
             let path = top.join(name);
-            fs::create_dir_all(path.parent().expect("a folder")).and_then(|()| fs::write(path, name)).expect("written");
+            fs::create_dir_all(path.parent().expect("a folder"))
+                .and_then(|()| fs::write(path, name))
+                .expect("written");
         }
-        symlink("..", top.join("k8s/circle")).and_then(|()| symlink("../elsewhere.yaml", top.join("k8s/linked.yaml"))).expect("linked");
-        let mut archive = Archive::new(pack(&[top.join("k8s/../k8s")], b"input", None).expect("packed"));
+        symlink("..", top.join("k8s/circle"))
+            .and_then(|()| symlink("../elsewhere.yaml", top.join("k8s/linked.yaml")))
+            .expect("linked");
+        let mut archive =
+            Archive::new(pack(&[top.join("k8s/../k8s")], b"input", None).expect("packed"));
         let entries = archive.entries().expect("an archive").map(|entry| {
             let entry = entry.expect("an entry");
-            (Path::new("/").join(entry.path().expect("a path")), entry.header().entry_type().is_symlink())
+            (
+                Path::new("/").join(entry.path().expect("a path")),
+                entry.header().entry_type().is_symlink(),
+            )
         });
         let mut packed: Vec<_> = entries.collect();
         packed.sort();

@@ -64,15 +64,24 @@ pub(crate) fn run_in(
 ) -> Result<Option<ExitCode>, DockerError> {
     runtime()?.block_on(async {
         let mut signals = Signals::listen()?;
-        let abandoned = conversation.as_ref().map(|conversation| conversation.abandoned.clone()).unwrap_or_default();
+        let abandoned = conversation
+            .as_ref()
+            .map(|conversation| conversation.abandoned.clone())
+            .unwrap_or_default();
         let prepared = async {
             let docker = connect().await?;
             // The image may take minutes. Later, the end of its input ends the command.
-            let Some(lock) = abandoned.run_until_cancelled(image.provide(&docker)).await.transpose()? else { return Ok(None) };
+            let Some(lock) =
+                abandoned.run_until_cancelled(image.provide(&docker)).await.transpose()?
+            else {
+                return Ok(None);
+            };
             let container = Container::start(docker, &image.name()).await?;
             drop(lock);
             let images = container.images(&container_command.images).await?;
-            container.bring(files::pack(&container_command.reads, &container_command.input, images)?).await?;
+            container
+                .bring(files::pack(&container_command.reads, &container_command.input, images)?)
+                .await?;
             Ok::<_, DockerError>(Some(container))
         };
         let container = tokio::select! {
@@ -81,7 +90,9 @@ pub(crate) fn run_in(
         };
         let Some(container) = container else { return Ok(None) };
         let environment = container.environment(&container_command.variables, environment);
-        let ended = container.command(&container_command.arguments, environment, conversation, &mut signals).await;
+        let ended = container
+            .command(&container_command.arguments, environment, conversation, &mut signals)
+            .await;
         let mut fetched = Ok(());
         if ended.is_ok() {
             for path in &container_command.writes {
@@ -96,7 +107,11 @@ pub(crate) fn run_in(
 }
 
 fn runtime() -> Result<tokio::runtime::Runtime, DockerError> {
-    tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().map_err(DockerError::Here)
+    tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(2)
+        .enable_all()
+        .build()
+        .map_err(DockerError::Here)
 }
 
 /// The image that fits this program.
@@ -107,7 +122,8 @@ fn image() -> String {
 /// A Docker that answers.
 async fn connect() -> Result<Docker, DockerError> {
     crate::base::tls::ensure_default_provider();
-    let docker = docker_client_instance().await.map_err(|error| DockerError::unreachable(&error))?;
+    let docker =
+        docker_client_instance().await.map_err(|error| DockerError::unreachable(&error))?;
     // Where nothing answers at all, a user waits no longer than this.
     let asked = docker.clone().with_timeout(std::time::Duration::from_secs(10));
     asked.ping().await.map_err(|error| DockerError::unreachable(&error))?;
@@ -119,14 +135,22 @@ struct Signals(Vec<(&'static str, Signal)>);
 
 impl Signals {
     fn listen() -> Result<Self, DockerError> {
-        let kinds = [("INT", SignalKind::interrupt()), ("TERM", SignalKind::terminate()), ("HUP", SignalKind::hangup())];
-        let all: std::io::Result<_> = kinds.into_iter().map(|(name, kind)| Ok((name, signal(kind)?))).collect();
+        let kinds = [
+            ("INT", SignalKind::interrupt()),
+            ("TERM", SignalKind::terminate()),
+            ("HUP", SignalKind::hangup()),
+        ];
+        let all: std::io::Result<_> =
+            kinds.into_iter().map(|(name, kind)| Ok((name, signal(kind)?))).collect();
         all.map(Self).map_err(DockerError::Here)
     }
 
     /// The name of the next one.
     async fn next(&mut self) -> &'static str {
-        let all = self.0.iter_mut().map(|(name, signal)| Box::pin(async move { signal.recv().await.map(|()| *name) }));
+        let all = self
+            .0
+            .iter_mut()
+            .map(|(name, signal)| Box::pin(async move { signal.recv().await.map(|()| *name) }));
         futures::future::select_all(all).await.0.unwrap_or("TERM")
     }
 }

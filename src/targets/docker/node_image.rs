@@ -11,7 +11,9 @@ use std::{
     io::{self, Write as _},
     time::Duration,
 };
-use testcontainers::bollard::{Docker, errors::Error as Refusal, query_parameters::RemoveImageOptionsBuilder};
+use testcontainers::bollard::{
+    Docker, errors::Error as Refusal, query_parameters::RemoveImageOptionsBuilder,
+};
 
 /// Which image a command runs in.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -59,15 +61,24 @@ async fn exists(docker: &Docker, name: &str) -> Result<bool, DockerError> {
 }
 
 /// nextest starts a process for each test. They share the image: `record` holds the run and the program that it was built for.
-async fn remove_if_outdated(docker: &Docker, name: &str, mut record: &File) -> Result<(), DockerError> {
+async fn remove_if_outdated(
+    docker: &Docker,
+    name: &str,
+    mut record: &File,
+) -> Result<(), DockerError> {
     let program = env::current_exe().map_err(DockerError::Here)?;
     let this_run = env::var("NEXTEST_RUN_ID").ok().map(|id| format!("{id} {}", program.display()));
     if this_run == Some(io::read_to_string(record).map_err(DockerError::Here)?) {
         return Ok(());
     }
-    match docker.remove_image(name, Some(RemoveImageOptionsBuilder::new().force(true).build()), None).await {
+    match docker
+        .remove_image(name, Some(RemoveImageOptionsBuilder::new().force(true).build()), None)
+        .await
+    {
         Ok(_) | Err(Refusal::DockerResponseServerError { status_code: 404, .. }) => {}
-        Err(error) => return Err(DockerError::of("to remove the image of the last test run", error)),
+        Err(error) => {
+            return Err(DockerError::of("to remove the image of the last test run", error));
+        }
     }
     record.set_len(0).map_err(DockerError::Here)?;
     record.write_all(this_run.unwrap_or_default().as_bytes()).map_err(DockerError::Here)

@@ -5,7 +5,9 @@ use std::{
     collections::HashMap,
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
-use testcontainers::bollard::query_parameters::{ListContainersOptionsBuilder, RemoveContainerOptionsBuilder};
+use testcontainers::bollard::query_parameters::{
+    ListContainersOptionsBuilder, RemoveContainerOptionsBuilder,
+};
 
 /// A container that is younger may belong to a run that just begins.
 const YOUNG: Duration = Duration::from_secs(10);
@@ -36,7 +38,13 @@ pub fn sweep() -> Result<Vec<String>, DockerError> {
             if is_held || now < Duration::from_secs(created.unsigned_abs()) + YOUNG {
                 continue;
             }
-            docker.remove_container(&id, Some(RemoveContainerOptionsBuilder::new().force(true).v(true).build())).await.map_err(refused)?;
+            docker
+                .remove_container(
+                    &id,
+                    Some(RemoveContainerOptionsBuilder::new().force(true).v(true).build()),
+                )
+                .await
+                .map_err(refused)?;
             removed.push(id.chars().take(12).collect());
         }
         Ok(removed)

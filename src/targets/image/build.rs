@@ -18,8 +18,10 @@ const TOOLS: &str = "awk base64 basename cat chgrp chmod chown cmp cp cut date d
 
 /// Gives Docker the image under this name, which keeps it. It serves as the node and as the client.
 pub(in crate::targets) async fn build(name: &str) -> anyhow::Result<()> {
-    let of_this_machine =
-        Programs::new(BuiltIns::default(), &Default::default()).image(NODE_IMAGE).ok().filter(|_| cfg!(target_os = "linux"));
+    let of_this_machine = Programs::new(BuiltIns::default(), &Default::default())
+        .image(NODE_IMAGE)
+        .ok()
+        .filter(|_| cfg!(target_os = "linux"));
     let Some(mut image) = of_this_machine else {
         let source = Path::new(env!("CARGO_MANIFEST_DIR"));
         ensure!(
@@ -27,30 +29,51 @@ pub(in crate::targets) async fn build(name: &str) -> anyhow::Result<()> {
             "its source is not at {}; in a checkout, run: docker build --tag {name} .",
             source.display()
         );
-        writeln!(io::stderr(), "building the image {name} from the source in {}: once, about 15 minutes", source.display())?;
+        writeln!(
+            io::stderr(),
+            "building the image {name} from the source in {}: once, about 15 minutes",
+            source.display()
+        )?;
         return docker(&["build", "--tag", name], source.as_os_str()).await;
     };
-    writeln!(io::stderr(), "building the image {name} from the programs of this machine: once, under a minute")?;
+    writeln!(
+        io::stderr(),
+        "building the image {name} from the programs of this machine: once, under a minute"
+    )?;
     let busybox = add_tools(&mut image);
     let folder = tempfile::tempdir()?;
     let file = folder.path().join("image.tar");
     let (reference, to) = (name.to_owned(), file.clone());
-    tokio::task::spawn_blocking(move || archive::write(&image, &reference, busybox.as_deref(), &to)).await??;
+    tokio::task::spawn_blocking(move || {
+        archive::write(&image, &reference, busybox.as_deref(), &to)
+    })
+    .await??;
     docker(&["load", "--quiet", "--input"], file.as_os_str()).await
 }
 
 /// Returns the busybox that gives the image its shell and tools. Without one, adds the tools of this machine to the image.
 pub(in crate::targets) fn add_tools(image: &mut Image) -> Option<PathBuf> {
     let busybox = which::which("busybox").ok();
-    let tools = TOOLS.split(' ').filter(|_| busybox.is_none()).filter_map(|tool| Some((tool, which::which(tool).ok()?)));
-    image.programs.extend(tools.flat_map(|(tool, path)| ["/bin", "/usr/bin"].map(|folder| (format!("{folder}/{tool}"), path.clone()))));
+    let tools = TOOLS
+        .split(' ')
+        .filter(|_| busybox.is_none())
+        .filter_map(|tool| Some((tool, which::which(tool).ok()?)));
+    image.programs.extend(tools.flat_map(|(tool, path)| {
+        ["/bin", "/usr/bin"].map(|folder| (format!("{folder}/{tool}"), path.clone()))
+    }));
     busybox
 }
 
 /// Its output is progress: standard output is for the report.
 async fn docker(arguments: &[&str], path: &OsStr) -> anyhow::Result<()> {
-    let status =
-        Command::new("docker").args(arguments).arg(path).stdin(Stdio::null()).stdout(io::stderr()).kill_on_drop(true).status().await;
+    let status = Command::new("docker")
+        .args(arguments)
+        .arg(path)
+        .stdin(Stdio::null())
+        .stdout(io::stderr())
+        .kill_on_drop(true)
+        .status()
+        .await;
     let status = status.context("the command docker cannot be started")?;
     ensure!(status.success(), "docker {} failed ({status})", arguments[0]);
     Ok(())

@@ -13,7 +13,11 @@ const CONTAINER: &str = "/spec/template/spec/containers/0";
 /// With the remedy.
 pub(super) fn why_missing(image: &BuiltImage) -> String {
     if is_without_registries() {
-        return format!("Docker is not asked for the image {}; unset {WITHOUT} and {}", image.name(), image.remedy());
+        return format!(
+            "Docker is not asked for the image {}; unset {WITHOUT} and {}",
+            image.name(),
+            image.remedy()
+        );
     }
     not_in_docker(image)
 }
@@ -26,7 +30,11 @@ impl Programs {
     /// Takes out the mounts that would hide the code and the libraries in a built image.
     ///
     /// Docker binds the whole source tree, and fills a new volume from the image. Here one would be incomplete and the other empty.
-    pub(in crate::targets) fn uncover_image_files(&self, service: &Object, outgoing: &mut Value) -> Option<Assumption> {
+    pub(in crate::targets) fn uncover_image_files(
+        &self,
+        service: &Object,
+        outgoing: &mut Value,
+    ) -> Option<Assumption> {
         let mut folders: Vec<&str> = service.mounts_over_code().collect();
         if folders.is_empty() {
             return None;
@@ -42,8 +50,19 @@ impl Programs {
         mounts.retain(|mount| !folders.contains(&text(mount, "/mountPath")));
 
         let folders = folders.join(", ");
-        let reason = format!("{} ran the files that its image has at {folders}, without the mounts there", service.subject());
-        Some(Assumption::new(Kind::Caveat, Effect::Helps, format!("with the image's own {folders}"), reason).about(Topic::Applications))
+        let reason = format!(
+            "{} ran the files that its image has at {folders}, without the mounts there",
+            service.subject()
+        );
+        Some(
+            Assumption::new(
+                Kind::Caveat,
+                Effect::Helps,
+                format!("with the image's own {folders}"),
+                reason,
+            )
+            .about(Topic::Applications),
+        )
     }
 }
 

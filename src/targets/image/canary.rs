@@ -47,7 +47,10 @@ pub(super) fn visit(address: &str) -> ExitCode {
 /// Ends once the address takes a connection, or after [`POLICY_DELAY`]: a policy may keep this pod out for good.
 pub(super) fn await_admission(host: &str, port: u16) -> ExitCode {
     let connect = async {
-        while !matches!(at_most(TIMEOUT, "a connection", TcpStream::connect((host, port))).await, Some(Ok(_))) {
+        while !matches!(
+            at_most(TIMEOUT, "a connection", TcpStream::connect((host, port))).await,
+            Some(Ok(_))
+        ) {
             pause(AGAIN).await;
         }
     };
@@ -84,7 +87,9 @@ async fn is_greeted(address: &str) -> io::Result<()> {
         TcpStream::connect(address).await?.read_to_end(&mut heard).await?;
         if heard == GREETING { Ok(()) } else { Err(io::Error::other("another program answers")) }
     };
-    at_most(TIMEOUT, "a greeting", visit).await.unwrap_or_else(|| Err(io::ErrorKind::TimedOut.into()))
+    at_most(TIMEOUT, "a greeting", visit)
+        .await
+        .unwrap_or_else(|| Err(io::ErrorKind::TimedOut.into()))
 }
 
 #[cfg(test)]
@@ -102,6 +107,9 @@ mod tests {
         // A connection that is taken and not served, as by a proxy.
         assert_eq!(is_greeted(&address).await.expect_err("silent").kind(), io::ErrorKind::TimedOut);
         drop(listener);
-        assert_eq!(is_greeted(&address).await.expect_err("closed").kind(), io::ErrorKind::ConnectionRefused);
+        assert_eq!(
+            is_greeted(&address).await.expect_err("closed").kind(),
+            io::ErrorKind::ConnectionRefused
+        );
     }
 }

@@ -20,10 +20,18 @@ pub(super) fn is_exporter(image: &ImageRef) -> bool {
 /// Unsupported, with the remedy, where there is no program.
 pub(super) fn exporter(image: &str, program: Option<PathBuf>) -> Result<Image, Unsupported> {
     let Some(program) = program else {
-        return Err(lacking(image, format!("there is no {PROGRAM} in PATH (Debian, Ubuntu: apt-get install {PROGRAM})")));
+        return Err(lacking(
+            image,
+            format!("there is no {PROGRAM} in PATH (Debian, Ubuntu: apt-get install {PROGRAM})"),
+        ));
     };
     let name = "/redis_exporter".to_owned();
-    Ok(Image { programs: BTreeMap::from([(name.clone(), program)]), entrypoint: vec![name], user: (USER, USER), ..base() })
+    Ok(Image {
+        programs: BTreeMap::from([(name.clone(), program)]),
+        entrypoint: vec![name],
+        user: (USER, USER),
+        ..base()
+    })
 }
 
 #[cfg(test)]
@@ -41,6 +49,9 @@ mod tests {
     #[test]
     fn without_a_program_the_package_is_named() {
         let refused = exporter("oliver006/redis_exporter", None).expect_err("nothing");
-        assert!(refused.to_string().contains("apt-get install prometheus-redis-exporter"), "{refused}");
+        assert!(
+            refused.to_string().contains("apt-get install prometheus-redis-exporter"),
+            "{refused}"
+        );
     }
 }

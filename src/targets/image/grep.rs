@@ -16,7 +16,10 @@ const REAL: &str = "/bin/grep";
 
 /// Becomes the machine's own program.
 pub(super) fn grep(arguments: &[OsString]) -> ExitCode {
-    let error = Command::new(REAL).arg0(NAME).args(arguments.iter().map(|argument| with_digits(argument))).exec();
+    let error = Command::new(REAL)
+        .arg0(NAME)
+        .args(arguments.iter().map(|argument| with_digits(argument)))
+        .exec();
     eprintln!("{NAME}: {error}");
     ExitCode::from(127)
 }

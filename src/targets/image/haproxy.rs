@@ -29,8 +29,15 @@ pub(super) fn program() -> Option<PathBuf> {
 
 /// The image around the program, or how to install the program.
 pub(super) fn haproxy(image: &str, program: Option<PathBuf>) -> Result<Image, Unsupported> {
-    let program = program.ok_or_else(|| lacking(image, "there is no haproxy in PATH (Debian, Ubuntu: apt-get install haproxy)".into()))?;
-    let passwd = format!("root:x:0:0:root:/root:/bin/sh\nnobody:x:65534:65534::/:/sbin/nologin\nhaproxy:x:{USER}:{USER}::{HOME}:/bin/sh\n");
+    let program = program.ok_or_else(|| {
+        lacking(
+            image,
+            "there is no haproxy in PATH (Debian, Ubuntu: apt-get install haproxy)".into(),
+        )
+    })?;
+    let passwd = format!(
+        "root:x:0:0:root:/root:/bin/sh\nnobody:x:65534:65534::/:/sbin/nologin\nhaproxy:x:{USER}:{USER}::{HOME}:/bin/sh\n"
+    );
     let files = [
         ("/usr/local/bin/docker-entrypoint.sh", ENTRYPOINT.to_owned(), 0o755),
         ("/etc/passwd", passwd, 0o644),
@@ -42,8 +49,14 @@ pub(super) fn haproxy(image: &str, program: Option<PathBuf>) -> Result<Image, Un
         command: ["haproxy", "-f", "/usr/local/etc/haproxy/haproxy.cfg"].map(String::from).into(),
         user: if runs_as_root(&ImageRef::parse(image)) { (0, 0) } else { (USER, USER) },
         directory: HOME.into(),
-        directories: BTreeMap::from([(HOME.into(), (0o755, USER, USER)), ("/usr/local/etc/haproxy".into(), (0o755, 0, 0))]),
-        files: files.into_iter().map(|(path, content, mode)| (path.into(), (content.into_bytes(), mode, 0, 0))).collect(),
+        directories: BTreeMap::from([
+            (HOME.into(), (0o755, USER, USER)),
+            ("/usr/local/etc/haproxy".into(), (0o755, 0, 0)),
+        ]),
+        files: files
+            .into_iter()
+            .map(|(path, content, mode)| (path.into(), (content.into_bytes(), mode, 0, 0)))
+            .collect(),
         ..base()
     })
 }
@@ -64,11 +77,19 @@ mod tests {
     #[case("haproxy:2.3-alpine", 0)]
     fn the_user_depends_on_the_tag(#[case] image: &str, #[case] user: u32) {
         assert!(is_haproxy(&ImageRef::parse(image)));
-        assert_eq!(haproxy(image, Some("/usr/sbin/haproxy".into())).expect("a stand-in").user, (user, user));
+        assert_eq!(
+            haproxy(image, Some("/usr/sbin/haproxy".into())).expect("a stand-in").user,
+            (user, user)
+        );
     }
 
     #[test]
     fn without_a_program_the_package_is_named() {
-        assert!(haproxy("haproxy", None).expect_err("no program").to_string().contains("apt-get install haproxy"));
+        assert!(
+            haproxy("haproxy", None)
+                .expect_err("no program")
+                .to_string()
+                .contains("apt-get install haproxy")
+        );
     }
 }

@@ -88,7 +88,11 @@ pub struct Image {
 impl Image {
     /// The directories that a stand-in declares as volumes.
     pub(in crate::targets) fn volumes_of_stand_in(&self, image: &ImageRef) -> Vec<PathBuf> {
-        self.directories.keys().filter(|_| image.declares_data_volume() != Some(false)).cloned().collect()
+        self.directories
+            .keys()
+            .filter(|_| image.declares_data_volume() != Some(false))
+            .cloned()
+            .collect()
     }
 }
 
@@ -166,7 +170,8 @@ impl Programs {
     #[must_use]
     pub fn with(mut self, pattern: impl Into<String>, program: impl Into<PathBuf>) -> Self {
         let program = program.into();
-        let found = if program.components().count() == 1 { which::which(&program).ok() } else { None };
+        let found =
+            if program.components().count() == 1 { which::which(&program).ok() } else { None };
         let program = found.unwrap_or(program);
         let is_server = |name: &std::ffi::OsStr| name == redis::SERVER || name == "valkey-server";
         let redis = program.file_name().is_some_and(is_server).then(|| Redis::at(&program));
@@ -178,9 +183,18 @@ impl Programs {
     ///
     /// # Errors
     /// When the cache cannot be made.
-    pub fn with_registries(mut self, cache: &Path, registries: Registries, limit: u64, listener: Listener) -> io::Result<Self> {
+    pub fn with_registries(
+        mut self,
+        cache: &Path,
+        registries: Registries,
+        limit: u64,
+        listener: Listener,
+    ) -> io::Result<Self> {
         // The container of `--target docker` has no daemon. Docker's images were loaded into its cache.
-        let docker = which::which("docker").ok().filter(|_| std::env::var_os(INSIDE).is_none()).map(Docker::by);
+        let docker = which::which("docker")
+            .ok()
+            .filter(|_| std::env::var_os(INSIDE).is_none())
+            .map(Docker::by);
         self.source = Some(Arc::new(Source::open(cache, registries, limit, docker, listener)?));
         Ok(self)
     }
@@ -208,7 +222,11 @@ impl Programs {
     #[must_use]
     pub fn fetched(&self, image: &str) -> Option<Result<String, String>> {
         let found = self.source.as_ref()?.found(image)?;
-        Some(found.map(|image| image.unpacked.map(|unpacked| unpacked.origin()).unwrap_or_default()).map_err(|missing| missing.reason))
+        Some(
+            found
+                .map(|image| image.unpacked.map(|unpacked| unpacked.origin()).unwrap_or_default())
+                .map_err(|missing| missing.reason),
+        )
     }
 
     /// The Redis servers of this machine: version (`7.0.15`) and path.
@@ -217,7 +235,10 @@ impl Programs {
     /// Unsupported, with the remedy, where there is none.
     pub fn redis_servers(&self) -> Result<Vec<(&str, &Path)>, Unsupported> {
         match &self.redis {
-            Ok(all) => Ok(all.iter().map(|redis| (redis.version.as_str(), redis.server.as_path())).collect()),
+            Ok(all) => Ok(all
+                .iter()
+                .map(|redis| (redis.version.as_str(), redis.server.as_path()))
+                .collect()),
             Err(reason) => Err(lacking("redis", reason.clone())),
         }
     }
@@ -243,14 +264,22 @@ impl Programs {
             None => None,
         };
         let remark = self.replacement_remark(image, reason.as_deref())?;
-        let replacement = Replacement { image: image.to_owned(), remark: remark.clone(), pull_failed: reason.is_some() };
+        let replacement = Replacement {
+            image: image.to_owned(),
+            remark: remark.clone(),
+            pull_failed: reason.is_some(),
+        };
         self.replacements.lock().unwrap_or_else(PoisonError::into_inner).insert(replacement);
         Some(remark)
     }
 
     /// The same as a record.
     pub(in crate::targets) fn record(&self, image: &str) -> Option<Assumption> {
-        let kind = if self.redis_for(&ImageRef::parse(image)).is_some() { Kind::OtherVersion } else { Kind::StandIn };
+        let kind = if self.redis_for(&ImageRef::parse(image)).is_some() {
+            Kind::OtherVersion
+        } else {
+            Kind::StandIn
+        };
         Some(Assumption::harmless(kind, image, self.replacement(image)?))
     }
 
@@ -262,18 +291,28 @@ impl Programs {
         let reference = ImageRef::parse(image);
         let because = reason.map(|reason| format!(": {reason}")).unwrap_or_default();
         if shell::is_shell(&reference) && self.chosen_for(&reference).is_none() {
-            return Some(format!("{image}: the shell and the tools of this machine run in its place{because}"));
+            return Some(format!(
+                "{image}: the shell and the tools of this machine run in its place{because}"
+            ));
         }
         if haproxy::is_haproxy(&reference) && self.chosen_for(&reference).is_none() {
-            return haproxy::program().map(|_| format!("{image}: the HAProxy of this machine runs in its place{because}"));
+            return haproxy::program().map(|_| {
+                format!("{image}: the HAProxy of this machine runs in its place{because}")
+            });
         }
-        if reason.is_some() && (exporter::is_exporter(&reference) || postgres::is_postgres(&reference)) {
-            return self.stand_in(image).ok().map(|_| format!("{image}: a program of this machine runs in its place{because}"));
+        if reason.is_some()
+            && (exporter::is_exporter(&reference) || postgres::is_postgres(&reference))
+        {
+            return self
+                .stand_in(image)
+                .ok()
+                .map(|_| format!("{image}: a program of this machine runs in its place{because}"));
         }
         let redis = self.redis_for(&reference)?.ok()?;
-        let is_same =
-            redis.is(reference.tag.as_deref().unwrap_or_default()) && (Self::is_redis(image) || self.chosen_for(&reference).is_some());
-        (!is_same || reason.is_some()).then(|| format!("{image}: Redis {} runs in its place{because}", redis.version))
+        let is_same = redis.is(reference.tag.as_deref().unwrap_or_default())
+            && (Self::is_redis(image) || self.chosen_for(&reference).is_some());
+        (!is_same || reason.is_some())
+            .then(|| format!("{image}: Redis {} runs in its place{because}", redis.version))
     }
 
     fn chosen_for(&self, image: &ImageRef) -> Option<&Chosen> {
@@ -287,8 +326,13 @@ impl Programs {
             (Some(chosen), _) if reference::repository(image) == "redis" || image.is_official() => {
                 chosen.redis.as_ref().map(Result::as_ref)
             }
-            (None, Ok(all)) if is_redis => redis::choose(all, image.tag.as_deref().unwrap_or_default(), self.needed_version).map(Ok),
-            (None, Ok(all)) if reference::is_valkey(image) => redis::choose(all, BEFORE_VALKEY, self.needed_version).map(Ok),
+            (None, Ok(all)) if is_redis => {
+                redis::choose(all, image.tag.as_deref().unwrap_or_default(), self.needed_version)
+                    .map(Ok)
+            }
+            (None, Ok(all)) if reference::is_valkey(image) => {
+                redis::choose(all, BEFORE_VALKEY, self.needed_version).map(Ok)
+            }
             (None, Err(reason)) if is_redis || reference::is_valkey(image) => Some(Err(reason)),
             _ => None,
         }
@@ -319,12 +363,16 @@ impl Programs {
         let repository = reference::repository(image);
         let has_example_tag = image.registry == "docker.io" && image.tag.as_deref() == Some("1.0");
         [CLIENT_IMAGE, NODE_IMAGE].contains(&repository)
-            || self.fixture(repository).is_some_and(|(server, _)| has_example_tag || server.replaces_any_tag)
+            || self
+                .fixture(repository)
+                .is_some_and(|(server, _)| has_example_tag || server.replaces_any_tag)
     }
 
     /// The example server that stands in for an image, and its arguments.
     fn fixture(&self, repository: &str) -> Option<(&'static ExampleServer, Vec<String>)> {
-        self.built_ins.servers().find_map(|server| Some((server, server.arguments_for(repository)?)))
+        self.built_ins
+            .servers()
+            .find_map(|server| Some((server, server.arguments_for(repository)?)))
     }
 
     /// What stands for the image.
@@ -335,10 +383,15 @@ impl Programs {
         match self.source.as_ref().and_then(|source| source.found(image)) {
             None => self.stand_in(image),
             Some(Ok(pulled)) => Ok(pulled),
-            Some(Err(missing)) if missing.is_docker_error || !(missing.unasked || self.may_be_own_server(image)) => {
+            Some(Err(missing))
+                if missing.is_docker_error
+                    || !(missing.unasked || self.may_be_own_server(image)) =>
+            {
                 Err(lacking(image, missing.reason))
             }
-            Some(Err(missing)) => self.stand_in(image).map_err(|none| lacking(image, format!("{}; {}", missing.reason, none.reason))),
+            Some(Err(missing)) => self
+                .stand_in(image)
+                .map_err(|none| lacking(image, format!("{}; {}", missing.reason, none.reason))),
         }
     }
 
@@ -348,14 +401,27 @@ impl Programs {
         if let Some(redis) = self.redis_for(&reference) {
             let redis = redis.map_err(|reason| lacking(image, reason.clone()))?;
             let official = official(redis, &self.own, reference.tag.as_deref().unwrap_or_default());
-            return Ok(if reference::is_valkey(&reference) { of_valkey(official, &reference, &self.own) } else { official });
+            return Ok(if reference::is_valkey(&reference) {
+                of_valkey(official, &reference, &self.own)
+            } else {
+                official
+            });
         }
         if let Some(Chosen { program, .. }) = self.chosen_for(&reference) {
-            if program.extension().is_some_and(|extension| ["tar", "tgz", "gz"].iter().any(|archive| extension == *archive)) {
-                let reason = format!("{} is an archive, and `images:` takes a program; use `docker load` instead", program.display());
+            if program.extension().is_some_and(|extension| {
+                ["tar", "tgz", "gz"].iter().any(|archive| extension == *archive)
+            }) {
+                let reason = format!(
+                    "{} is an archive, and `images:` takes a program; use `docker load` instead",
+                    program.display()
+                );
                 return Err(lacking(image, reason));
             }
-            return Ok(named(&program.file_name().unwrap_or_default().to_string_lossy(), program, Vec::new()));
+            return Ok(named(
+                &program.file_name().unwrap_or_default().to_string_lossy(),
+                program,
+                Vec::new(),
+            ));
         }
         if let Some(built) = BuiltImage::of(image) {
             return Err(lacking(image, built::why_missing(&built)));
@@ -364,7 +430,11 @@ impl Programs {
             return Ok(named("redis-conformance", &self.own, vec![PAUSE.into()]));
         }
         if reference::repository(&reference) == NODE_IMAGE {
-            return self.redis.as_ref().map(|servers| node::node(&self.own, servers)).map_err(|reason| lacking(image, reason.clone()));
+            return self
+                .redis
+                .as_ref()
+                .map(|servers| node::node(&self.own, servers))
+                .map_err(|reason| lacking(image, reason.clone()));
         }
         if exporter::is_exporter(&reference) {
             return exporter::exporter(image, which::which(exporter::PROGRAM).ok());
@@ -379,10 +449,14 @@ impl Programs {
             return Ok(shell::shell(&reference));
         }
         if let Some((server, arguments)) = self.fixture(reference::repository(&reference)) {
-            return Ok(Image { fixture: Some(server.name), ..named(server.program, &self.own, arguments) });
+            return Ok(Image {
+                fixture: Some(server.name),
+                ..named(server.program, &self.own, arguments)
+            });
         }
-        let reason =
-            format!("nothing here stands for it; name a program in redis-conformance.yaml:\n  images:\n    \"{image}\": /path/to/program");
+        let reason = format!(
+            "nothing here stands for it; name a program in redis-conformance.yaml:\n  images:\n    \"{image}\": /path/to/program"
+        );
         Err(lacking(image, reason))
     }
 }
@@ -393,18 +467,30 @@ fn lacking(image: &str, reason: String) -> Unsupported {
 }
 
 fn base() -> Image {
-    Image { environment: vec![("PATH".into(), PATH.into())], directory: PathBuf::from("/"), ..Image::default() }
+    Image {
+        environment: vec![("PATH".into(), PATH.into())],
+        directory: PathBuf::from("/"),
+        ..Image::default()
+    }
 }
 
 /// One program, which is started by the name that it has there.
 fn named(name: &str, program: &Path, command: Vec<String>) -> Image {
-    Image { programs: BTreeMap::from([(name.to_owned(), program.to_owned())]), entrypoint: vec![name.to_owned()], command, ..base() }
+    Image {
+        programs: BTreeMap::from([(name.to_owned(), program.to_owned())]),
+        entrypoint: vec![name.to_owned()],
+        command,
+        ..base()
+    }
 }
 
 /// The official image: entry point, server without protected mode, `/data`.
 fn official(redis: &Redis, own: &Path, tag: &str) -> Image {
     let (group, grep) = if tag.contains("alpine") { (1000, Some(grep::NAME)) } else { (999, None) };
-    let ours = [entrypoint::NAME, "redis-server", "redis-sentinel"].into_iter().chain(grep).map(|name| (name, own));
+    let ours = [entrypoint::NAME, "redis-server", "redis-sentinel"]
+        .into_iter()
+        .chain(grep)
+        .map(|name| (name, own));
     let real = [REAL, REAL_SENTINEL].map(|name| (name, redis.server.as_path()));
     let mut programs = redis.others.clone();
     programs.extend(ours.chain(real).map(|(name, path)| (name.to_owned(), path.to_owned())));
@@ -429,29 +515,44 @@ fn official(redis: &Redis, own: &Path, tag: &str) -> Image {
         command: vec!["redis-server".into()],
         directory: "/data".into(),
         directories: BTreeMap::from([("/data".into(), (0o755, REDIS, group))]),
-        files: files.into_iter().map(|(path, content)| (path.into(), (content.into_bytes(), 0o644, 0, 0))).collect(),
+        files: files
+            .into_iter()
+            .map(|(path, content)| (path.into(), (content.into_bytes(), 0o644, 0, 0)))
+            .collect(),
         ..image
     }
 }
 
 /// Valkey's image has the programs and the user under names of its own, too.
 fn of_valkey(mut image: Image, reference: &ImageRef, own: &Path) -> Image {
-    if let Some(cli) = image.programs.get("redis-cli").cloned().filter(|_| reference.versions()[1].0 >= 9) {
-        image.programs.extend([(entrypoint::REAL_CLI.to_owned(), cli), ("redis-cli".to_owned(), own.to_owned())]);
+    if let Some(cli) =
+        image.programs.get("redis-cli").cloned().filter(|_| reference.versions()[1].0 >= 9)
+    {
+        image.programs.extend([
+            (entrypoint::REAL_CLI.to_owned(), cli),
+            ("redis-cli".to_owned(), own.to_owned()),
+        ]);
     }
-    let named = |(name, path): (&String, &PathBuf)| Some((format!("valkey-{}", name.strip_prefix("redis-")?), path.clone()));
+    let named = |(name, path): (&String, &PathBuf)| {
+        Some((format!("valkey-{}", name.strip_prefix("redis-")?), path.clone()))
+    };
     let programs: Vec<_> = image.programs.iter().filter_map(named).collect();
     image.programs.extend(programs);
     image.command = vec!["valkey-server".into()];
     for file in ["/etc/passwd", "/etc/group"] {
         if let Some((content, ..)) = image.files.get_mut(Path::new(file)) {
             let text = String::from_utf8_lossy(content).into_owned();
-            let own = text.lines().filter(|line| line.starts_with("redis:")).map(|line| line.replacen("redis", "valkey", 1) + "\n");
+            let own = text
+                .lines()
+                .filter(|line| line.starts_with("redis:"))
+                .map(|line| line.replacen("redis", "valkey", 1) + "\n");
             content.extend(own.collect::<String>().into_bytes());
         }
     }
     // Its entry point still drops root by the old means, and its versions are no versions of Redis.
-    image.files.retain(|path, _| ![entrypoint::SINCE_8, entrypoint::BEFORE_6_2].iter().any(|mark| path == Path::new(mark)));
+    image.files.retain(|path, _| {
+        ![entrypoint::SINCE_8, entrypoint::BEFORE_6_2].iter().any(|mark| path == Path::new(mark))
+    });
     image.files.insert(entrypoint::OF_VALKEY.into(), (Vec::new(), 0o644, 0, 0));
     image
 }
@@ -474,7 +575,11 @@ mod tests {
     use rstest::rstest;
 
     fn programs() -> Programs {
-        let redis = Redis { server: "/usr/bin/redis-server".into(), version: "7.0.15".into(), others: BTreeMap::new() };
+        let redis = Redis {
+            server: "/usr/bin/redis-server".into(),
+            version: "7.0.15".into(),
+            others: BTreeMap::new(),
+        };
         Programs {
             own: "/opt/x/redis-conformance".into(),
             built_ins: BUILT_INS,
@@ -493,14 +598,20 @@ mod tests {
     fn the_official_image_has_its_data_directory(#[case] image: &str, #[case] group: u32) {
         let image = programs().image(image).expect("stands");
         assert_eq!(image.directories[Path::new("/data")], (0o755, 999, group));
-        assert_eq!((image.entrypoint, image.user), (vec!["docker-entrypoint.sh".to_owned()], (0, 0)));
+        assert_eq!(
+            (image.entrypoint, image.user),
+            (vec!["docker-entrypoint.sh".to_owned()], (0, 0))
+        );
     }
 
     #[rstest]
     #[case("redis:8-alpine", true)]
     #[case("redis:7-alpine", false)]
     #[case("redis:alpine", false)]
-    fn the_entry_point_is_that_of_the_tag_and_else_of_the_server(#[case] image: &str, #[case] since_8: bool) {
+    fn the_entry_point_is_that_of_the_tag_and_else_of_the_server(
+        #[case] image: &str,
+        #[case] since_8: bool,
+    ) {
         let image = programs().image(image).expect("stands");
         assert_eq!(image.files.contains_key(Path::new(entrypoint::SINCE_8)), since_8);
     }
@@ -520,8 +631,14 @@ mod tests {
     #[case("mcp-postgres-server:1.0", false)]
     #[case("mcp-postgres-server:2.3", true)]
     #[case("registry.example/mcp-postgres-server:1.0", true)]
-    fn an_image_that_only_shares_the_name_of_an_example_is_looked_for_first(#[case] image: &str, #[case] expected: bool) {
-        assert_eq!((programs().may_be_own_server(image), programs().is_ours(&ImageRef::parse(image))), (expected, !expected));
+    fn an_image_that_only_shares_the_name_of_an_example_is_looked_for_first(
+        #[case] image: &str,
+        #[case] expected: bool,
+    ) {
+        assert_eq!(
+            (programs().may_be_own_server(image), programs().is_ours(&ImageRef::parse(image))),
+            (expected, !expected)
+        );
     }
 
     #[test]
@@ -529,10 +646,17 @@ mod tests {
         let folder = tempfile::tempdir().expect("a folder");
         let server = folder.path().join("valkey-server");
         crate::write_script(&server, "#!/bin/sh\necho Valkey server v=8.0.1 sha=0\n");
-        let image = programs().with("valkey/valkey:8", &server).image("valkey/valkey:8").expect("stands");
-        assert_eq!((image.command, image.directories[Path::new("/data")]), (vec!["valkey-server".to_owned()], (0o755, 999, 999)));
+        let image =
+            programs().with("valkey/valkey:8", &server).image("valkey/valkey:8").expect("stands");
+        assert_eq!(
+            (image.command, image.directories[Path::new("/data")]),
+            (vec!["valkey-server".to_owned()], (0o755, 999, 999))
+        );
         assert!(image.programs.contains_key("valkey-server") && image.programs[REAL] == server);
-        assert!(String::from_utf8_lossy(&image.files[Path::new("/etc/passwd")].0).contains("\nvalkey:x:999:"));
+        assert!(
+            String::from_utf8_lossy(&image.files[Path::new("/etc/passwd")].0)
+                .contains("\nvalkey:x:999:")
+        );
         let by_itself = programs().image("valkey/valkey:8").expect("a Redis stands for it");
         assert_eq!(
             (by_itself.command, by_itself.programs[REAL].as_path()),
@@ -561,24 +685,46 @@ mod tests {
         crate::write_script(&server, "#!/bin/sh\necho Redis server v=6.2.1 sha=0\n");
         let programs = programs().with("redis:8.2-alpine", &server);
         let image = programs.image("docker.io/library/redis:8.2-alpine").expect("stands");
-        assert_eq!((&image.programs[REAL], image.directories[Path::new("/data")]), (&server, (0o755, 999, 1000)));
-        assert_eq!((image.entrypoint, image.command), (vec!["docker-entrypoint.sh".to_owned()], vec!["redis-server".to_owned()]));
+        assert_eq!(
+            (&image.programs[REAL], image.directories[Path::new("/data")]),
+            (&server, (0o755, 999, 1000))
+        );
+        assert_eq!(
+            (image.entrypoint, image.command),
+            (vec!["docker-entrypoint.sh".to_owned()], vec!["redis-server".to_owned()])
+        );
         let remark = |image| programs.replacement(image);
-        assert_eq!(remark("redis:8.2-alpine").as_deref(), Some("redis:8.2-alpine: Redis 6.2.1 runs in its place"));
-        assert_eq!((remark("redis:7-alpine"), remark("redis:7.2")), (None, Some("redis:7.2: Redis 7.0.15 runs in its place".into())));
-        assert_eq!(remark("valkey/valkey:7-alpine").as_deref(), Some("valkey/valkey:7-alpine: Redis 7.0.15 runs in its place"));
-        assert!(remark("busybox").is_some_and(|remark| remark.contains("the shell and the tools of this machine")));
+        assert_eq!(
+            remark("redis:8.2-alpine").as_deref(),
+            Some("redis:8.2-alpine: Redis 6.2.1 runs in its place")
+        );
+        assert_eq!(
+            (remark("redis:7-alpine"), remark("redis:7.2")),
+            (None, Some("redis:7.2: Redis 7.0.15 runs in its place".into()))
+        );
+        assert_eq!(
+            remark("valkey/valkey:7-alpine").as_deref(),
+            Some("valkey/valkey:7-alpine: Redis 7.0.15 runs in its place")
+        );
+        assert!(
+            remark("busybox")
+                .is_some_and(|remark| remark.contains("the shell and the tools of this machine"))
+        );
     }
 
     #[test]
     fn an_archive_is_not_run_as_a_program() {
-        let refused = programs().with("redis:7", "/opt/redis.tar").image("redis:7").expect_err("no program");
+        let refused =
+            programs().with("redis:7", "/opt/redis.tar").image("redis:7").expect_err("no program");
         assert!(refused.reason.contains("is an archive"), "{refused}");
     }
 
     #[test]
     fn a_program_of_the_users_goes_first() {
-        let image = programs().with("*/redis-exporter:*", "/opt/bin/exporter").image("quay.io/oliver/redis-exporter:v1").expect("chosen");
+        let image = programs()
+            .with("*/redis-exporter:*", "/opt/bin/exporter")
+            .image("quay.io/oliver/redis-exporter:v1")
+            .expect("chosen");
         assert_eq!(image.entrypoint, ["exporter"]);
     }
 }

@@ -31,15 +31,20 @@ pub fn multicall() -> Option<ExitCode> {
         entrypoint::NAME => Some(entrypoint::entrypoint(rest)),
         "redis-server" | "valkey-server" => Some(entrypoint::server("redis-server", &rest)),
         "redis-sentinel" | "valkey-sentinel" => Some(entrypoint::server("redis-sentinel", &rest)),
-        "redis-cli" | "valkey-cli" if Path::new(entrypoint::REAL_CLI).exists() => Some(entrypoint::valkey_cli(&rest)),
+        "redis-cli" | "valkey-cli" if Path::new(entrypoint::REAL_CLI).exists() => {
+            Some(entrypoint::valkey_cli(&rest))
+        }
         grep::NAME => Some(grep::grep(&rest)),
         _ if rest.first().is_some_and(|first| first == PAUSE) => Some(pause()),
         _ if rest.first().is_some_and(|first| first == GLUTTON) => Some(glutton()),
         _ if rest.first().is_some_and(|first| first == GREETER) => Some(canary::greet()),
-        _ if rest.first().is_some_and(|first| first == VISITOR) => Some(canary::visit(rest.get(1)?.to_str()?)),
-        _ if rest.first().is_some_and(|first| first == ADMISSION) => {
-            Some(canary::await_admission(rest.get(1)?.to_str()?, rest.get(2)?.to_str()?.parse().ok()?))
+        _ if rest.first().is_some_and(|first| first == VISITOR) => {
+            Some(canary::visit(rest.get(1)?.to_str()?))
         }
+        _ if rest.first().is_some_and(|first| first == ADMISSION) => Some(canary::await_admission(
+            rest.get(1)?.to_str()?,
+            rest.get(2)?.to_str()?.parse().ok()?,
+        )),
         _ => None,
     }
 }

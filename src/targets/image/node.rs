@@ -11,8 +11,17 @@ use std::{
 pub const NODE_IMAGE: &str = "redis-conformance-node";
 
 /// What a run starts beside Redis and PostgreSQL, where this machine has it.
-pub(crate) const PROGRAMS: [&str; 9] =
-    ["bash", "helm", "kubectl", "kustomize", "nft", "nsenter", "openssl", "prometheus-redis-exporter", "promtool"];
+pub(crate) const PROGRAMS: [&str; 9] = [
+    "bash",
+    "helm",
+    "kubectl",
+    "kustomize",
+    "nft",
+    "nsenter",
+    "openssl",
+    "prometheus-redis-exporter",
+    "promtool",
+];
 
 /// `openssl` makes no certificate without its configuration. That of this machine may include files that lie elsewhere.
 const OPENSSL: (&str, &str) = (
@@ -33,12 +42,20 @@ const CERTIFICATES: &str = "/etc/ssl/certs/ca-certificates.crt";
 
 /// The image: each Redis lies where it lies here, as runs look for it there.
 pub(super) fn node(own: &Path, servers: &[Redis]) -> Image {
-    let found = PROGRAMS.into_iter().filter_map(|name| Some((format!("/usr/bin/{name}"), which::which(name).ok()?)));
+    let found = PROGRAMS
+        .into_iter()
+        .filter_map(|name| Some((format!("/usr/bin/{name}"), which::which(name).ok()?)));
     let redis = servers.iter().flat_map(|redis| redis.others.values().chain([&redis.server]));
-    let mut programs: BTreeMap<String, PathBuf> = redis.map(|path| (path.display().to_string(), path.clone())).chain(found).collect();
+    let mut programs: BTreeMap<String, PathBuf> =
+        redis.map(|path| (path.display().to_string(), path.clone())).chain(found).collect();
     programs.insert("/usr/bin/redis-conformance".into(), own.to_owned());
     programs.extend(haproxy::program().map(|path| ("/usr/bin/haproxy".to_owned(), path)));
-    let mut image = Image { programs, entrypoint: vec!["redis-conformance".into()], directory: "/work".into(), ..base() };
+    let mut image = Image {
+        programs,
+        entrypoint: vec!["redis-conformance".into()],
+        directory: "/work".into(),
+        ..base()
+    };
     // Without it, promises about tenants are not proven in the container either.
     if let Ok(postgres) = postgres("postgres") {
         image.programs.extend(postgres.programs);

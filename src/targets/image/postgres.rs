@@ -28,29 +28,63 @@ pub(super) fn is_postgres(image: &ImageRef) -> bool {
 /// # Errors
 /// Unsupported, with the remedy, where there is none.
 pub(super) fn postgres(image: &str) -> Result<Image, Unsupported> {
-    let mut versions: Vec<PathBuf> = fs::read_dir(VERSIONS).into_iter().flatten().flatten().map(|entry| entry.path()).collect();
-    versions.retain(|folder| PROGRAMS.iter().all(|program| folder.join("bin").join(program).is_file()));
+    let mut versions: Vec<PathBuf> =
+        fs::read_dir(VERSIONS).into_iter().flatten().flatten().map(|entry| entry.path()).collect();
+    versions
+        .retain(|folder| PROGRAMS.iter().all(|program| folder.join("bin").join(program).is_file()));
     let number = |folder: &PathBuf| folder.file_name()?.to_str()?.parse::<u32>().ok();
     let Some(newest) = versions.into_iter().max_by_key(number) else {
-        return Err(lacking(image, format!("there is no PostgreSQL in {VERSIONS} (Debian, Ubuntu: apt-get install postgresql)")));
+        return Err(lacking(
+            image,
+            format!(
+                "there is no PostgreSQL in {VERSIONS} (Debian, Ubuntu: apt-get install postgresql)"
+            ),
+        ));
     };
     // Where they are: they look for their modules beside the folder that they lie in.
     let bin = newest.join("bin");
-    let programs = PROGRAMS.into_iter().chain(CLIENTS).map(|program| bin.join(program)).chain([SETPRIV.into()]);
-    let programs = programs.filter(|path| path.is_file()).map(|path| (path.display().to_string(), path)).collect();
-    let environment = vec![("PATH".into(), format!("{}:{PATH}", bin.display())), ("PGDATA".into(), DATA.into())];
+    let programs = PROGRAMS
+        .into_iter()
+        .chain(CLIENTS)
+        .map(|program| bin.join(program))
+        .chain([SETPRIV.into()]);
+    let programs = programs
+        .filter(|path| path.is_file())
+        .map(|path| (path.display().to_string(), path))
+        .collect();
+    let environment =
+        vec![("PATH".into(), format!("{}:{PATH}", bin.display())), ("PGDATA".into(), DATA.into())];
     let mut opened: Vec<PathBuf> = MODULES.map(|module| newest.join("lib").join(module)).into();
-    opened.extend(newest.file_name().map(|version| PathBuf::from("/usr/share/postgresql").join(version)));
+    opened.extend(
+        newest.file_name().map(|version| PathBuf::from("/usr/share/postgresql").join(version)),
+    );
 
     // `initdb` wants to know who starts it.
     let user = if image.contains("alpine") { 70 } else { 999 };
-    let users = format!("root:x:0:0:root:/root:/bin/sh\npostgres:x:{user}:{user}::/var/lib/postgresql:/bin/sh\n");
+    let users = format!(
+        "root:x:0:0:root:/root:/bin/sh\npostgres:x:{user}:{user}::/var/lib/postgresql:/bin/sh\n"
+    );
     let script = include_bytes!("postgres-entrypoint.sh").to_vec();
-    let files = [("/etc/passwd".into(), (users.into_bytes(), 0o644, 0, 0)), (ENTRYPOINT.into(), (script, 0o755, 0, 0))].into();
-    let directories = [(DATA.into(), (0o777, user, user)), ("/run/postgresql".into(), (0o777, user, user))].into();
+    let files = [
+        ("/etc/passwd".into(), (users.into_bytes(), 0o644, 0, 0)),
+        (ENTRYPOINT.into(), (script, 0o755, 0, 0)),
+    ]
+    .into();
+    let directories =
+        [(DATA.into(), (0o777, user, user)), ("/run/postgresql".into(), (0o777, user, user))]
+            .into();
 
     let entrypoint = vec![ENTRYPOINT.into()];
-    Ok(Image { programs, opened, files, directories, environment, entrypoint, command: vec!["postgres".into()], ..base() })
+    Ok(Image {
+        programs,
+        opened,
+        files,
+        directories,
+        environment,
+        entrypoint,
+        command: vec!["postgres".into()],
+        ..base()
+    })
 }
 
 #[cfg(test)]

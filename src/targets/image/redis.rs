@@ -32,13 +32,26 @@ impl Redis {
 
     /// Every server in PATH and beside the distribution's, in that order; the error is why there is none.
     pub(super) fn find() -> Result<Vec<Self>, String> {
-        let mut beside: Vec<PathBuf> = fs::read_dir(BESIDE).into_iter().flatten().flatten().map(|entry| entry.path()).collect();
-        beside.retain(|folder| folder.file_name().is_some_and(|name| name.to_string_lossy().starts_with("redis-")));
+        let mut beside: Vec<PathBuf> = fs::read_dir(BESIDE)
+            .into_iter()
+            .flatten()
+            .flatten()
+            .map(|entry| entry.path())
+            .collect();
+        beside.retain(|folder| {
+            folder.file_name().is_some_and(|name| name.to_string_lossy().starts_with("redis-"))
+        });
         beside.sort();
-        let beside = beside.into_iter().map(|folder| folder.join("bin").join(SERVER)).filter(|server| server.is_file());
+        let beside = beside
+            .into_iter()
+            .map(|folder| folder.join("bin").join(SERVER))
+            .filter(|server| server.is_file());
         let mut seen = BTreeSet::new();
-        let mut servers: Vec<PathBuf> = which::which_all(SERVER).into_iter().flatten().chain(beside).collect();
-        servers.retain(|server| seen.insert(fs::canonicalize(server).unwrap_or_else(|_| server.clone())));
+        let mut servers: Vec<PathBuf> =
+            which::which_all(SERVER).into_iter().flatten().chain(beside).collect();
+        servers.retain(|server| {
+            seen.insert(fs::canonicalize(server).unwrap_or_else(|_| server.clone()))
+        });
         if servers.is_empty() {
             return Err("there is no redis-server in PATH (Debian, Ubuntu: apt-get install redis-server; Fedora: dnf install redis; Arch: pacman -S redis)".into());
         }
@@ -48,16 +61,25 @@ impl Redis {
     /// Asks all of them at once for their versions.
     fn all(servers: impl IntoIterator<Item = PathBuf>) -> Vec<Result<Self, String>> {
         let ask = |server: PathBuf| {
-            let asked = Command::new(&server).arg("--version").stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::null()).spawn();
+            let asked = Command::new(&server)
+                .arg("--version")
+                .stdin(Stdio::null())
+                .stdout(Stdio::piped())
+                .stderr(Stdio::null())
+                .spawn();
             (server, asked)
         };
         let asked: Vec<_> = servers.into_iter().map(ask).collect();
         let answered = asked.into_iter().map(|(server, asked)| {
             let output = asked.and_then(std::process::Child::wait_with_output);
-            let output = output.map_err(|error| format!("{} --version: {error}", server.display()))?;
+            let output =
+                output.map_err(|error| format!("{} --version: {error}", server.display()))?;
             let text = String::from_utf8_lossy(&output.stdout);
-            let version = text.split_whitespace().find_map(|word| word.strip_prefix("v=")).map(str::to_owned);
-            let version = version.ok_or_else(|| format!("{} --version does not say its version: {}", server.display(), text.trim()))?;
+            let version =
+                text.split_whitespace().find_map(|word| word.strip_prefix("v=")).map(str::to_owned);
+            let version = version.ok_or_else(|| {
+                format!("{} --version does not say its version: {}", server.display(), text.trim())
+            })?;
             Ok(Self { others: others(&server), server, version })
         });
         answered.collect()
@@ -66,7 +88,9 @@ impl Redis {
     /// Whether it exits on this setting. Blocks for some milliseconds.
     pub(super) fn refuses(&self, setting: &str, value: &str) -> bool {
         // The invalid port ends a server that accepts the setting, before it opens anything.
-        let output = Command::new(&self.server).args([&format!("--{setting}"), value, "--port", "none"]).output();
+        let output = Command::new(&self.server)
+            .args([&format!("--{setting}"), value, "--port", "none"])
+            .output();
         output.is_ok_and(|output| String::from_utf8_lossy(&output.stderr).contains(setting))
     }
 
@@ -77,15 +101,25 @@ impl Redis {
 }
 
 fn others(server: &Path) -> BTreeMap<String, PathBuf> {
-    let beside = |name: &str| server.parent().map(|directory| directory.join(name)).filter(|path| path.is_file());
-    let tools = TOOLS.into_iter().filter_map(|name| Some((name.to_owned(), beside(name).or_else(|| which::which(name).ok())?)));
+    let beside = |name: &str| {
+        server.parent().map(|directory| directory.join(name)).filter(|path| path.is_file())
+    };
+    let tools = TOOLS.into_iter().filter_map(|name| {
+        Some((name.to_owned(), beside(name).or_else(|| which::which(name).ok())?))
+    });
     tools.chain(CHECKS.map(|name| (name.to_owned(), server.to_owned()))).collect()
 }
 
 /// The nearest server. If that lacks settings which came with the version `needed` and which the image has, the oldest one with them.
-pub(super) fn choose<'a>(all: &'a [Redis], tag: &str, needed: Option<(u32, u32)>) -> Option<&'a Redis> {
+pub(super) fn choose<'a>(
+    all: &'a [Redis],
+    tag: &str,
+    needed: Option<(u32, u32)>,
+) -> Option<&'a Redis> {
     let nearest = nearest(all, tag)?;
-    let Some(needed) = needed.filter(|needed| is_before(&nearest.version, *needed) && !is_before(tag, *needed)) else {
+    let Some(needed) =
+        needed.filter(|needed| is_before(&nearest.version, *needed) && !is_before(tag, *needed))
+    else {
         return Some(nearest);
     };
     let later = all.iter().filter(|redis| !is_before(&redis.version, needed));
@@ -99,7 +133,9 @@ fn nearest<'a>(all: &'a [Redis], tag: &str) -> Option<&'a Redis> {
         .min_by_key(|redis| numbers(&redis.version))
         .filter(|oldest| major(tag).is_some_and(|own| Some(own) < major(&oldest.version)));
     // Of equal ones the last is taken, and what stands first in PATH should be.
-    oldest.or_else(|| all.iter().rev().max_by_key(|redis| (alike(&redis.version, tag), numbers(&redis.version))))
+    oldest.or_else(|| {
+        all.iter().rev().max_by_key(|redis| (alike(&redis.version, tag), numbers(&redis.version)))
+    })
 }
 
 /// How many numbers of a version and a tag are the same from the left.
@@ -133,7 +169,11 @@ mod tests {
     use rstest::rstest;
 
     fn redis(version: &str) -> Redis {
-        Redis { server: format!("/opt/{version}/redis-server").into(), version: version.into(), others: BTreeMap::new() }
+        Redis {
+            server: format!("/opt/{version}/redis-server").into(),
+            version: version.into(),
+            others: BTreeMap::new(),
+        }
     }
 
     #[rstest]
@@ -142,7 +182,11 @@ mod tests {
     #[case::a_floating_tag("7-alpine", Some((7, 4)), "8.0.1")]
     #[case::the_image_refuses_it_too("7.2.5", Some((7, 4)), "7.0.15")]
     #[case::no_server_has_it("8.6", Some((8, 6)), "8.2.3")]
-    fn a_later_server_runs_for_a_setting_of_the_image(#[case] tag: &str, #[case] needed: Option<(u32, u32)>, #[case] version: &str) {
+    fn a_later_server_runs_for_a_setting_of_the_image(
+        #[case] tag: &str,
+        #[case] needed: Option<(u32, u32)>,
+        #[case] version: &str,
+    ) {
         let all = [redis("7.0.15"), redis("8.2.3"), redis("8.0.1")];
         assert_eq!(choose(&all, tag, needed).expect("a server").version, version);
     }
@@ -159,7 +203,11 @@ mod tests {
     #[case("9", "8.2.3", false)]
     #[case("latest", "8.2.3", true)]
     #[case("alpine3.22", "8.2.3", true)]
-    fn a_tag_gets_the_nearest_version_and_else_the_newest(#[case] tag: &str, #[case] version: &str, #[case] is: bool) {
+    fn a_tag_gets_the_nearest_version_and_else_the_newest(
+        #[case] tag: &str,
+        #[case] version: &str,
+        #[case] is: bool,
+    ) {
         let all = [redis("7.0.15"), redis("8.2.3"), redis("7.2.5")];
         let nearest = nearest(&all, tag).expect("there are some");
         assert_eq!((nearest.version.as_str(), nearest.is(tag)), (version, is));

@@ -38,20 +38,28 @@ pub(super) struct Names {
 pub(super) fn names(text: &str) -> Result<Names, &'static str> {
     let mut image = ImageRef::parse(text);
     if image.digest.take().is_some() {
-        return Err("a digest is that of one content only, and this one's is another; leave it out");
+        return Err(
+            "a digest is that of one content only, and this one's is another; leave it out",
+        );
     }
     let tag = image.tag.get_or_insert_with(|| "latest".into()).clone();
     let word = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'_';
-    if tag.len() > 128 || !tag.bytes().next().is_some_and(word) || !tag.bytes().all(|byte| word(byte) || b".-".contains(&byte)) {
+    if tag.len() > 128
+        || !tag.bytes().next().is_some_and(word)
+        || !tag.bytes().all(|byte| word(byte) || b".-".contains(&byte))
+    {
         return Err("a tag is of letters, digits, `_`, `.` and `-`, at most 128 of them");
     }
     let lower = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit();
     let part = |part: &str| {
         let ends = part.bytes().next().zip(part.bytes().next_back());
-        ends.is_some_and(|(first, last)| lower(first) && lower(last)) && part.bytes().all(|byte| lower(byte) || b"._-".contains(&byte))
+        ends.is_some_and(|(first, last)| lower(first) && lower(last))
+            && part.bytes().all(|byte| lower(byte) || b"._-".contains(&byte))
     };
     if !image.repository.split('/').all(part) {
-        return Err("a name is of lower-case letters, digits, `_`, `.` and `-`, in parts between `/`");
+        return Err(
+            "a name is of lower-case letters, digits, `_`, `.` and `-`, in parts between `/`",
+        );
     }
     Ok(Names { full: image.full(), familiar: image.to_string(), tag })
 }
@@ -100,8 +108,16 @@ mod tests {
     #[case("index.docker.io/library/redis:7", "docker.io/library/redis:7", "redis:7")]
     #[case("bitnami/redis:7.2", "docker.io/bitnami/redis:7.2", "bitnami/redis:7.2")]
     #[case("localhost:5000/redis", "localhost:5000/redis:latest", "localhost:5000/redis:latest")]
-    #[case("ghcr.io/a/b_c/redis:v1.0_x-y", "ghcr.io/a/b_c/redis:v1.0_x-y", "ghcr.io/a/b_c/redis:v1.0_x-y")]
-    fn an_image_is_called_in_full_and_as_people_do(#[case] text: &str, #[case] full: &str, #[case] familiar: &str) {
+    #[case(
+        "ghcr.io/a/b_c/redis:v1.0_x-y",
+        "ghcr.io/a/b_c/redis:v1.0_x-y",
+        "ghcr.io/a/b_c/redis:v1.0_x-y"
+    )]
+    fn an_image_is_called_in_full_and_as_people_do(
+        #[case] text: &str,
+        #[case] full: &str,
+        #[case] familiar: &str,
+    ) {
         let tag = full.rsplit(':').next().unwrap_or_default().to_owned();
         assert_eq!(names(text), Ok(Names { full: full.into(), familiar: familiar.into(), tag }));
     }
@@ -116,7 +132,10 @@ mod tests {
     #[case("mcp-<name>-server:1.0", "lower-case")]
     #[case("a//b", "lower-case")]
     #[case("", "lower-case")]
-    fn a_name_that_no_image_can_have_is_refused_with_the_reason(#[case] text: &str, #[case] reason: &str) {
+    fn a_name_that_no_image_can_have_is_refused_with_the_reason(
+        #[case] text: &str,
+        #[case] reason: &str,
+    ) {
         let message = names(text).expect_err("refused");
         assert!(message.contains(reason), "{message}");
     }
@@ -126,7 +145,11 @@ mod tests {
     #[case("quay.io/oliver006/redis_exporter:v1.5", "quay.io/oliver006/redis_exporter", true)]
     #[case("postgres-mcp", "postgres-mcp:latest", true)]
     #[case("postgres-mcp:2", "postgres-mcp:1", false)]
-    fn a_pattern_may_leave_out_registry_and_tag(#[case] image: &str, #[case] pattern: &str, #[case] matches: bool) {
+    fn a_pattern_may_leave_out_registry_and_tag(
+        #[case] image: &str,
+        #[case] pattern: &str,
+        #[case] matches: bool,
+    ) {
         assert_eq!(fits(&ImageRef::parse(image), pattern), matches);
     }
 }

@@ -5,7 +5,10 @@ use crate::{
     manifest::{ImageRef, compose::BuiltImage, json::text},
     targets::{
         image_store,
-        image_store::{Account, AccountError, Config, Docker, ImageError, Lookup, Progress, Pull, Registries, Stage, Store, account},
+        image_store::{
+            Account, AccountError, Config, Docker, ImageError, Lookup, Progress, Pull, Registries,
+            Stage, Store, account,
+        },
     },
 };
 use serde::{Deserialize, Serialize};
@@ -49,7 +52,9 @@ impl From<ImageError> for Missing {
         let unasked = error.is_outage() || matches!(error, ImageError::NotCached { .. });
         let is_docker_error = matches!(error, ImageError::Docker { .. });
         let may_be_own_build = match &error {
-            ImageError::Unknown { reference, near, .. } => near.is_empty() && ImageRef::parse(reference).withdrawn_to().is_none(),
+            ImageError::Unknown { reference, near, .. } => {
+                near.is_empty() && ImageRef::parse(reference).withdrawn_to().is_none()
+            }
             other => matches!(other, ImageError::Login { known: false, .. }),
         };
         Self { unasked, is_docker_error, may_be_own_build, ..missing(error) }
@@ -103,15 +108,37 @@ impl fmt::Debug for Source {
 }
 
 impl Source {
-    pub(super) fn open(cache: &Path, registries: Registries, limit: u64, docker: Option<Docker>, listener: Listener) -> io::Result<Self> {
+    pub(super) fn open(
+        cache: &Path,
+        registries: Registries,
+        limit: u64,
+        docker: Option<Docker>,
+        listener: Listener,
+    ) -> io::Result<Self> {
         let store = Store::open(cache)?;
-        let supplied = env::var(SUPPLIED).map_or(Ok(Supplied::new()), |json| serde_json::from_str(&json))?;
-        Ok(Self { store, registries, limit, docker, listener, found: Mutex::default(), availability: Mutex::default(), supplied })
+        let supplied =
+            env::var(SUPPLIED).map_or(Ok(Supplied::new()), |json| serde_json::from_str(&json))?;
+        Ok(Self {
+            store,
+            registries,
+            limit,
+            docker,
+            listener,
+            found: Mutex::default(),
+            availability: Mutex::default(),
+            supplied,
+        })
     }
 
     /// Pulls the image if nobody did so in this run.
     pub(super) async fn fetch(self: &Arc<Self>, image: &str, policy: Pull) {
-        let cell = Arc::clone(self.found.lock().unwrap_or_else(PoisonError::into_inner).entry(image.to_owned()).or_default());
+        let cell = Arc::clone(
+            self.found
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner)
+                .entry(image.to_owned())
+                .or_default(),
+        );
         let pull = || async {
             let (source, image) = (Arc::clone(self), image.to_owned());
             tokio::task::spawn_blocking(move || source.pull(&image, policy))
@@ -124,7 +151,9 @@ impl Source {
     /// What `docker compose build` has left in Docker. A registry may have a stranger's image of that name, so none is asked.
     fn of_compose(&self, image: &BuiltImage) -> Found {
         match self.pull(&image.name(), Pull::Never) {
-            Err(missing) if missing.unasked => Err(Missing { reason: built::why_missing(image), unasked: false, ..missing }),
+            Err(missing) if missing.unasked => {
+                Err(Missing { reason: built::why_missing(image), unasked: false, ..missing })
+            }
             found => found,
         }
     }
@@ -142,7 +171,10 @@ impl Source {
             Some(Ok(pulled)) if !pulled.is_saved => return begun(pulled, String::new()),
             other => other,
         };
-        let lookup = self.docker.as_ref().map_or(Ok(Lookup::Absent), |docker| self.store.look_up(docker, image));
+        let lookup = self
+            .docker
+            .as_ref()
+            .map_or(Ok(Lookup::Absent), |docker| self.store.look_up(docker, image));
         let lookup = lookup.map_err(|error| Missing { is_docker_error: true, ..missing(error) })?;
         let note = match &lookup {
             Lookup::Taken => {
@@ -153,12 +185,19 @@ impl Source {
             }
             Lookup::Absent => String::new(),
             Lookup::Foreign(reason) => format!("; Docker was skipped: {reason}"),
-            Lookup::Unreachable(message) => note_on_docker(message, env::var("DOCKER_HOST").ok().as_deref()),
+            Lookup::Unreachable(message) => {
+                note_on_docker(message, env::var("DOCKER_HOST").ok().as_deref())
+            }
         };
         match newest.unwrap_or_else(|| self.of_registry(image, policy)) {
             Ok(pulled) => begun(pulled, note),
-            Err(missing) if missing.may_be_own_build && note.is_empty() && lookup != Lookup::Absent => {
-                Err(Missing { reason: missing.reason + ". If you have built it here, start Docker", ..missing })
+            Err(missing)
+                if missing.may_be_own_build && note.is_empty() && lookup != Lookup::Absent =>
+            {
+                Err(Missing {
+                    reason: missing.reason + ". If you have built it here, start Docker",
+                    ..missing
+                })
             }
             Err(missing) => Err(Missing { reason: missing.reason + &note, ..missing }),
         }
@@ -174,11 +213,26 @@ impl Source {
         }
 
         let registry = ImageRef::parse(image).registry;
-        let availability = Arc::clone(self.availability.lock().unwrap_or_else(PoisonError::into_inner).entry(registry).or_default());
+        let availability = Arc::clone(
+            self.availability
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner)
+                .entry(registry)
+                .or_default(),
+        );
         let availability = availability.lock().unwrap_or_else(PoisonError::into_inner);
-        let outage = if let Availability::Down(reason) = &*availability { Some(reason.clone()) } else { None };
-        let first = RefCell::new(Some(availability).filter(|known| matches!(**known, Availability::Unknown)));
-        let registries = Registries { offline: self.registries.offline || outage.is_some(), ..self.registries.clone() };
+        let outage = if let Availability::Down(reason) = &*availability {
+            Some(reason.clone())
+        } else {
+            None
+        };
+        let first = RefCell::new(
+            Some(availability).filter(|known| matches!(**known, Availability::Unknown)),
+        );
+        let registries = Registries {
+            offline: self.registries.offline || outage.is_some(),
+            ..self.registries.clone()
+        };
 
         let came = Cell::new(false);
         let pulled = self.store.image(image, policy, &registries, &|progress| {
@@ -199,7 +253,9 @@ impl Source {
         }
 
         match (pulled, outage) {
-            (Err(error @ ImageError::NotCached { .. }), Some(reason)) if policy != Pull::Never => Err(Missing { reason, ..error.into() }),
+            (Err(error @ ImageError::NotCached { .. }), Some(reason)) if policy != Pull::Never => {
+                Err(Missing { reason, ..error.into() })
+            }
             (pulled, _) => Ok(pulled?),
         }
     }
@@ -237,7 +293,10 @@ fn note_on_docker(message: &str, docker_host: Option<&str>) -> String {
     }
     match docker_host.filter(|host| !host.is_empty()) {
         // The address may hold a login.
-        Some(host) => format!("; Docker was skipped: it does not answer at {}", host.rsplit('@').next().unwrap_or(host)),
+        Some(host) => format!(
+            "; Docker was skipped: it does not answer at {}",
+            host.rsplit('@').next().unwrap_or(host)
+        ),
         None => String::new(),
     }
 }
@@ -282,7 +341,12 @@ impl Unpacked {
     /// What it is, to the byte, and whether its registry was asked for a newer one in vain.
     #[must_use]
     pub fn origin(&self) -> String {
-        let unchecked = self.image.unchecked.as_ref().map(|reason| format!(", from the cache: {reason}")).unwrap_or_default();
+        let unchecked = self
+            .image
+            .unchecked
+            .as_ref()
+            .map(|reason| format!(", from the cache: {reason}"))
+            .unwrap_or_default();
         let saved = if self.image.is_saved { ", from Docker" } else { "" };
         format!("{}@{}{saved}{unchecked}{}", self.image.reference, self.image.digest, self.note)
     }
@@ -291,11 +355,20 @@ impl Unpacked {
 impl Image {
     /// What runs one of our own init containers, which needs a shell and some tools. If the pulled image lacks them, those of this
     /// machine run, and see `directory` as the image has it.
-    #[cfg_attr(not(target_os = "linux"), allow(dead_code, reason = "only targets on Linux need it"))]
+    #[cfg_attr(
+        not(target_os = "linux"),
+        allow(dead_code, reason = "only targets on Linux need it")
+    )]
     pub(in crate::targets) fn with_tools(self, directory: Option<&Path>) -> Self {
         let Some(Unpacked { image, .. }) = &self.unpacked else { return self };
-        let path = self.environment.iter().rfind(|(name, _)| name == "PATH").map_or(PATH, |(_, path)| path.as_str());
-        let has = |tool: &str| path.split(':').any(|folder| image.attributes(&Path::new(folder).join(tool)).is_some());
+        let path = self
+            .environment
+            .iter()
+            .rfind(|(name, _)| name == "PATH")
+            .map_or(PATH, |(_, path)| path.as_str());
+        let has = |tool: &str| {
+            path.split(':').any(|folder| image.attributes(&Path::new(folder).join(tool)).is_some())
+        };
         if TOOLS.into_iter().all(has) {
             return self;
         }
@@ -306,14 +379,20 @@ impl Image {
 }
 
 pub(super) fn missing(error: impl Into<anyhow::Error>) -> Missing {
-    Missing { reason: format!("{:#}", error.into()), unasked: false, is_docker_error: false, may_be_own_build: false }
+    Missing {
+        reason: format!("{:#}", error.into()),
+        unasked: false,
+        is_docker_error: false,
+        may_be_own_build: false,
+    }
 }
 
 /// What a container of the image begins with.
 fn begun(pulled: image_store::Image, note: String) -> Found {
     let Config { entrypoint, command, environment, directory, user, .. } = pulled.config.clone();
     let account = account(&pulled.tree, &user).map_err(missing)?;
-    let path = (!environment.iter().any(|(name, _)| name == "PATH")).then(|| ("PATH".to_owned(), PATH.to_owned()));
+    let path = (!environment.iter().any(|(name, _)| name == "PATH"))
+        .then(|| ("PATH".to_owned(), PATH.to_owned()));
     Ok(Image {
         entrypoint,
         command,
@@ -344,7 +423,9 @@ pub fn remove_leftovers() -> io::Result<()> {
 pub fn cache() -> io::Result<PathBuf> {
     let folder = |name| env::var_os(name).filter(|path| !path.is_empty()).map(PathBuf::from);
     let cache = folder("XDG_CACHE_HOME").or_else(|| Some(folder("HOME")?.join(".cache")));
-    let cache = cache.ok_or_else(|| io::Error::other("neither XDG_CACHE_HOME nor HOME says where images may be kept"))?;
+    let cache = cache.ok_or_else(|| {
+        io::Error::other("neither XDG_CACHE_HOME nor HOME says where images may be kept")
+    })?;
     Ok(cache.join("redis-conformance/images"))
 }
 
@@ -354,26 +435,51 @@ mod tests {
     use std::{net::TcpListener, time::Duration};
 
     #[rstest::rstest]
-    #[case("Cannot connect to the Docker daemon at unix:///var/run/docker.sock. Is the docker daemon running?", None, "")]
-    #[case("Is the docker daemon running?", Some("tcp://a:2375"), "; Docker was skipped: it does not answer at tcp://a:2375")]
-    #[case("dial unix /var/run/docker.sock: connect: permission denied", None, "; Docker was skipped: your user may not use it")]
-    fn only_a_docker_that_the_user_counts_on_gets_a_note(#[case] message: &str, #[case] host: Option<&str>, #[case] note: &str) {
+    #[case(
+        "Cannot connect to the Docker daemon at unix:///var/run/docker.sock. Is the docker daemon running?",
+        None,
+        ""
+    )]
+    #[case(
+        "Is the docker daemon running?",
+        Some("tcp://a:2375"),
+        "; Docker was skipped: it does not answer at tcp://a:2375"
+    )]
+    #[case(
+        "dial unix /var/run/docker.sock: connect: permission denied",
+        None,
+        "; Docker was skipped: your user may not use it"
+    )]
+    fn only_a_docker_that_the_user_counts_on_gets_a_note(
+        #[case] message: &str,
+        #[case] host: Option<&str>,
+        #[case] note: &str,
+    ) {
         assert_eq!(note_on_docker(message, host), note);
     }
 
     #[tokio::test]
     async fn a_registry_that_gives_no_answer_is_waited_for_once() {
-        let (silent, folder) = (TcpListener::bind("127.0.0.1:0").unwrap(), tempfile::tempdir().unwrap());
+        let (silent, folder) =
+            (TcpListener::bind("127.0.0.1:0").unwrap(), tempfile::tempdir().unwrap());
         let host = silent.local_addr().unwrap();
         let registries = Registries { silence: Duration::from_secs(1), ..Registries::default() };
-        let source = Arc::new(Source::open(folder.path(), registries, u64::MAX, None, Box::new(|_, _| ())).unwrap());
+        let source = Arc::new(
+            Source::open(folder.path(), registries, u64::MAX, None, Box::new(|_, _| ())).unwrap(),
+        );
         let reason = async |tag: &str| {
             let image = format!("{host}/x:{tag}");
             source.fetch(&image, Pull::IfNotPresent).await;
             source.found(&image).unwrap().unwrap_err().reason
         };
         let (one, other) = tokio::join!(reason("1"), reason("2"));
-        assert_eq!((one.as_str(), one.as_str()), (other.as_str(), format!("the registry {host} sent nothing for 1 s; try again").as_str()));
+        assert_eq!(
+            (one.as_str(), one.as_str()),
+            (
+                other.as_str(),
+                format!("the registry {host} sent nothing for 1 s; try again").as_str()
+            )
+        );
         silent.set_nonblocking(true).unwrap();
         assert_eq!(silent.incoming().take_while(Result::is_ok).count(), 1);
     }

@@ -20,7 +20,11 @@ impl Programs {
     }
 
     /// Turns off `activedefrag` in an object if the stand-in for one of these images would exit on it.
-    pub(in crate::targets) fn leave_out_settings(&self, images: impl FnOnce() -> Vec<String>, object: &mut Value) -> Option<Assumption> {
+    pub(in crate::targets) fn leave_out_settings(
+        &self,
+        images: impl FnOnce() -> Vec<String>,
+        object: &mut Value,
+    ) -> Option<Assumption> {
         let mut changed = object.clone();
         turn_off_defrag(&mut changed);
         if changed == *object {
@@ -29,31 +33,43 @@ impl Programs {
 
         let image = images().into_iter().find(|image| self.lacks_defrag(image))?;
         *object = changed;
-        let text = format!("`{DEFRAG}` was turned off, because the stand-in for {image} lacks it; run with access to the registry");
+        let text = format!(
+            "`{DEFRAG}` was turned off, because the stand-in for {image} lacks it; run with access to the registry"
+        );
         Some(Assumption::hindering(Kind::StandIn, DEFRAG, text).about(Topic::Capacity))
     }
 
     fn lacks_defrag(&self, image: &str) -> bool {
         let is_stand_in = self.image(image).is_ok_and(|found| found.unpacked.is_none());
-        is_stand_in && matches!(self.redis_for(&ImageRef::parse(image)), Some(Ok(redis)) if redis.refuses(DEFRAG, "yes"))
+        is_stand_in
+            && matches!(self.redis_for(&ImageRef::parse(image)), Some(Ok(redis)) if redis.refuses(DEFRAG, "yes"))
     }
 }
 
 /// The first version of Redis that has all settings which the texts of an object name outside comments.
 fn needed_version(object: &Value) -> Option<(u32, u32)> {
-    static LATER: LazyLock<BTreeMap<&str, (u32, u32)>> = LazyLock::new(|| ImageRef::later_settings().collect());
+    static LATER: LazyLock<BTreeMap<&str, (u32, u32)>> =
+        LazyLock::new(|| ImageRef::later_settings().collect());
 
     let mut texts = Vec::new();
     every_text(object, &mut texts);
-    let lines = texts.iter().flat_map(|text| text.lines()).filter(|line| !line.trim_start().starts_with('#'));
+    let lines = texts
+        .iter()
+        .flat_map(|text| text.lines())
+        .filter(|line| !line.trim_start().starts_with('#'));
     let words = lines.flat_map(|line| line.split([' ', '\t', '"', '\'']));
     // A single word such as `lookahead` may be anything.
-    words.filter(|word| word.contains('-')).filter_map(|word| LATER.get(word.trim_start_matches('-')).copied()).max()
+    words
+        .filter(|word| word.contains('-'))
+        .filter_map(|word| LATER.get(word.trim_start_matches('-')).copied())
+        .max()
 }
 
 fn turn_off_defrag(value: &mut Value) {
     match value {
-        Value::String(text) if text.contains(DEFRAG) => *text = text.split_inclusive('\n').map(line_without_defrag).collect(),
+        Value::String(text) if text.contains(DEFRAG) => {
+            *text = text.split_inclusive('\n').map(line_without_defrag).collect()
+        }
         Value::Array(items) => {
             let mut follows_option = false;
             for item in items {
@@ -72,7 +88,8 @@ fn turn_off_defrag(value: &mut Value) {
 /// A line of a config file, a script or a command.
 fn line_without_defrag(line: &str) -> String {
     let Some((before, after)) = line.split_once(DEFRAG) else { return line.to_owned() };
-    let is_on = after.trim_start_matches([' ', '\t', '"', '\'']).starts_with("yes") && !before.trim_start().starts_with('#');
+    let is_on = after.trim_start_matches([' ', '\t', '"', '\'']).starts_with("yes")
+        && !before.trim_start().starts_with('#');
     if is_on { [before, DEFRAG, &after.replacen("yes", "no", 1)].concat() } else { line.to_owned() }
 }
 
@@ -86,7 +103,10 @@ mod tests {
     #[case(json!({"redis.conf": "port 1\nlocale-collate \"\"\n# hide-user-data-from-log yes"}), Some((7, 2)))]
     #[case(json!(["--locale-collate", "C", "--hide-user-data-from-log", "yes"]), Some((7, 4)))]
     #[case(json!("appendonly yes"), None)]
-    fn the_latest_setting_decides_the_version(#[case] object: Value, #[case] expected: Option<(u32, u32)>) {
+    fn the_latest_setting_decides_the_version(
+        #[case] object: Value,
+        #[case] expected: Option<(u32, u32)>,
+    ) {
         assert_eq!(needed_version(&object), expected);
     }
 

@@ -15,12 +15,28 @@ use std::{
 };
 
 /// Images with nothing but a shell and its tools, by the end of their repository; those of the second part are made of a busybox.
-const DISTRIBUTIONS: [&str; 9] =
-    ["bash", "debian", "ubuntu", "minideb", "os-shell", "bitnami-shell", "fedora", "rockylinux", "ubi-minimal"];
+const DISTRIBUTIONS: [&str; 9] = [
+    "bash",
+    "debian",
+    "ubuntu",
+    "minideb",
+    "os-shell",
+    "bitnami-shell",
+    "fedora",
+    "rockylinux",
+    "ubi-minimal",
+];
 const SMALL: [&str; 2] = ["alpine", "busybox"];
 /// The images have these options, and Debian's build of BusyBox leaves them out. Each is a long option, or the letters of short ones.
-const MISSING_OPTIONS: [(&str, &str); 7] =
-    [("cp", "--preserve"), ("find", "-delete"), ("nc", "nuvz"), ("pidof", "os"), ("sort", "h"), ("tar", "--exclude"), ("wget", "T")];
+const MISSING_OPTIONS: [(&str, &str); 7] = [
+    ("cp", "--preserve"),
+    ("find", "-delete"),
+    ("nc", "nuvz"),
+    ("pidof", "os"),
+    ("sort", "h"),
+    ("tar", "--exclude"),
+    ("wget", "T"),
+];
 
 /// Whether an image is only a shell with its tools.
 pub(crate) fn is_shell(image: &ImageRef) -> bool {
@@ -45,7 +61,12 @@ pub(crate) fn replaced_tools(set: &Index<'_>, container: &Container<'_>) -> Vec<
 
 /// It also searches arguments and input, which `trap`, `xargs` or a shell may run. One match too many only gives a record.
 fn incomplete_tools(commands: &[Command]) -> Vec<&'static str> {
-    let text = commands.iter().flat_map(Command::lines).collect::<Vec<_>>().join("\n").replace("\\\n", " ");
+    let text = commands
+        .iter()
+        .flat_map(Command::lines)
+        .collect::<Vec<_>>()
+        .join("\n")
+        .replace("\\\n", " ");
     let mut tools = Vec::new();
 
     // Only Alpine's C library knows `\d`. The stand-in has a `grep` for that.
@@ -61,13 +82,18 @@ fn incomplete_tools(commands: &[Command]) -> Vec<&'static str> {
 }
 
 fn has_option(command: &str, tool: &str, option: &str) -> bool {
-    command.split([' ', '\t', '"', '\'', '=', '(', '/']).skip_while(|word| *word != tool).any(|word| is_option(word, option))
+    command
+        .split([' ', '\t', '"', '\'', '=', '(', '/'])
+        .skip_while(|word| *word != tool)
+        .any(|word| is_option(word, option))
 }
 
 fn is_option(word: &str, option: &str) -> bool {
     match word.strip_prefix('-') {
         _ if option.starts_with('-') => word.starts_with(option),
-        Some(letters) => !letters.starts_with('-') && letters.contains(|letter| option.contains(letter)),
+        Some(letters) => {
+            !letters.starts_with('-') && letters.contains(|letter| option.contains(letter))
+        }
         None => false,
     }
 }
@@ -75,7 +101,11 @@ fn is_option(word: &str, option: &str) -> bool {
 /// Writes a copy of BusyBox below `folder` that does not know these tools, and returns its path.
 ///
 /// The shell of a static BusyBox runs its own tools whatever PATH says, and has no option against that.
-pub(crate) fn busybox_without(busybox: &Path, tools: &[&str], folder: &Path) -> io::Result<PathBuf> {
+pub(crate) fn busybox_without(
+    busybox: &Path,
+    tools: &[&str],
+    folder: &Path,
+) -> io::Result<PathBuf> {
     // The containers of a pod start at the same time.
     static WRITING: Mutex<()> = Mutex::new(());
 
@@ -100,7 +130,9 @@ pub(crate) fn busybox_without(busybox: &Path, tools: &[&str], folder: &Path) -> 
 fn rename_applets(program: &mut [u8], names: &[&str], tools: &[&str]) -> io::Result<()> {
     for row in names.windows(3).filter(|row| tools.contains(&row[1])) {
         let entries = row.join("\0");
-        let Some(start) = program.windows(entries.len()).position(|bytes| bytes == entries.as_bytes()) else {
+        let Some(start) =
+            program.windows(entries.len()).position(|bytes| bytes == entries.as_bytes())
+        else {
             return Err(io::Error::other(format!("its table of tools has no {}", row[1])));
         };
         let last_letter = &mut program[start + row[0].len() + row[1].len()];
@@ -114,7 +146,9 @@ fn rename_applets(program: &mut [u8], names: &[&str], tools: &[&str]) -> io::Res
 }
 
 pub(crate) fn is_on_machine(tool: &str) -> bool {
-    ["/usr/bin", "/bin", "/usr/sbin", "/sbin"].iter().any(|folder| Path::new(folder).join(tool).is_file())
+    ["/usr/bin", "/bin", "/usr/sbin", "/sbin"]
+        .iter()
+        .any(|folder| Path::new(folder).join(tool).is_file())
 }
 
 /// The tools that the busybox of this machine plays; none where there is no busybox.
@@ -169,15 +203,23 @@ mod tests {
     #[rstest::rstest]
     #[case("scripts", true)]
     #[case("others", false)]
-    fn a_script_counts_if_an_init_container_could_copy_it(#[case] mounted: &str, #[case] expected: bool) {
+    fn a_script_counts_if_an_init_container_could_copy_it(
+        #[case] mounted: &str,
+        #[case] expected: bool,
+    ) {
         let files = json!({"kind": "ConfigMap", "metadata": {"name": "scripts"}, "data": {"start": "find /data -delete"}});
         let pod = json!({"kind": "Pod", "metadata": {"name": "redis"}, "spec": {
             "volumes": [{"name": "files", "configMap": {"name": mounted}}],
             "initContainers": [{"name": "copy", "volumeMounts": [{"name": "files", "mountPath": "/files"}]}],
             "containers": [{"name": "redis"}],
         }});
-        let set = ManifestSet { objects: [files, pod].map(|json| Object::made(json, Place::default())).into(), remarks: Vec::new() };
-        let redis = Workload::of(&set.objects[1]).and_then(|pod| pod.containers().last()).expect("a container");
+        let set = ManifestSet {
+            objects: [files, pod].map(|json| Object::made(json, Place::default())).into(),
+            remarks: Vec::new(),
+        };
+        let redis = Workload::of(&set.objects[1])
+            .and_then(|pod| pod.containers().last())
+            .expect("a container");
         assert_eq!(replaced_tools(&Index::of(&set), &redis) == ["find"], expected);
     }
 

@@ -39,7 +39,8 @@ impl Supplier {
 
     /// Whether the config file forbids to ask the image's own registry. Docker does not know that.
     pub(crate) fn is_redirected(&self, image: &str) -> bool {
-        self.registries.offline || self.registries.mirrors.contains_key(&ImageRef::parse(image).registry)
+        self.registries.offline
+            || self.registries.mirrors.contains_key(&ImageRef::parse(image).registry)
     }
 
     /// Shows that Docker pulls an image, until the result is dropped.
@@ -58,7 +59,9 @@ impl Supplier {
         }
 
         let announced = self.announce(image);
-        let Err(of_docker) = docker(&["pull", "--quiet", "--", image]).await else { return Ok(None) };
+        let Err(of_docker) = docker(&["pull", "--quiet", "--", image]).await else {
+            return Ok(None);
+        };
         drop(announced);
         if self.store.is_none() {
             return Err(missing(of_docker));
@@ -75,13 +78,19 @@ impl Supplier {
 
     async fn download(&self, image: &str, policy: Pull) -> Result<Downloaded, Missing> {
         let Some(store) = self.store.clone() else {
-            return Err(ImageError::NotCached { reference: image.to_owned(), reason: "no registry may be asked" }.into());
+            return Err(ImageError::NotCached {
+                reference: image.to_owned(),
+                reason: "no registry may be asked",
+            }
+            .into());
         };
         let image = image.to_owned();
         let registries = self.registries.clone();
         let listener = Arc::clone(&self.listener);
         let downloaded = on_thread(move || {
-            let downloaded = store.download(&image, policy, &registries, &|progress| listener(&image, Some(progress)));
+            let downloaded = store.download(&image, policy, &registries, &|progress| {
+                listener(&image, Some(progress))
+            });
             listener(&image, None);
             downloaded
         });
@@ -108,7 +117,9 @@ fn open_cache(limit: u64) -> std::io::Result<Store> {
 }
 
 /// Runs blocking work that an interrupted run does not wait for.
-async fn on_thread<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> anyhow::Result<T> {
+async fn on_thread<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> anyhow::Result<T> {
     let (sender, receiver) = oneshot::channel();
     thread::Builder::new().name("pull".into()).spawn(move || sender.send(work()).is_ok())?;
     receiver.await.map_err(|_| anyhow!("the pull ended without a result"))
@@ -116,7 +127,8 @@ async fn on_thread<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static)
 
 /// Runs Docker's client without a time limit: a slow link may take hours.
 async fn docker(arguments: &[&str]) -> anyhow::Result<()> {
-    let mut command = Command::new(find_program("docker").context("the command docker is not installed")?);
+    let mut command =
+        Command::new(find_program("docker").context("the command docker is not installed")?);
     command.args(arguments).stdin(Stdio::null()).kill_on_drop(true);
     let output = command.output().await.context("the command docker cannot be started")?;
     let message = String::from_utf8_lossy(&output.stderr);
@@ -129,7 +141,11 @@ async fn docker(arguments: &[&str]) -> anyhow::Result<()> {
 impl Supplier {
     /// Only Docker pulls.
     pub(in crate::targets) fn without_settings() -> Self {
-        Self { registries: Registries::default(), store: None, listener: Arc::new(Box::new(|_, _| ())) }
+        Self {
+            registries: Registries::default(),
+            store: None,
+            listener: Arc::new(Box::new(|_, _| ())),
+        }
     }
 
     pub(in crate::targets) fn is_offline(&self) -> bool {
@@ -169,7 +185,9 @@ impl Supplier {
 async fn load(image: Downloaded) -> anyhow::Result<()> {
     let archive = tempfile::NamedTempFile::new()?;
     let file = archive.reopen()?;
-    on_thread(move || image.save(file)).await?.context("the image cannot be written to an archive")?;
+    on_thread(move || image.save(file))
+        .await?
+        .context("the image cannot be written to an archive")?;
     docker(&["load", "--quiet", "--input", &archive.path().to_string_lossy()]).await
 }
 
@@ -189,7 +207,10 @@ pub(crate) struct Delivery {
 impl Supplier {
     /// Gets these images side by side. Here they have the user's logins, CA certificates and cache, which the container lacks.
     pub(crate) async fn deliver(&self, images: Vec<(String, Pull)>) -> anyhow::Result<Delivery> {
-        let found = futures::future::join_all(images.iter().map(|(image, policy)| self.find(image, *policy))).await;
+        let found = futures::future::join_all(
+            images.iter().map(|(image, policy)| self.find(image, *policy)),
+        )
+        .await;
 
         let mut delivery = Delivery::default();
         let mut supplied = super::registry::Supplied::new();
@@ -202,10 +223,17 @@ impl Supplier {
             supplied.insert(image, found.err());
         }
 
-        delivery.environment.push((super::registry::SUPPLIED.to_owned(), serde_json::to_string(&supplied)?));
+        delivery
+            .environment
+            .push((super::registry::SUPPLIED.to_owned(), serde_json::to_string(&supplied)?));
         if !delivery.files.is_empty() {
             let cache = std::path::absolute(cache()?)?;
-            delivery.environment.extend(cache.ancestors().nth(2).map(|home| ("XDG_CACHE_HOME".to_owned(), home.display().to_string())));
+            delivery.environment.extend(
+                cache
+                    .ancestors()
+                    .nth(2)
+                    .map(|home| ("XDG_CACHE_HOME".to_owned(), home.display().to_string())),
+            );
         }
         Ok(delivery)
     }
@@ -218,17 +246,25 @@ impl Supplier {
         }
 
         // Docker is not asked for a newer image: that could replace the user's build.
-        let newest = if policy == Pull::Always { self.download(image, policy).await.ok() } else { None };
+        let newest =
+            if policy == Pull::Always { self.download(image, policy).await.ok() } else { None };
         if let Some(newest) = newest.filter(|newest| !newest.is_saved()) {
             return Ok(Some(newest));
         }
 
         let name = image.to_owned();
         let client = find_program("docker").map(crate::targets::image_store::Docker::by);
-        if on_thread(move || client.is_none_or(|client| client.may_have(&name))).await.map_err(missing)? {
+        if on_thread(move || client.is_none_or(|client| client.may_have(&name)))
+            .await
+            .map_err(missing)?
+        {
             return Ok(None);
         }
-        if policy == Pull::Never { self.download(image, policy).await.map(Some) } else { self.pull(image).await }
+        if policy == Pull::Never {
+            self.download(image, policy).await.map(Some)
+        } else {
+            self.pull(image).await
+        }
     }
 }
 
@@ -242,8 +278,14 @@ mod tests {
     #[case::a_digest(format!("127.0.0.1:1/redis@sha256:{:064}", 0), "name it by its tag")]
     #[case::a_build_of_compose("compose-build:shop.web".to_owned(), "Docker has no image shop-web; run `docker compose build web`")]
     #[tokio::test]
-    async fn docker_pulls_nothing_for_a_cluster_that_is_offline(#[case] image: String, #[case] expected: &str) {
-        let supplier = Supplier { registries: Registries { offline: true, ..Registries::default() }, ..Supplier::without_settings() };
+    async fn docker_pulls_nothing_for_a_cluster_that_is_offline(
+        #[case] image: String,
+        #[case] expected: &str,
+    ) {
+        let supplier = Supplier {
+            registries: Registries { offline: true, ..Registries::default() },
+            ..Supplier::without_settings()
+        };
         let reason = supplier.give_to_docker(&image).await.unwrap_err();
         assert!(reason.contains(expected), "{reason}");
     }

@@ -60,13 +60,18 @@ pub fn account(tree: &Path, user: &str) -> Result<Account, AccountError> {
     let groups = read(tree, GROUPS)?;
     let groups: Vec<Group<'_>> = groups.lines().filter_map(Group::parse).collect();
 
-    let (user, group) = user.split_once(':').map_or((user, None), |(user, group)| (user, Some(group)));
+    let (user, group) =
+        user.split_once(':').map_or((user, None), |(user, group)| (user, Some(group)));
     let user = if user.is_empty() { "0" } else { user };
     let (uid, entry) = match number(user) {
         Some(uid) => (uid, users.iter().find(|entry| entry.uid == uid)),
         None => {
             let entry = users.iter().find(|entry| entry.name == user);
-            let entry = entry.ok_or_else(|| AccountError::Unknown { kind: "user", name: user.to_owned(), file: USERS })?;
+            let entry = entry.ok_or_else(|| AccountError::Unknown {
+                kind: "user",
+                name: user.to_owned(),
+                file: USERS,
+            })?;
             (entry.uid, Some(entry))
         }
     };
@@ -77,13 +82,21 @@ pub fn account(tree: &Path, user: &str) -> Result<Account, AccountError> {
             Some(gid) => gid,
             None => {
                 let entry = groups.iter().find(|entry| entry.name == group);
-                entry.ok_or_else(|| AccountError::Unknown { kind: "group", name: group.to_owned(), file: GROUPS })?.gid
+                entry
+                    .ok_or_else(|| AccountError::Unknown {
+                        kind: "group",
+                        name: group.to_owned(),
+                        file: GROUPS,
+                    })?
+                    .gid
             }
         },
     };
     // The group that is called like the user is not one of the additional ones.
     let name = entry.map_or(user, |entry| entry.name);
-    let member = |group: &&Group<'_>| group.name != name && group.members.split(',').any(|member| member == name);
+    let member = |group: &&Group<'_>| {
+        group.name != name && group.members.split(',').any(|member| member == name)
+    };
     let mut all: Vec<u32> = groups.iter().filter(member).map(|group| group.gid).collect();
     if !all.contains(&gid) {
         all.insert(0, gid);
@@ -101,7 +114,11 @@ struct User<'a> {
 impl<'a> User<'a> {
     fn parse(line: &'a str) -> Option<Self> {
         let mut fields = line.trim().split(':');
-        Some(Self { name: fields.next()?, uid: number(fields.nth(1)?)?, gid: number(fields.next()?)? })
+        Some(Self {
+            name: fields.next()?,
+            uid: number(fields.nth(1)?)?,
+            gid: number(fields.next()?)?,
+        })
     }
 }
 
@@ -115,7 +132,11 @@ struct Group<'a> {
 impl<'a> Group<'a> {
     fn parse(line: &'a str) -> Option<Self> {
         let mut fields = line.trim().split(':');
-        Some(Self { name: fields.next()?, gid: number(fields.nth(1)?)?, members: fields.next().unwrap_or_default() })
+        Some(Self {
+            name: fields.next()?,
+            gid: number(fields.nth(1)?)?,
+            members: fields.next().unwrap_or_default(),
+        })
     }
 }
 
@@ -130,7 +151,9 @@ fn read(tree: &Path, file: &'static str) -> Result<String, AccountError> {
     let tree = File::open(tree).map_err(unreadable)?;
     let mut content = Vec::new();
     match open_beneath(&tree, Path::new(file), OFlag::O_RDONLY | OFlag::O_NONBLOCK) {
-        Ok(found) => File::from(found).take(LONGEST).read_to_end(&mut content).map_err(unreadable)?,
+        Ok(found) => {
+            File::from(found).take(LONGEST).read_to_end(&mut content).map_err(unreadable)?
+        }
         Err(Errno::ENOENT | Errno::ENOTDIR) => 0,
         Err(error) => return Err(unreadable(error.into())),
     };
@@ -147,8 +170,16 @@ mod tests {
     fn image() -> TempDir {
         let tree = TempDir::new().unwrap();
         fs::create_dir(tree.path().join("etc")).unwrap();
-        fs::write(tree.path().join("etc/passwd"), "root:x:0:0:root:/root:/bin/sh\nredis:x:999:1000::/data:/bin/sh\n\nbroken\n").unwrap();
-        fs::write(tree.path().join("etc/group"), "root:x:0:\nredis:x:1000:redis\ntls:x:50:redis,root\nbin:x:1:root\n").unwrap();
+        fs::write(
+            tree.path().join("etc/passwd"),
+            "root:x:0:0:root:/root:/bin/sh\nredis:x:999:1000::/data:/bin/sh\n\nbroken\n",
+        )
+        .unwrap();
+        fs::write(
+            tree.path().join("etc/group"),
+            "root:x:0:\nredis:x:1000:redis\ntls:x:50:redis,root\nbin:x:1:root\n",
+        )
+        .unwrap();
         tree
     }
 
@@ -160,17 +191,34 @@ mod tests {
     #[case("redis:tls", 999, 50, &[50])]
     #[case("1001", 1001, 0, &[0])]
     #[case("1001:1002", 1001, 1002, &[1002])]
-    fn a_user_gets_the_numbers_that_containerd_gives(#[case] user: &str, #[case] uid: u32, #[case] gid: u32, #[case] groups: &[u32]) {
-        assert_eq!(account(image().path(), user).unwrap(), Account { uid, gid, groups: groups.to_vec() });
+    fn a_user_gets_the_numbers_that_containerd_gives(
+        #[case] user: &str,
+        #[case] uid: u32,
+        #[case] gid: u32,
+        #[case] groups: &[u32],
+    ) {
+        assert_eq!(
+            account(image().path(), user).unwrap(),
+            Account { uid, gid, groups: groups.to_vec() }
+        );
     }
 
     #[test]
     fn a_name_must_be_in_the_image_and_a_number_need_not() {
         let message = |user| account(image().path(), user).unwrap_err().to_string();
-        assert_eq!(message("valkey"), "the image has no user `valkey` in /etc/passwd; use a number, or a name that is there");
-        assert_eq!(message("0:valkey"), "the image has no group `valkey` in /etc/group; use a number, or a name that is there");
+        assert_eq!(
+            message("valkey"),
+            "the image has no user `valkey` in /etc/passwd; use a number, or a name that is there"
+        );
+        assert_eq!(
+            message("0:valkey"),
+            "the image has no group `valkey` in /etc/group; use a number, or a name that is there"
+        );
         let empty = TempDir::new().unwrap();
-        assert_eq!(account(empty.path(), "65532").unwrap(), Account { uid: 65532, gid: 0, groups: vec![0] });
+        assert_eq!(
+            account(empty.path(), "65532").unwrap(),
+            Account { uid: 65532, gid: 0, groups: vec![0] }
+        );
     }
 
     #[test]

@@ -39,7 +39,8 @@ impl Blobs<'_> {
     /// Whether the file is there and has its digest. A cache may have been restored from an archive.
     pub(super) fn is_intact(&self, digest: &Digest) -> bool {
         let mut hasher = Sha256::new();
-        let read = File::open(self.path(digest)).and_then(|mut file| io::copy(&mut file, &mut hasher));
+        let read =
+            File::open(self.path(digest)).and_then(|mut file| io::copy(&mut file, &mut hasher));
         read.is_ok() && Digest::finished(hasher) == *digest
     }
 
@@ -65,8 +66,14 @@ impl Blobs<'_> {
     }
 
     /// Stores the content, unless it is there. Of several processes one reads it, and the others wait for it. `came` hears of every piece.
-    pub(super) fn fetch(&self, blob: &Descriptor, content: impl Read, mut came: impl FnMut(u64)) -> Result<(), Failure> {
-        let _lock = lock::exclusive(&self.cache.join("locks").join(blob.digest.hex())).map_err(Failure::Written)?;
+    pub(super) fn fetch(
+        &self,
+        blob: &Descriptor,
+        content: impl Read,
+        mut came: impl FnMut(u64),
+    ) -> Result<(), Failure> {
+        let _lock = lock::exclusive(&self.cache.join("locks").join(blob.digest.hex()))
+            .map_err(Failure::Written)?;
         if self.is_intact(&blob.digest) {
             came(blob.size);
             return Ok(());
@@ -74,10 +81,18 @@ impl Blobs<'_> {
         let (file, digest, length) = self.receive(content, blob.size, came)?;
         if length != blob.size {
             let more = if length > blob.size { "more than " } else { "" };
-            return Err(Failure::Damaged(format!("{} has {more}{} bytes instead of {}", blob.digest, length.min(blob.size), blob.size)));
+            return Err(Failure::Damaged(format!(
+                "{} has {more}{} bytes instead of {}",
+                blob.digest,
+                length.min(blob.size),
+                blob.size
+            )));
         }
         if digest != blob.digest {
-            return Err(Failure::Damaged(format!("the content of {} has another digest", blob.digest)));
+            return Err(Failure::Damaged(format!(
+                "the content of {} has another digest",
+                blob.digest
+            )));
         }
         file.persist(self.path(&blob.digest)).map_err(|error| Failure::Written(error.error))?;
         Ok(())
@@ -95,7 +110,12 @@ impl Blobs<'_> {
     }
 
     /// Writes content to a file until it is longer than `most`.
-    fn receive(&self, mut content: impl Read, most: u64, mut came: impl FnMut(u64)) -> Result<(NamedTempFile, Digest, u64), Failure> {
+    fn receive(
+        &self,
+        mut content: impl Read,
+        most: u64,
+        mut came: impl FnMut(u64),
+    ) -> Result<(NamedTempFile, Digest, u64), Failure> {
         let mut file = self.part().map_err(Failure::Written)?;
         let (mut hasher, mut length, mut buffer) = (Sha256::new(), 0, vec![0; 1 << 16]);
         while length <= most {

@@ -32,7 +32,10 @@ impl<R: BufRead> Frames<R> {
         while !self.layer.fill_buf()?.is_empty() {
             match self.decoder.init(&mut self.layer) {
                 Ok(()) => return Ok(true),
-                Err(FrameDecoderError::ReadFrameHeaderError(ReadFrameHeaderError::SkipFrame { length, .. })) => {
+                Err(FrameDecoderError::ReadFrameHeaderError(ReadFrameHeaderError::SkipFrame {
+                    length,
+                    ..
+                })) => {
                     io::copy(&mut (&mut self.layer).take(length.into()), &mut io::sink())?;
                 }
                 Err(error) => return Err(io::Error::other(error)),
@@ -49,7 +52,9 @@ impl<R: BufRead> Read for Frames<R> {
                 return self.decoder.read(buffer);
             }
             if self.within && !self.decoder.is_finished() {
-                self.decoder.decode_blocks(&mut self.layer, BlockDecodingStrategy::UptoBlocks(1)).map_err(io::Error::other)?;
+                self.decoder
+                    .decode_blocks(&mut self.layer, BlockDecodingStrategy::UptoBlocks(1))
+                    .map_err(io::Error::other)?;
             } else {
                 self.within = self.next_frame()?;
                 if !self.within {

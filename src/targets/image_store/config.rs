@@ -47,13 +47,19 @@ impl Config {
         let File { config, platform } = serde_json::from_slice(bytes)?;
         let written = config.unwrap_or_default();
         let variable = |text: String| {
-            text.split_once('=').map_or_else(|| (text.clone(), String::new()), |(name, value)| (name.to_owned(), value.to_owned()))
+            text.split_once('=').map_or_else(
+                || (text.clone(), String::new()),
+                |(name, value)| (name.to_owned(), value.to_owned()),
+            )
         };
         let config = Self {
             entrypoint: written.entrypoint.unwrap_or_default(),
             command: written.cmd.unwrap_or_default(),
             environment: written.env.unwrap_or_default().into_iter().map(variable).collect(),
-            directory: written.working_dir.filter(|directory| !directory.is_empty()).map_or_else(|| PathBuf::from("/"), PathBuf::from),
+            directory: written
+                .working_dir
+                .filter(|directory| !directory.is_empty())
+                .map_or_else(|| PathBuf::from("/"), PathBuf::from),
             user: written.user.unwrap_or_default(),
             volumes: written.volumes.unwrap_or_default().into_keys().collect(),
             stop_signal: written.stop_signal.filter(|signal| !signal.is_empty()),
@@ -86,6 +92,9 @@ mod tests {
 
     #[test]
     fn an_image_may_say_nothing() {
-        assert_eq!(Config::parse(b"{}").unwrap(), (Config { directory: "/".into(), ..Config::default() }, None));
+        assert_eq!(
+            Config::parse(b"{}").unwrap(),
+            (Config { directory: "/".into(), ..Config::default() }, None)
+        );
     }
 }

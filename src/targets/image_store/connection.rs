@@ -41,7 +41,11 @@ pub(super) enum Method {
 
 impl Connection {
     /// Connects to nobody yet.
-    pub(super) fn new(registries: &Registries, endpoint: &Endpoint, reference: &Reference) -> Result<Self, ImageError> {
+    pub(super) fn new(
+        registries: &Registries,
+        endpoint: &Endpoint,
+        reference: &Reference,
+    ) -> Result<Self, ImageError> {
         // This machine is never behind a proxy, nor is a mirror without encryption.
         let near = endpoint.origin.strip_prefix("https://").is_none_or(is_loopback);
         let config = Agent::config_builder()
@@ -63,26 +67,54 @@ impl Connection {
             .accept_encoding("identity")
             .user_agent(concat!("redis-conformance/", env!("CARGO_PKG_VERSION")))
             .build();
-        Ok(Self { agent: config.into(), host: endpoint.host.clone(), reference: reference.to_string(), silence: registries.silence, near })
+        Ok(Self {
+            agent: config.into(),
+            host: endpoint.host.clone(),
+            reference: reference.to_string(),
+            silence: registries.silence,
+            near,
+        })
     }
 
     /// Any answer, whatever it says. A host that is busy for a moment is asked again.
-    pub(super) fn ask(&self, method: Method, url: &str, accept: &str, authorization: Option<&str>) -> Result<Response<Body>, ImageError> {
+    pub(super) fn ask(
+        &self,
+        method: Method,
+        url: &str,
+        accept: &str,
+        authorization: Option<&str>,
+    ) -> Result<Response<Body>, ImageError> {
         let mut pauses = PAUSES.iter();
         loop {
             let request = match method {
                 Method::Get => self.agent.get(url),
-                Method::GetFrom(offset) => self.agent.get(url).header(header::RANGE, format!("bytes={offset}-")),
+                Method::GetFrom(offset) => {
+                    self.agent.get(url).header(header::RANGE, format!("bytes={offset}-"))
+                }
                 Method::Head => self.agent.head(url),
             };
-            let request = request.config().proxy(self.proxy(url)?).build().header(header::ACCEPT, accept);
             let request =
-                if let Some(authorization) = authorization { request.header(header::AUTHORIZATION, authorization) } else { request };
+                request.config().proxy(self.proxy(url)?).build().header(header::ACCEPT, accept);
+            let request = if let Some(authorization) = authorization {
+                request.header(header::AUTHORIZATION, authorization)
+            } else {
+                request
+            };
             let answer = request.call().map_err(|error| self.failure(&error))?;
-            let asked =
-                answer.headers().get(header::RETRY_AFTER).and_then(|time| time.to_str().ok()?.parse().ok()).map(Duration::from_secs);
-            let pause = pauses.next().map(|pause| asked.unwrap_or(*pause)).filter(|pause| *pause <= LONGEST_PAUSE);
-            let Some(pause) = pause.filter(|_| [429, 502, 503, 504].contains(&answer.status().as_u16())) else { return Ok(answer) };
+            let asked = answer
+                .headers()
+                .get(header::RETRY_AFTER)
+                .and_then(|time| time.to_str().ok()?.parse().ok())
+                .map(Duration::from_secs);
+            let pause = pauses
+                .next()
+                .map(|pause| asked.unwrap_or(*pause))
+                .filter(|pause| *pause <= LONGEST_PAUSE);
+            let Some(pause) =
+                pause.filter(|_| [429, 502, 503, 504].contains(&answer.status().as_u16()))
+            else {
+                return Ok(answer);
+            };
             tracing::warn!(host = self.host, status = %answer.status(), ?pause, "the registry is asked again");
             wait::block(pause);
         }
@@ -91,32 +123,52 @@ impl Connection {
     /// Any answer to a form.
     pub(super) fn post(&self, url: &str, form: &str) -> Result<Response<Body>, ImageError> {
         let request = self.agent.post(url).config().proxy(self.proxy(url)?).build();
-        request.content_type("application/x-www-form-urlencoded").send(form).map_err(|error| self.failure(&error))
+        request
+            .content_type("application/x-www-form-urlencoded")
+            .send(form)
+            .map_err(|error| self.failure(&error))
     }
 
     fn proxy(&self, url: &str) -> Result<Option<Proxy>, ImageError> {
         let address = proxy::of(url, |name| std::env::var(name).ok()).filter(|_| !self.near);
-        address.map(|address| Proxy::new(&address).map_err(|error| self.failure(&error))).transpose()
+        address
+            .map(|address| Proxy::new(&address).map_err(|error| self.failure(&error)))
+            .transpose()
     }
 
     /// What an answer means that does not say yes. `known` says whether a login was sent.
     pub(super) fn refusal(&self, mut answer: Response<Body>, known: bool) -> ImageError {
         let (host, reference) = (self.host.clone(), self.reference.clone());
         match answer.status() {
-            StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => ImageError::Login { host, reference, known },
+            StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => {
+                ImageError::Login { host, reference, known }
+            }
             StatusCode::NOT_FOUND => ImageError::Unknown { host, reference, near: Vec::new() },
             StatusCode::TOO_MANY_REQUESTS => ImageError::Limit { host, known },
-            status => ImageError::Status { host, reference, status: status.as_u16(), code: code(answer.body_mut()) },
+            status => ImageError::Status {
+                host,
+                reference,
+                status: status.as_u16(),
+                code: code(answer.body_mut()),
+            },
         }
     }
 
     /// What a request without an answer means. The words of `ureq` are not shown: they may hold an address with a signature.
     fn failure(&self, error: &Error) -> ImageError {
-        let network = |reason: &str| self.unreachable(&format!("{reason}; check the name, the network and HTTPS_PROXY, or set a mirror"));
+        let network = |reason: &str| {
+            self.unreachable(&format!(
+                "{reason}; check the name, the network and HTTPS_PROXY, or set a mirror"
+            ))
+        };
         match error {
             Error::Io(error) => self.interruption(error),
-            Error::Timeout(Timeout::Connect | Timeout::Resolve) => network("no connection was opened in time"),
-            Error::Timeout(_) => ImageError::Silent { host: self.host.clone(), silence: self.silence },
+            Error::Timeout(Timeout::Connect | Timeout::Resolve) => {
+                network("no connection was opened in time")
+            }
+            Error::Timeout(_) => {
+                ImageError::Silent { host: self.host.clone(), silence: self.silence }
+            }
             Error::HostNotFound => network("there is no such host"),
             Error::ConnectionFailed => network("nothing answers at its address"),
             Error::InvalidProxyUrl | Error::ConnectProxyFailed(_) => {
@@ -192,7 +244,8 @@ fn code(body: &mut Body) -> Option<String> {
     }
     let text = body.with_config().limit(1 << 16).read_to_string().ok()?;
     let code = serde_json::from_str::<Refusal>(&text).ok()?.errors.into_iter().next()?.code;
-    (code.len() <= 40 && code.bytes().all(|byte| byte.is_ascii_uppercase() || byte == b'_')).then_some(code)
+    (code.len() <= 40 && code.bytes().all(|byte| byte.is_ascii_uppercase() || byte == b'_'))
+        .then_some(code)
 }
 
 /// The CA certificates that this machine trusts. Reading them takes longer than a question to a registry.
@@ -205,8 +258,12 @@ static MACHINE: LazyLock<Vec<Certificate<'static>>> = LazyLock::new(|| {
 pub(crate) fn machine_certificates() -> String {
     let mut pem = String::new();
     for certificate in MACHINE.iter() {
-        let lines: Vec<String> = certificate.der().chunks(48).map(|line| STANDARD.encode(line)).collect();
-        pem.push_str(&format!("-----BEGIN CERTIFICATE-----\n{}\n-----END CERTIFICATE-----\n", lines.join("\n")));
+        let lines: Vec<String> =
+            certificate.der().chunks(48).map(|line| STANDARD.encode(line)).collect();
+        pem.push_str(&format!(
+            "-----BEGIN CERTIFICATE-----\n{}\n-----END CERTIFICATE-----\n",
+            lines.join("\n")
+        ));
     }
     pem
 }

@@ -13,7 +13,8 @@ impl Digest {
     /// Reads `sha256:…`. Nothing else is in use.
     pub(super) fn parse(text: &str) -> Option<Self> {
         let hex = text.strip_prefix("sha256:")?;
-        (hex.len() == 64 && hex.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'))).then(|| Self(hex.to_owned()))
+        (hex.len() == 64 && hex.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f')))
+            .then(|| Self(hex.to_owned()))
     }
 
     /// The digest of `content`.
@@ -59,9 +60,19 @@ mod tests {
     #[test]
     fn only_a_whole_digest_in_small_letters_is_one() {
         let whole = Digest::of(b"").to_string();
-        assert_eq!(whole, "sha256:e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855");
+        assert_eq!(
+            whole,
+            "sha256:e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855"
+        );
         assert_eq!(Digest::parse(&whole), Some(Digest::of(b"")));
-        for other in ["sha256:", "sha256:ab", "sha512:ab", &whole.to_uppercase(), &whole.replace("e3", ".."), &whole[7..]] {
+        for other in [
+            "sha256:",
+            "sha256:ab",
+            "sha512:ab",
+            &whole.to_uppercase(),
+            &whole.replace("e3", ".."),
+            &whole[7..],
+        ] {
             assert_eq!(Digest::parse(other), None, "{other}");
         }
     }

@@ -83,12 +83,15 @@ impl Docker {
     }
 
     fn describes_stand_in(image: &str, description: &Value) -> bool {
-        description[0]["Config"]["Labels"][STANDS_FOR].as_str().is_some_and(|label| Self::is_stand_in(image, label))
+        description[0]["Config"]["Labels"][STANDS_FOR]
+            .as_str()
+            .is_some_and(|label| Self::is_stand_in(image, label))
     }
 
     /// Whether an image whose label [`STANDS_FOR`] has this value is a stand-in. An image that is built from one inherits the label.
     pub(crate) fn is_stand_in(image: &str, label: &str) -> bool {
-        Reference::parse(label).is_ok_and(|label| Reference::parse(image).is_ok_and(|image| image == label))
+        Reference::parse(label)
+            .is_ok_and(|label| Reference::parse(image).is_ok_and(|image| image == label))
     }
 
     /// Runs `docker image VERB IMAGE`, and returns what `read` makes of its output. If the command fails, its message comes with that.
@@ -101,11 +104,18 @@ impl Docker {
         if let Some(message) = self.timed_out.get() {
             return Err(Failure::TimedOut(message.clone()));
         }
-        let failed = |error: io::Error| Failure::Failed(format!("{} cannot be run: {error}", self.program.display()));
+        let failed = |error: io::Error| {
+            Failure::Failed(format!("{} cannot be run: {error}", self.program.display()))
+        };
         let mut command = Command::new(&self.program);
-        command.args(["image", verb, image]).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
+        command
+            .args(["image", verb, image])
+            .stdin(Stdio::null())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped());
         let mut child = command.spawn().map_err(failed)?;
-        let (stdout, mut stderr) = child.stdout.take().zip(child.stderr.take()).expect("both are piped");
+        let (stdout, mut stderr) =
+            child.stdout.take().zip(child.stderr.take()).expect("both are piped");
         let (sender, receiver) = mpsc::channel();
         thread::spawn(move || {
             let (output, mut message) = (read(stdout), Vec::new());
@@ -113,19 +123,34 @@ impl Docker {
         });
         let Ok(ended) = receiver.recv_timeout(timeout) else {
             child.kill().and_then(|()| child.wait()).map_err(failed)?;
-            let message = self.timed_out.get_or_init(|| format!("`docker image {verb}` did not end within {} s", timeout.as_secs()));
+            let message = self.timed_out.get_or_init(|| {
+                format!("`docker image {verb}` did not end within {} s", timeout.as_secs())
+            });
             return Err(Failure::TimedOut(message.clone()));
         };
         let (status, (output, message)) = (child.wait().map_err(failed)?, ended.map_err(failed)?);
-        let message = String::from_utf8_lossy(&message).split_whitespace().collect::<Vec<_>>().join(" ");
-        Ok((output, (!status.success()).then(|| if message.is_empty() { format!("docker ended with {status}") } else { message })))
+        let message =
+            String::from_utf8_lossy(&message).split_whitespace().collect::<Vec<_>>().join(" ");
+        Ok((
+            output,
+            (!status.success()).then(|| {
+                if message.is_empty() { format!("docker ended with {status}") } else { message }
+            }),
+        ))
     }
 
     /// Docker's description of an image. No template is used: the names of fields and the handling of absent ones differ between clients.
-    fn inspect(&self, image: &str, timeout: Duration) -> Result<serde_json::Result<Value>, Failure> {
+    fn inspect(
+        &self,
+        image: &str,
+        timeout: Duration,
+    ) -> Result<serde_json::Result<Value>, Failure> {
         let (description, message) = self.run(["inspect", image], timeout, |mut output| {
             let mut text = Vec::new();
-            output.read_to_end(&mut text).map_err(serde_json::Error::io).and_then(|_| serde_json::from_slice(&text))
+            output
+                .read_to_end(&mut text)
+                .map_err(serde_json::Error::io)
+                .and_then(|_| serde_json::from_slice(&text))
         })?;
         message.map_or(Ok(description), |message| Err(Failure::Failed(message)))
     }
@@ -154,18 +179,27 @@ impl Store {
         let name = reference.to_string();
         let refused = |reason: String| ImageError::Docker { reference: name.clone(), reason };
         let description = match docker.inspect(&name, INSPECT) {
-            Ok(description) => description.map_err(|error| refused(format!("its description cannot be read: {error}")))?,
-            Err(Failure::Failed(message)) if Docker::lacks_image(&message) => return Ok(Lookup::Absent),
-            Err(Failure::Failed(message)) if !DAEMON_ERROR.iter().any(|words| message.contains(words)) => {
+            Ok(description) => description
+                .map_err(|error| refused(format!("its description cannot be read: {error}")))?,
+            Err(Failure::Failed(message)) if Docker::lacks_image(&message) => {
+                return Ok(Lookup::Absent);
+            }
+            Err(Failure::Failed(message))
+                if !DAEMON_ERROR.iter().any(|words| message.contains(words)) =>
+            {
                 return Ok(Lookup::Unreachable(message));
             }
-            Err(Failure::Failed(message) | Failure::TimedOut(message)) => return Err(refused(message)),
+            Err(Failure::Failed(message) | Failure::TimedOut(message)) => {
+                return Err(refused(message));
+            }
         };
         if Docker::describes_stand_in(&name, &description) {
             return Ok(Lookup::Absent);
         }
         // Podman leaves out the algorithm.
-        let id = description[0]["Id"].as_str().and_then(|id| Digest::parse(&format!("sha256:{}", id.trim_start_matches("sha256:"))));
+        let id = description[0]["Id"]
+            .as_str()
+            .and_then(|id| Digest::parse(&format!("sha256:{}", id.trim_start_matches("sha256:"))));
         let id = id.ok_or_else(|| refused("its description has no id".to_owned()))?;
         let file = self.record_file(&name);
         if self.record(&file).is_some_and(|record| record.is_saved && record.digest == id) {
@@ -173,16 +207,23 @@ impl Store {
         }
         let store = self.clone();
         let saved = docker.run(["save", &name], SAVE, move |archive| store.load(archive));
-        let names = match saved.map_err(|(Failure::Failed(message) | Failure::TimedOut(message))| refused(message))? {
-            (Err(foreign @ ImageError::Platform { .. }), _) => return Ok(Lookup::Foreign(foreign.to_string())),
+        let names = match saved
+            .map_err(|(Failure::Failed(message) | Failure::TimedOut(message))| refused(message))?
+        {
+            (Err(foreign @ ImageError::Platform { .. }), _) => {
+                return Ok(Lookup::Foreign(foreign.to_string()));
+            }
             // Docker's message says why the archive is incomplete.
-            (Ok(_) | Err(ImageError::Archive { .. }), Some(message)) => return Err(refused(message)),
+            (Ok(_) | Err(ImageError::Archive { .. }), Some(message)) => {
+                return Err(refused(message));
+            }
             (loaded, _) => loaded?,
         };
         let record = self.record(&file).filter(|_| names.contains(&name));
         let record = record.ok_or_else(|| refused("its archive does not name it".to_owned()))?;
         // With the containerd store, the id is the digest of an index and not that of the configuration.
-        self.write_record(&file, &Record { digest: id, ..record }).map_err(|cause| ImageError::writing(&name, &self.directory, cause))?;
+        self.write_record(&file, &Record { digest: id, ..record })
+            .map_err(|cause| ImageError::writing(&name, &self.directory, cause))?;
         Ok(Lookup::Taken)
     }
 }
@@ -197,25 +238,39 @@ mod tests {
     #[case::itself("docker.io/library/redis:7", "redis:7", true)]
     #[case::built_from_one("shop/redis:dev", "redis:7", false)]
     #[case::empty("redis:7", "", false)]
-    fn a_stand_in_has_its_own_name_in_the_label(#[case] image: &str, #[case] label: &str, #[case] expected: bool) {
+    fn a_stand_in_has_its_own_name_in_the_label(
+        #[case] image: &str,
+        #[case] label: &str,
+        #[case] expected: bool,
+    ) {
         assert_eq!(Docker::is_stand_in(image, label), expected);
     }
 
     #[test]
     fn a_docker_that_hangs_is_an_error_and_is_waited_for_once() {
         let folder = tempfile::tempdir().unwrap();
-        let (store, program) = (Store::open(&folder.path().join("cache")).unwrap(), folder.path().join("docker"));
+        let (store, program) =
+            (Store::open(&folder.path().join("cache")).unwrap(), folder.path().join("docker"));
         crate::write_script(&program, "#!/bin/sh\nexec tail -f /dev/null\n");
         let docker = Docker::by(program);
-        assert!(matches!(docker.inspect("redis:7", Duration::from_secs(1)), Err(Failure::TimedOut(_))));
+        assert!(matches!(
+            docker.inspect("redis:7", Duration::from_secs(1)),
+            Err(Failure::TimedOut(_))
+        ));
         let error = store.take_from(&docker, "redis:8").unwrap_err().to_string();
-        assert!(error.contains("redis:8: `docker image inspect` did not end within 1 s"), "{error}");
+        assert!(
+            error.contains("redis:8: `docker image inspect` did not end within 1 s"),
+            "{error}"
+        );
     }
 
     #[test]
     fn a_docker_that_gives_no_answer_is_no_error() {
         let folder = tempfile::tempdir().unwrap();
         let store = Store::open(&folder.path().join("cache")).unwrap();
-        assert_eq!(store.take_from(&Docker::by("/nowhere/docker".into()), "redis:7").unwrap(), None);
+        assert_eq!(
+            store.take_from(&Docker::by("/nowhere/docker".into()), "redis:7").unwrap(),
+            None
+        );
     }
 }

@@ -28,7 +28,8 @@ impl<'a> Download<'a> {
         let (body, start) = self.registry.blob(&self.blob.digest, self.received)?;
         let mut body = body.into_reader();
         let mut known = body.by_ref().take(self.received - start);
-        io::copy(&mut known, &mut io::sink()).map_err(|error| self.registry.connection.interruption(&error))?;
+        io::copy(&mut known, &mut io::sink())
+            .map_err(|error| self.registry.connection.interruption(&error))?;
         Ok(body)
     }
 
@@ -43,7 +44,9 @@ impl<'a> Download<'a> {
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
                 // Only the end of the response is missing. The digest decides.
                 Err(_) if self.received >= self.blob.size => break 0,
-                read => break read.map_err(|error| self.registry.connection.interruption(&error))?,
+                read => {
+                    break read.map_err(|error| self.registry.connection.interruption(&error))?;
+                }
             }
         };
         if length > 0 {
@@ -100,33 +103,52 @@ mod tests {
     fn download(fake: &Fake) -> io::Result<Vec<u8>> {
         let reference = Reference::parse(&format!("{}/x:1", fake.host)).unwrap();
         let registry = Registry::new(&Registries::default(), &reference, Login::default()).unwrap();
-        let blob = serde_json::from_value(serde_json::json!({ "digest": Digest::of(CONTENT), "size": CONTENT.len() })).unwrap();
+        let blob = serde_json::from_value(
+            serde_json::json!({ "digest": Digest::of(CONTENT), "size": CONTENT.len() }),
+        )
+        .unwrap();
         let mut content = Vec::new();
         Download::new(&registry, &blob).read_to_end(&mut content)?;
         Ok(content)
     }
 
     fn offset(request: &Request) -> usize {
-        request.headers.get("range").map_or(0, |range| range.trim_start_matches("bytes=").trim_end_matches('-').parse().unwrap())
+        request.headers.get("range").map_or(0, |range| {
+            range.trim_start_matches("bytes=").trim_end_matches('-').parse().unwrap()
+        })
     }
 
     #[rstest]
-    fn a_download_that_makes_progress_is_resumed_however_often_it_breaks(#[values(1, 4, 9)] piece: usize) {
+    fn a_download_that_makes_progress_is_resumed_however_often_it_breaks(
+        #[values(1, 4, 9)] piece: usize,
+    ) {
         let fake = Fake::start();
         fake.answers(move |request| {
             let rest = &CONTENT[offset(request)..];
-            Some((206, vec![("Content-Length", rest.len().to_string())], rest[..piece.min(rest.len())].to_vec()))
+            Some((
+                206,
+                vec![("Content-Length", rest.len().to_string())],
+                rest[..piece.min(rest.len())].to_vec(),
+            ))
         });
         assert_eq!(download(&fake).unwrap(), CONTENT);
-        assert_eq!(Vec::from_iter(fake.asked().iter().map(offset)), Vec::from_iter((0..CONTENT.len()).step_by(piece)));
+        assert_eq!(
+            Vec::from_iter(fake.asked().iter().map(offset)),
+            Vec::from_iter((0..CONTENT.len()).step_by(piece))
+        );
     }
 
     #[test]
     fn a_registry_that_ignores_the_range_sends_all_again() {
         let (fake, requests) = (Fake::start(), AtomicUsize::new(0));
         fake.answers(move |_| {
-            let length = if requests.fetch_add(1, Ordering::Relaxed) == 0 { 5 } else { CONTENT.len() };
-            Some((200, vec![("Content-Length", CONTENT.len().to_string())], CONTENT[..length].to_vec()))
+            let length =
+                if requests.fetch_add(1, Ordering::Relaxed) == 0 { 5 } else { CONTENT.len() };
+            Some((
+                200,
+                vec![("Content-Length", CONTENT.len().to_string())],
+                CONTENT[..length].to_vec(),
+            ))
         });
         assert_eq!(download(&fake).unwrap(), CONTENT);
     }
@@ -134,7 +156,9 @@ mod tests {
     #[test]
     fn a_download_without_progress_is_given_up() {
         let fake = Fake::start();
-        fake.answers(|_| Some((200, vec![("Content-Length", CONTENT.len().to_string())], CONTENT[..5].to_vec())));
+        fake.answers(|_| {
+            Some((200, vec![("Content-Length", CONTENT.len().to_string())], CONTENT[..5].to_vec()))
+        });
         let error = download(&fake).unwrap_err().downcast::<ImageError>().unwrap();
         assert!(matches!(error, ImageError::Interrupted { .. }), "{error}");
         assert_eq!(fake.lines().len(), 1 + PAUSES.len());

@@ -19,13 +19,17 @@ pub enum ImageError {
         reason: &'static str,
     },
     /// A mirror's address cannot be used.
-    #[error("the mirror of {registry} has no usable address; write it as `https://HOST[:PORT][/FOLDER]`, without a login")]
+    #[error(
+        "the mirror of {registry} has no usable address; write it as `https://HOST[:PORT][/FOLDER]`, without a login"
+    )]
     Mirror {
         /// The registry that it stands for.
         registry: String,
     },
     /// What a mirror is to stand for is no registry.
-    #[error("`{registry}` is not the name of a registry; write it under `mirrors` as in the names of images, such as `docker.io`")]
+    #[error(
+        "`{registry}` is not the name of a registry; write it under `mirrors` as in the names of images, such as `docker.io`"
+    )]
     Mirrored {
         /// As it was given.
         registry: String,
@@ -39,7 +43,9 @@ pub enum ImageError {
         reason: String,
     },
     /// It is not in the cache, and no registry may be asked.
-    #[error("{reference} is not in the cache, and {reason}; pull it first, while the registry can be reached")]
+    #[error(
+        "{reference} is not in the cache, and {reason}; pull it first, while the registry can be reached"
+    )]
     NotCached {
         /// The image.
         reference: String,
@@ -55,7 +61,9 @@ pub enum ImageError {
         reason: String,
     },
     /// The connection broke each time.
-    #[error("the connection to the registry {host} broke several times; check the network, and try again")]
+    #[error(
+        "the connection to the registry {host} broke several times; check the network, and try again"
+    )]
     Interrupted {
         /// The registry.
         host: String,
@@ -118,7 +126,9 @@ pub enum ImageError {
         code: Option<String>,
     },
     /// What came is not what was asked for.
-    #[error("{host} sent damaged data for {reference}: {reason}; try again, and if it stays so, push the image again")]
+    #[error(
+        "{host} sent damaged data for {reference}: {reason}; try again, and if it stays so, push the image again"
+    )]
     Damaged {
         /// The registry.
         host: String,
@@ -154,13 +164,17 @@ pub enum ImageError {
         reason: String,
     },
     /// An archive of images cannot be read.
-    #[error("the archive holds no images that can be used: {reason}; write one with `docker save --output FILE IMAGE`")]
+    #[error(
+        "the archive holds no images that can be used: {reason}; write one with `docker save --output FILE IMAGE`"
+    )]
     Archive {
         /// What is wrong with it.
         reason: String,
     },
     /// Docker on this machine answers with an error, or hangs.
-    #[error("Docker fails to give {reference}: {reason}; restart Docker, or stop it to test the registry's image")]
+    #[error(
+        "Docker fails to give {reference}: {reason}; restart Docker, or stop it to test the registry's image"
+    )]
     Docker {
         /// The image.
         reference: String,
@@ -201,7 +215,10 @@ impl ImageError {
     #[must_use]
     pub fn is_outage(&self) -> bool {
         match self {
-            Self::Unreachable { .. } | Self::Interrupted { .. } | Self::Silent { .. } | Self::Limit { .. } => true,
+            Self::Unreachable { .. }
+            | Self::Interrupted { .. }
+            | Self::Silent { .. }
+            | Self::Limit { .. } => true,
             Self::Status { status, .. } => *status >= 500,
             _ => false,
         }
@@ -217,7 +234,10 @@ struct Hint<'a> {
 impl fmt::Display for Hint<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if let Some(copy) = ImageRef::parse(self.reference).withdrawn_to() {
-            return write!(f, "; its publisher has withdrawn all version tags. Use `{copy}` for now; it gets no updates");
+            return write!(
+                f,
+                "; its publisher has withdrawn all version tags. Use `{copy}` for now; it gets no updates"
+            );
         }
         match self.near {
             [] => f.write_str("; check its name and tag"),
@@ -233,7 +253,15 @@ mod tests {
     #[test]
     fn a_withdrawn_tag_leads_to_its_copy_and_not_to_another_tag() {
         let reference = "docker.io/bitnami/redis:7.4".to_owned();
-        let message = ImageError::Unknown { host: "docker.io".into(), reference, near: vec!["latest".into()] }.to_string();
-        assert!(message.contains("Use `bitnamilegacy/redis:7.4`") && !message.contains("latest"), "{message}");
+        let message = ImageError::Unknown {
+            host: "docker.io".into(),
+            reference,
+            near: vec!["latest".into()],
+        }
+        .to_string();
+        assert!(
+            message.contains("Use `bitnamilegacy/redis:7.4`") && !message.contains("latest"),
+            "{message}"
+        );
     }
 }

@@ -1,6 +1,9 @@
 //! Images of the cache for a container or for Docker. Nothing is unpacked, so it also works on macOS.
 
-use super::{ImageError, Progress, Pull, Registries, Store, lock, manifest::Manifest, reference::Reference, store::Record};
+use super::{
+    ImageError, Progress, Pull, Registries, Store, lock, manifest::Manifest, reference::Reference,
+    store::Record,
+};
 use std::{io, path::PathBuf};
 
 /// An image whose blobs are in the cache and intact.
@@ -41,7 +44,10 @@ impl Store {
 impl Downloaded {
     /// The files of its configuration and its layers.
     fn blobs(&self) -> impl Iterator<Item = PathBuf> {
-        [&self.manifest.config].into_iter().chain(&self.manifest.layers).map(|blob| self.store.blobs().path(&blob.digest))
+        [&self.manifest.config]
+            .into_iter()
+            .chain(&self.manifest.layers)
+            .map(|blob| self.store.blobs().path(&blob.digest))
     }
 
     /// Whether it came from Docker or an archive.
@@ -53,7 +59,12 @@ impl Downloaded {
     /// The files that another cache at the same path needs for it.
     #[cfg(feature = "docker")]
     pub(crate) fn files(&self) -> Vec<PathBuf> {
-        self.blobs().chain([self.store.blobs().path(&self.record.manifest), self.store.record_file(&self.record.reference)]).collect()
+        self.blobs()
+            .chain([
+                self.store.blobs().path(&self.record.manifest),
+                self.store.record_file(&self.record.reference),
+            ])
+            .collect()
     }
 
     /// Writes an archive for `docker load`.
@@ -83,7 +94,11 @@ mod tests {
 
     fn docker(arguments: &[&str]) -> String {
         let output = Command::new("docker").args(arguments).output().expect("docker starts");
-        assert!(output.status.success(), "docker {arguments:?}: {}", String::from_utf8_lossy(&output.stderr));
+        assert!(
+            output.status.success(),
+            "docker {arguments:?}: {}",
+            String::from_utf8_lossy(&output.stderr)
+        );
         String::from_utf8_lossy(&output.stdout).trim().to_owned()
     }
 
@@ -92,12 +107,24 @@ mod tests {
         let (registry, folder) = (Registry::start(false), tempfile::tempdir().unwrap());
         let layer = layer(&[("file", tar::EntryType::Regular, "text")]);
         let rootfs = serde_json::json!({ "type": "layers", "diff_ids": [Digest::of(&layer)] });
-        registry.push("shop/mirrored", "1", &serde_json::json!({ "config": { "User": "7" }, "rootfs": rootfs }), &[layer]);
+        registry.push(
+            "shop/mirrored",
+            "1",
+            &serde_json::json!({ "config": { "User": "7" }, "rootfs": rootfs }),
+            &[layer],
+        );
         let mirrors = [("registry.example".to_owned(), format!("http://{}", registry.host))].into();
         let store = Store::open(&folder.path().join("cache")).unwrap();
 
         let image = "registry.example/shop/mirrored:1";
-        let downloaded = store.download(image, Pull::IfNotPresent, &Registries { mirrors, ..Registries::default() }, &|_| ()).unwrap();
+        let downloaded = store
+            .download(
+                image,
+                Pull::IfNotPresent,
+                &Registries { mirrors, ..Registries::default() },
+                &|_| (),
+            )
+            .unwrap();
         let archive = folder.path().join("image.tar");
         downloaded.save(std::fs::File::create(&archive).unwrap()).unwrap();
 

@@ -60,8 +60,7 @@ impl Fake {
             self.serve(&format!("/v2/{name}/blobs/{digest}"), content);
             json!({ "digest": digest, "size": content.len() })
         };
-        let manifest =
-            json!({ "config": blob(config.to_string().as_bytes()), "layers": layers.iter().map(|layer| blob(layer)).collect::<Vec<_>>() });
+        let manifest = json!({ "config": blob(config.to_string().as_bytes()), "layers": layers.iter().map(|layer| blob(layer)).collect::<Vec<_>>() });
         self.push_manifest(name, tag, &manifest)
     }
 
@@ -103,16 +102,30 @@ fn answer(mut stream: TcpStream, state: &Mutex<State>) {
     let line = lines.next().unwrap_or_default();
     let line = line.strip_suffix(" HTTP/1.1").unwrap_or(&line).to_owned();
     let headers = lines.by_ref().take_while(|line| !line.is_empty());
-    let headers = headers.filter_map(|line| line.split_once(": ").map(|(name, value)| (name.to_lowercase(), value.to_owned()))).collect();
+    let headers = headers
+        .filter_map(|line| {
+            line.split_once(": ").map(|(name, value)| (name.to_lowercase(), value.to_owned()))
+        })
+        .collect();
     let request = Request { line, headers };
     let (method, path) = request.line.split_once(' ').unwrap_or_default();
     let (status, headers, body) = {
         let mut state = state.lock().unwrap_or_else(PoisonError::into_inner);
         state.asked.push(request.clone());
         let served = || {
-            state.contents.get(path).map(|content| (200, vec![("Docker-Content-Digest", Digest::of(content).to_string())], content.clone()))
+            state.contents.get(path).map(|content| {
+                (
+                    200,
+                    vec![("Docker-Content-Digest", Digest::of(content).to_string())],
+                    content.clone(),
+                )
+            })
         };
-        state.rule.as_ref().and_then(|rule| rule(&request)).or_else(served).unwrap_or((404, Vec::new(), Vec::new()))
+        state.rule.as_ref().and_then(|rule| rule(&request)).or_else(served).unwrap_or((
+            404,
+            Vec::new(),
+            Vec::new(),
+        ))
     };
     let mut head = format!("HTTP/1.1 {status} x\r\nConnection: close\r\n");
     if !headers.iter().any(|(name, _)| *name == "Content-Length") {

@@ -43,7 +43,8 @@ impl Default for Limits {
 pub(super) fn unpack(layer: impl BufRead, tree: &mut Tree, left: &mut Limits) -> io::Result<()> {
     tree.next_layer();
     let allowed = Cell::new(0);
-    let mut archive = Archive::new(Metered { content: decompressed(layer)?, length: 0, allowed: &allowed });
+    let mut archive =
+        Archive::new(Metered { content: decompressed(layer)?, length: 0, allowed: &allowed });
     let mut entries = archive.entries()?;
     loop {
         allowed.set(HEADERS);
@@ -76,7 +77,8 @@ fn apply(entry: &mut Entry<'_, impl Read>, tree: &mut Tree) -> io::Result<()> {
         };
     }
     let header = entry.header();
-    let number = |number: u64| u32::try_from(number).map_err(|_| io::Error::other("its owner is no user"));
+    let number =
+        |number: u64| u32::try_from(number).map_err(|_| io::Error::other("its owner is no user"));
     let attributes = Attributes {
         mode: header.mode()? & 0o7777,
         uid: number(header.uid()?)?,
@@ -88,8 +90,12 @@ fn apply(entry: &mut Entry<'_, impl Read>, tree: &mut Tree) -> io::Result<()> {
         EntryType::Directory => tree.folder(&path, attributes),
         // As the oldest archives write a folder.
         EntryType::Regular if entry.path_bytes().ends_with(b"/") => tree.folder(&path, attributes),
-        EntryType::Regular | EntryType::Continuous | EntryType::GNUSparse => tree.file(&path, attributes, entry).map(drop),
-        EntryType::Symlink => tree.link(&path, Path::new(OsStr::from_bytes(&target()?)), attributes),
+        EntryType::Regular | EntryType::Continuous | EntryType::GNUSparse => {
+            tree.file(&path, attributes, entry).map(drop)
+        }
+        EntryType::Symlink => {
+            tree.link(&path, Path::new(OsStr::from_bytes(&target()?)), attributes)
+        }
         EntryType::Link => tree.hard_link(&path, &inside(&target()?)?),
         // Devices and pipes: a container gets its own. All others are no files.
         _ => Ok(()),
@@ -99,7 +105,15 @@ fn apply(entry: &mut Entry<'_, impl Read>, tree: &mut Tree) -> io::Result<()> {
 /// The path from the tree's root.
 fn inside(path: &[u8]) -> io::Result<PathBuf> {
     let parts = path.split(|byte| *byte == b'/').filter(|part| !part.is_empty() && *part != b".");
-    parts.map(|part| if part == b".." { Err(io::Error::other("its path leads upwards")) } else { Ok(OsStr::from_bytes(part)) }).collect()
+    parts
+        .map(|part| {
+            if part == b".." {
+                Err(io::Error::other("its path leads upwards"))
+            } else {
+                Ok(OsStr::from_bytes(part))
+            }
+        })
+        .collect()
 }
 
 /// A path for a message: short, and without what a terminal would obey.
@@ -129,7 +143,12 @@ impl<R: Read> Read for Metered<'_, R> {
             length = io::repeat(0).take(missing).read(buffer)?;
         }
         self.length += length as u64;
-        self.allowed.set(self.allowed.get().checked_sub(length as u64).ok_or_else(|| too_much("bytes in its headers"))?);
+        self.allowed.set(
+            self.allowed
+                .get()
+                .checked_sub(length as u64)
+                .ok_or_else(|| too_much("bytes in its headers"))?,
+        );
         Ok(length)
     }
 }
@@ -158,7 +177,9 @@ mod tests {
                 let (path, kind) = (entry.path(), entry.file_type().unwrap());
                 let text = match kind {
                     _ if kind.is_dir() => "/".to_owned(),
-                    _ if kind.is_symlink() => format!("-> {}", fs::read_link(&path).unwrap().display()),
+                    _ if kind.is_symlink() => {
+                        format!("-> {}", fs::read_link(&path).unwrap().display())
+                    }
                     _ => fs::read_to_string(&path).unwrap(),
                 };
                 found.insert(path.strip_prefix(folder).unwrap().to_str().unwrap().to_owned(), text);
@@ -175,26 +196,54 @@ mod tests {
         fs::create_dir(&root).unwrap();
         fs::write(around.path().join("secret"), "of this machine").unwrap();
         let (mut tree, mut left) = (Tree::new(&root).unwrap(), limits());
-        let result = layers.iter().try_for_each(|entries| unpack(&layer(entries)[..], &mut tree, &mut left)).and_then(|()| tree.finish());
-        let outside: Vec<_> = contents(around.path()).into_iter().filter(|(path, _)| !path.starts_with("root/")).collect();
-        assert_eq!(outside, [("root".to_owned(), "/".to_owned()), ("secret".to_owned(), "of this machine".to_owned())]);
+        let result = layers
+            .iter()
+            .try_for_each(|entries| unpack(&layer(entries)[..], &mut tree, &mut left))
+            .and_then(|()| tree.finish());
+        let outside: Vec<_> = contents(around.path())
+            .into_iter()
+            .filter(|(path, _)| !path.starts_with("root/"))
+            .collect();
+        assert_eq!(
+            outside,
+            [
+                ("root".to_owned(), "/".to_owned()),
+                ("secret".to_owned(), "of this machine".to_owned())
+            ]
+        );
         result.map(|_| contents(&root)).map_err(|error| error.to_string())
     }
 
     fn paths(layers: &[Entries<'_>]) -> Vec<String> {
-        unpacked(layers).unwrap().into_iter().map(|(path, text)| if text == "/" { path } else { format!("{path}={text}") }).collect()
+        unpacked(layers)
+            .unwrap()
+            .into_iter()
+            .map(|(path, text)| if text == "/" { path } else { format!("{path}={text}") })
+            .collect()
     }
 
     #[test]
     fn debians_link_to_run_leads_into_the_image() {
-        let entries: Entries<'_> =
-            &[("var/", Directory, ""), ("var/run", Symlink, "/run"), ("var/run/lock/x", Regular, "1"), ("run/y", Regular, "2")];
-        assert_eq!(paths(&[entries]), ["run", "run/lock", "run/lock/x=1", "run/y=2", "var", "var/run=-> /run"]);
+        let entries: Entries<'_> = &[
+            ("var/", Directory, ""),
+            ("var/run", Symlink, "/run"),
+            ("var/run/lock/x", Regular, "1"),
+            ("run/y", Regular, "2"),
+        ];
+        assert_eq!(
+            paths(&[entries]),
+            ["run", "run/lock", "run/lock/x=1", "run/y=2", "var", "var/run=-> /run"]
+        );
     }
 
     #[test]
     fn whiteouts_hide_lower_layers_only() {
-        let lower: Entries<'_> = &[("a/old", Regular, "1"), ("a/b/old", Regular, "2"), ("c", Regular, "3"), ("d/e", Regular, "4")];
+        let lower: Entries<'_> = &[
+            ("a/old", Regular, "1"),
+            ("a/b/old", Regular, "2"),
+            ("c", Regular, "3"),
+            ("d/e", Regular, "4"),
+        ];
         let upper: Entries<'_> = &[
             ("a/b/new", Regular, "5"),
             ("a/.wh..wh..opq", Regular, ""),
@@ -207,15 +256,29 @@ mod tests {
 
     #[test]
     fn an_entry_takes_the_place_of_another_kind() {
-        let lower: Entries<'_> = &[("a/b", Regular, "1"), ("c", Regular, "2"), ("d", Symlink, "c"), ("e", Regular, "3")];
-        let upper: Entries<'_> =
-            &[("a", Regular, "4"), ("c/", Directory, ""), ("d/", Directory, ""), ("e", Symlink, "a"), ("f", Link, "a")];
+        let lower: Entries<'_> =
+            &[("a/b", Regular, "1"), ("c", Regular, "2"), ("d", Symlink, "c"), ("e", Regular, "3")];
+        let upper: Entries<'_> = &[
+            ("a", Regular, "4"),
+            ("c/", Directory, ""),
+            ("d/", Directory, ""),
+            ("e", Symlink, "a"),
+            ("f", Link, "a"),
+        ];
         assert_eq!(paths(&[lower, upper]), ["a=4", "c", "d", "e=-> a", "f=4"]);
     }
 
     #[test]
     fn devices_pipes_and_notes_of_storage_drivers_are_left_out() {
-        assert_eq!(paths(&[&[("dev/null", Char, ""), ("pipe", Fifo, ""), (".wh..wh.plnk", Regular, "x"), ("old/", Regular, "")]]), ["old"]);
+        assert_eq!(
+            paths(&[&[
+                ("dev/null", Char, ""),
+                ("pipe", Fifo, ""),
+                (".wh..wh.plnk", Regular, "x"),
+                ("old/", Regular, "")
+            ]]),
+            ["old"]
+        );
     }
 
     #[rstest]
@@ -224,16 +287,25 @@ mod tests {
     #[case("a whiteout of the folder above", &[(".wh...", Regular, "")], ".wh...: it hides no name")]
     #[case("a name that speaks to the terminal", &[("../\u{1b}[2J", Regular, "x")], "../\\u{1b}[2J: its path leads upwards")]
     #[case("a hard link to a file of this machine", &[("x", Link, "/etc/hostname")], "x: No such file or directory (os error 2)")]
-    fn a_hostile_layer_is_refused(#[case] what: &str, #[case] entries: Entries<'_>, #[case] reason: &str) {
+    fn a_hostile_layer_is_refused(
+        #[case] what: &str,
+        #[case] entries: Entries<'_>,
+        #[case] reason: &str,
+    ) {
         assert_eq!(unpacked(&[entries]).unwrap_err(), reason, "{what}");
     }
 
     #[test]
     fn links_to_outside_lead_into_the_tree() {
-        let entries: Entries<'_> =
-            &[("up", Symlink, "../.."), ("up/secret", Regular, "1"), ("root", Symlink, "/"), ("root/x", Regular, "2")];
+        let entries: Entries<'_> = &[
+            ("up", Symlink, "../.."),
+            ("up/secret", Regular, "1"),
+            ("root", Symlink, "/"),
+            ("root/x", Regular, "2"),
+        ];
         assert_eq!(paths(&[entries]), ["root=-> /", "secret=1", "up=-> ../..", "x=2"]);
-        let whiteout: Entries<'_> = &[("up/.wh.secret", Regular, ""), ("up/.wh..wh..opq", Regular, "")];
+        let whiteout: Entries<'_> =
+            &[("up/.wh.secret", Regular, ""), ("up/.wh..wh..opq", Regular, "")];
         assert_eq!(paths(&[entries, whiteout]), Vec::<String>::new());
     }
 
@@ -241,7 +313,10 @@ mod tests {
     fn an_image_cannot_take_more_than_its_limits() {
         let many: Vec<_> = (0..101).map(|_| ("x", Regular, "")).collect();
         assert_eq!(unpacked(&[&many]).unwrap_err(), "it has too many entries");
-        assert_eq!(unpacked(&[&[("x", Regular, &"x".repeat(501))]]).unwrap_err(), "it has too many bytes in x");
+        assert_eq!(
+            unpacked(&[&[("x", Regular, &"x".repeat(501))]]).unwrap_err(),
+            "it has too many bytes in x"
+        );
         let long = "x".repeat(400);
         let file: Entries<'_> = &[("x", Regular, &long)];
         assert_eq!(unpacked(&[file, file, file]).unwrap_err(), "it has too many bytes");
@@ -255,10 +330,14 @@ mod tests {
     #[test]
     fn folders_can_be_removed_however_links_nest_them() {
         let deep = "x/".repeat(45);
-        let steps: Vec<_> = (0..5).map(|step| (format!("link{step}"), format!("link{step}/{deep}"))).collect();
+        let steps: Vec<_> =
+            (0..5).map(|step| (format!("link{step}"), format!("link{step}/{deep}"))).collect();
         let mut entries = vec![("link0", Symlink, "/")];
         for pair in steps.windows(2) {
-            entries.extend([(pair[0].1.as_str(), Directory, ""), (pair[1].0.as_str(), Symlink, pair[0].1.as_str())]);
+            entries.extend([
+                (pair[0].1.as_str(), Directory, ""),
+                (pair[1].0.as_str(), Symlink, pair[0].1.as_str()),
+            ]);
         }
         entries.push((&steps[4].1, Directory, ""));
         let reason = unpacked(&[&entries]).unwrap_err();

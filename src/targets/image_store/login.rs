@@ -6,7 +6,9 @@ use super::{
     registries::{Endpoint, is_loopback},
 };
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use docker_credential::{CredentialRetrievalError, DockerCredential, get_credential, get_podman_credential};
+use docker_credential::{
+    CredentialRetrievalError, DockerCredential, get_credential, get_podman_credential,
+};
 use serde::Deserialize;
 
 /// What a registry wants before it answers. A token is preferred where it takes both.
@@ -68,7 +70,12 @@ impl Login {
     }
 
     /// Gets what `challenge` wants. Looks for the user's login only now: most images need none.
-    pub(super) fn answer(&mut self, connection: &Connection, endpoint: &Endpoint, challenge: &Challenge) -> Result<(), ImageError> {
+    pub(super) fn answer(
+        &mut self,
+        connection: &Connection,
+        endpoint: &Endpoint,
+        challenge: &Challenge,
+    ) -> Result<(), ImageError> {
         if !self.searched {
             self.credential = find(&connection.host)?;
             self.searched = true;
@@ -110,18 +117,31 @@ impl Login {
         }
         let (scheme, rest) = realm.split_once("://").unwrap_or_default();
         let host = rest.split(['/', '?']).next().unwrap_or_default();
-        let safe = scheme == "https" || is_loopback(host) || endpoint.origin == format!("{scheme}://{host}");
+        let safe = scheme == "https"
+            || is_loopback(host)
+            || endpoint.origin == format!("{scheme}://{host}");
         if self.is_known() && !safe {
             return Err(connection.unreachable("it wants the login sent without encryption"));
         }
         let mut answer = if let Some(DockerCredential::IdentityToken(token)) = &self.credential {
-            query.extend([("grant_type", "refresh_token"), ("client_id", "redis-conformance"), ("refresh_token", token)]);
+            query.extend([
+                ("grant_type", "refresh_token"),
+                ("client_id", "redis-conformance"),
+                ("refresh_token", token),
+            ]);
             connection.post(realm, &encoded(&query))?
         } else {
             let joint = if realm.contains('?') { '&' } else { '?' };
-            let (url, password, origin) = (format!("{realm}{joint}{}", encoded(&query)), self.password(), format!("{scheme}://{host}"));
-            let login =
-                |url: &str| password.as_deref().filter(|_| url.strip_prefix(&origin).is_some_and(|path| path.starts_with(['/', '?'])));
+            let (url, password, origin) = (
+                format!("{realm}{joint}{}", encoded(&query)),
+                self.password(),
+                format!("{scheme}://{host}"),
+            );
+            let login = |url: &str| {
+                password.as_deref().filter(|_| {
+                    url.strip_prefix(&origin).is_some_and(|path| path.starts_with(['/', '?']))
+                })
+            };
             super::redirects::follow(connection, Method::Get, &url, "application/json", login)?.0
         };
         if !answer.status().is_success() {
@@ -130,17 +150,29 @@ impl Login {
         let text = answer.body_mut().with_config().limit(1 << 20).read_to_string();
         let text = text.map_err(|error| connection.interruption(&error.into_io()))?;
         let Answer { token, access_token } = serde_json::from_str(&text).unwrap_or_default();
-        token.or(access_token).map(|token| format!("Bearer {token}")).ok_or_else(|| connection.unreachable("it gives no token"))
+        token
+            .or(access_token)
+            .map(|token| format!("Bearer {token}"))
+            .ok_or_else(|| connection.unreachable("it gives no token"))
     }
 }
 
 /// As a query and as a form.
 fn encoded(pairs: &[(&str, &str)]) -> String {
-    let text = |text: &str| -> String {
-        let plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-._~".contains(&byte);
-        text.bytes().map(|byte| if plain(byte) { char::from(byte).to_string() } else { format!("%{byte:02X}") }).collect()
-    };
-    pairs.iter().map(|(name, value)| format!("{name}={}", text(value))).collect::<Vec<_>>().join("&")
+    let text =
+        |text: &str| -> String {
+            let plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-._~".contains(&byte);
+            text.bytes()
+                .map(|byte| {
+                    if plain(byte) { char::from(byte).to_string() } else { format!("%{byte:02X}") }
+                })
+                .collect()
+        };
+    pairs
+        .iter()
+        .map(|(name, value)| format!("{name}={}", text(value)))
+        .collect::<Vec<_>>()
+        .join("&")
 }
 
 /// The user's login for a registry: Docker's, or else Podman's.
@@ -150,7 +182,10 @@ fn find(host: &str) -> Result<Option<DockerCredential>, ImageError> {
     for found in [get_credential(docker), get_podman_credential(host)] {
         match found {
             Ok(credential) => return Ok(Some(credential)),
-            Err(CredentialRetrievalError::CredentialDecodingError | CredentialRetrievalError::CredentialMismatchError) => {
+            Err(
+                CredentialRetrievalError::CredentialDecodingError
+                | CredentialRetrievalError::CredentialMismatchError,
+            ) => {
                 return Err(ImageError::Credentials { host: host.to_owned() });
             }
             // No file, no entry, or a helper that is not installed here or knows no login: as for everybody who has none.
@@ -184,10 +219,15 @@ mod tests {
     }
 
     /// Wants `authorization` for everything beneath `/v2/`, and says how to get it by `challenge`.
-    fn wants(authorization: &'static str, challenge: String) -> impl Fn(&Request) -> Option<Answer> {
+    fn wants(
+        authorization: &'static str,
+        challenge: String,
+    ) -> impl Fn(&Request) -> Option<Answer> {
         move |request| {
-            let known = request.headers.get("authorization").is_some_and(|sent| sent == authorization);
-            (request.line.contains("/v2/") && !known).then(|| (401, vec![("WWW-Authenticate", challenge.clone())], Vec::new()))
+            let known =
+                request.headers.get("authorization").is_some_and(|sent| sent == authorization);
+            (request.line.contains("/v2/") && !known)
+                .then(|| (401, vec![("WWW-Authenticate", challenge.clone())], Vec::new()))
         }
     }
 
@@ -195,7 +235,10 @@ mod tests {
     fn a_challenge_is_read_with_the_commas_of_its_scope() {
         let header = r#"Bearer realm="https://auth.example/token",service="registry",scope="repository:x:pull,push""#;
         let (service, scope) = (Some("registry".into()), Some("repository:x:pull,push".into()));
-        assert_eq!(Challenge::parse(header), Some(Challenge::Bearer { realm: "https://auth.example/token".into(), service, scope }));
+        assert_eq!(
+            Challenge::parse(header),
+            Some(Challenge::Bearer { realm: "https://auth.example/token".into(), service, scope })
+        );
         assert_eq!(Challenge::parse("BASIC realm=\"x\""), Some(Challenge::Basic));
         assert_eq!(Challenge::parse("Negotiate"), None);
     }
@@ -205,12 +248,19 @@ mod tests {
         for (credential, sent) in [(None, None), (password(), Some("Basic bWU6c2VjcmV0"))] {
             let fake = Fake::start();
             fake.push("x", "1", &[]);
-            fake.serve("/token?service=a%20b&scope=repository%3Ax%3Apull", br#"{"token":"t1","access_token":"t1"}"#);
-            let challenge = format!(r#"Bearer realm="http://{}/token",service="a b",scope="repository:x:pull""#, fake.host);
+            fake.serve(
+                "/token?service=a%20b&scope=repository%3Ax%3Apull",
+                br#"{"token":"t1","access_token":"t1"}"#,
+            );
+            let challenge = format!(
+                r#"Bearer realm="http://{}/token",service="a b",scope="repository:x:pull""#,
+                fake.host
+            );
             fake.answers(wants("Bearer t1", challenge));
             registry(&fake, credential).manifest("1").unwrap();
             let asked = fake.asked();
-            let lines: Vec<_> = asked.iter().map(|request| request.line.split('?').next().unwrap()).collect();
+            let lines: Vec<_> =
+                asked.iter().map(|request| request.line.split('?').next().unwrap()).collect();
             assert_eq!(lines, ["GET /v2/x/manifests/1", "GET /token", "GET /v2/x/manifests/1"]);
             assert_eq!(asked[1].headers.get("authorization").map(String::as_str), sent);
         }
@@ -224,9 +274,13 @@ mod tests {
         let wanted = wants("Bearer t2", challenge);
         fake.answers(move |request| {
             let exchanged = request.line == "POST /token";
-            exchanged.then(|| (200, Vec::new(), br#"{"access_token":"t2"}"#.to_vec())).or_else(|| wanted(request))
+            exchanged
+                .then(|| (200, Vec::new(), br#"{"access_token":"t2"}"#.to_vec()))
+                .or_else(|| wanted(request))
         });
-        registry(&fake, Some(DockerCredential::IdentityToken("long-lived".into()))).manifest("1").unwrap();
+        registry(&fake, Some(DockerCredential::IdentityToken("long-lived".into())))
+            .manifest("1")
+            .unwrap();
     }
 
     #[test]
@@ -234,10 +288,22 @@ mod tests {
         let (fake, storage) = (Fake::start(), Fake::start());
         let blob = crate::targets::image_store::digest::Digest::of(b"content");
         storage.serve("/signed", b"content");
-        let (place, wanted) = (format!("http://{}/signed", storage.host), wants("Basic bWU6c2VjcmV0", "Basic realm=\"x\"".into()));
-        fake.answers(move |request| wanted(request).or_else(|| Some((307, vec![("Location", place.clone())], Vec::new()))));
-        assert_eq!(registry(&fake, password()).blob(&blob, 0).unwrap().0.read_to_string().unwrap(), "content");
-        let sent: Vec<_> = fake.asked().iter().map(|request| request.headers.contains_key("authorization")).collect();
+        let (place, wanted) = (
+            format!("http://{}/signed", storage.host),
+            wants("Basic bWU6c2VjcmV0", "Basic realm=\"x\"".into()),
+        );
+        fake.answers(move |request| {
+            wanted(request).or_else(|| Some((307, vec![("Location", place.clone())], Vec::new())))
+        });
+        assert_eq!(
+            registry(&fake, password()).blob(&blob, 0).unwrap().0.read_to_string().unwrap(),
+            "content"
+        );
+        let sent: Vec<_> = fake
+            .asked()
+            .iter()
+            .map(|request| request.headers.contains_key("authorization"))
+            .collect();
         assert_eq!(sent, [false, true]);
         assert!(!storage.asked()[0].headers.contains_key("authorization"));
     }
@@ -246,10 +312,17 @@ mod tests {
     fn a_refused_login_is_reported_without_the_password() {
         let fake = Fake::start();
         fake.answers(wants("another", "Basic realm=\"x\"".into()));
-        let message = |credential| registry(&fake, credential).manifest("1").unwrap_err().to_string();
+        let message =
+            |credential| registry(&fake, credential).manifest("1").unwrap_err().to_string();
         let (host, rest) = (&fake.host, "or check the image's name");
         let hint = format!("run `docker login {host}` or `podman login {host}`, {rest}");
-        assert_eq!(message(password()), format!("{host} does not give {host}/x:1 to the user who is logged in; {hint}"));
-        assert_eq!(message(None), format!("{host} does not give {host}/x:1 without a login; {hint}"));
+        assert_eq!(
+            message(password()),
+            format!("{host} does not give {host}/x:1 to the user who is logged in; {hint}")
+        );
+        assert_eq!(
+            message(None),
+            format!("{host} does not give {host}/x:1 without a login; {hint}")
+        );
     }
 }

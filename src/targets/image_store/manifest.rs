@@ -58,7 +58,8 @@ impl Document {
             config: Option<Descriptor>,
             layers: Option<Vec<Descriptor>>,
         }
-        let any: Any = serde_json::from_slice(bytes).map_err(|error| format!("its manifest cannot be read: {error}"))?;
+        let any: Any = serde_json::from_slice(bytes)
+            .map_err(|error| format!("its manifest cannot be read: {error}"))?;
         match any {
             Any { manifests: Some(manifests), .. } => Ok(Self::Index(manifests)),
             Any { config: Some(config), layers: Some(layers), .. } => {
@@ -88,12 +89,21 @@ impl Platform {
             "loongarch64" => ("loong64", None),
             other => (other, None),
         };
-        Self { os: "linux".to_owned(), architecture: architecture.to_owned(), variant: variant.map(ToOwned::to_owned) }
+        Self {
+            os: "linux".to_owned(),
+            architecture: architecture.to_owned(),
+            variant: variant.map(ToOwned::to_owned),
+        }
     }
 
     /// How well an image for `other` runs here, the best first; `None` if it does not. An ARM runs what was made for older ones.
     pub(super) fn runs(&self, other: &Self) -> Option<u32> {
-        let number = |platform: &Self| platform.variant.as_deref().and_then(|variant| variant.strip_prefix('v')?.parse::<u32>().ok());
+        let number = |platform: &Self| {
+            platform
+                .variant
+                .as_deref()
+                .and_then(|variant| variant.strip_prefix('v')?.parse::<u32>().ok())
+        };
         if (&self.os, &self.architecture) != (&other.os, &other.architecture) {
             return None;
         }
@@ -111,12 +121,20 @@ impl fmt::Display for Platform {
 }
 
 /// The one of `images` that runs best on `machine`, or else the platforms that there are.
-pub(super) fn choose<'a>(images: &'a [Descriptor], machine: &Platform) -> Result<&'a Descriptor, Vec<String>> {
+pub(super) fn choose<'a>(
+    images: &'a [Descriptor],
+    machine: &Platform,
+) -> Result<&'a Descriptor, Vec<String>> {
     // Where an index does not say it, the image's configuration does.
-    let fit = |image: &&Descriptor| image.platform.as_ref().map_or(Some(u32::MAX), |platform| machine.runs(platform));
+    let fit = |image: &&Descriptor| {
+        image.platform.as_ref().map_or(Some(u32::MAX), |platform| machine.runs(platform))
+    };
     images.iter().filter(|image| fit(image).is_some()).min_by_key(fit).ok_or_else(|| {
         // Attestations lie beside images, for the platform `unknown`.
-        let platforms = images.iter().filter_map(|image| image.platform.as_ref()).filter(|platform| platform.os != "unknown");
+        let platforms = images
+            .iter()
+            .filter_map(|image| image.platform.as_ref())
+            .filter(|platform| platform.os != "unknown");
         platforms.map(ToString::to_string).collect()
     })
 }
@@ -130,8 +148,17 @@ mod tests {
         let image = |text: &&str| {
             let mut parts = text.split('/').map(ToOwned::to_owned);
             let mut part = || parts.next().unwrap_or_default();
-            let platform = Platform { os: part(), architecture: part(), variant: Some(part()).filter(|variant| !variant.is_empty()) };
-            Descriptor { media_type: String::new(), digest: Digest::of(text.as_bytes()), size: 0, platform: Some(platform) }
+            let platform = Platform {
+                os: part(),
+                architecture: part(),
+                variant: Some(part()).filter(|variant| !variant.is_empty()),
+            };
+            Descriptor {
+                media_type: String::new(),
+                digest: Digest::of(text.as_bytes()),
+                size: 0,
+                platform: Some(platform),
+            }
         };
         platforms.iter().map(image).collect()
     }
@@ -143,16 +170,29 @@ mod tests {
     #[case("linux/arm/v7", &["linux/arm/v5", "linux/arm/v6", "linux/arm64/v8"], Some("linux/arm/v6"))]
     #[case("linux/arm/v7", &["linux/arm/v8"], None)]
     #[case("linux/amd64", &["linux/amd64/v3"], None)]
-    fn the_image_that_fits_best_is_chosen(#[case] machine: &str, #[case] there: &[&str], #[case] chosen: Option<&str>) {
+    fn the_image_that_fits_best_is_chosen(
+        #[case] machine: &str,
+        #[case] there: &[&str],
+        #[case] chosen: Option<&str>,
+    ) {
         let machine = images(&[machine]).remove(0).platform.unwrap();
         let images = images(there);
-        assert_eq!(choose(&images, &machine).ok().map(|image| image.platform.as_ref().unwrap().to_string()).as_deref(), chosen);
+        assert_eq!(
+            choose(&images, &machine)
+                .ok()
+                .map(|image| image.platform.as_ref().unwrap().to_string())
+                .as_deref(),
+            chosen
+        );
     }
 
     #[test]
     fn platforms_that_there_are_do_not_include_attestations() {
         let machine = Platform { os: "linux".into(), architecture: "amd64".into(), variant: None };
-        assert_eq!(choose(&images(&["linux/arm64/v8", "unknown/unknown"]), &machine), Err(vec!["linux/arm64/v8".to_owned()]));
+        assert_eq!(
+            choose(&images(&["linux/arm64/v8", "unknown/unknown"]), &machine),
+            Err(vec!["linux/arm64/v8".to_owned()])
+        );
     }
 
     #[test]

@@ -50,7 +50,9 @@ pub(super) fn pull(
 ) -> Result<Found, ImageError> {
     let registry = Registry::new(registries, reference, Login::default())?;
     let version = reference.version();
-    let near = |error| if reference.digest.is_some() { error } else { registry.with_tags(error, &version) };
+    let near = |error| {
+        if reference.digest.is_some() { error } else { registry.with_tags(error, &version) }
+    };
     if let Some(known) = known
         && registry.digest(&version).map_err(near)? == known.0
     {
@@ -60,7 +62,11 @@ pub(super) fn pull(
     let (digest, mut bytes) = registry.manifest(&version).map_err(near)?;
     let mut own = digest.clone();
     let machine = Platform::here();
-    let other = |there| ImageError::Platform { reference: reference.to_string(), wanted: machine.to_string(), there };
+    let other = |there| ImageError::Platform {
+        reference: reference.to_string(),
+        wanted: machine.to_string(),
+        there,
+    };
     for _ in 0..INDEXES {
         let Document::Index(images) = Document::parse(&bytes).map_err(unsupported)? else { break };
         let chosen = choose(&images, &machine).map_err(other)?;
@@ -81,16 +87,21 @@ pub(super) fn pull(
             received += bytes;
             progress(Progress { stage: Stage::Download, done: received, total });
         };
-        blobs.fetch(blob, Download::new(&registry, blob), came).map_err(|failure| match failure {
-            Failure::Received(error) => error.downcast::<ImageError>().unwrap_or_else(|error| registry.connection.interruption(&error)),
-            Failure::Damaged(reason) => registry.connection.damaged(reason),
-            Failure::Written(cause) => unwritable(cause),
-        })?;
+        blobs.fetch(blob, Download::new(&registry, blob), came).map_err(
+            |failure| match failure {
+                Failure::Received(error) => error
+                    .downcast::<ImageError>()
+                    .unwrap_or_else(|error| registry.connection.interruption(&error)),
+                Failure::Damaged(reason) => registry.connection.damaged(reason),
+                Failure::Written(cause) => unwritable(cause),
+            },
+        )?;
         // Before the layers come: an image without an index says only here what it was made for.
         if number == 0 {
             let content = fs::read(blobs.path(&blob.digest)).map_err(unwritable)?;
-            let (_, platform) =
-                Config::parse(&content).map_err(|error| unsupported(format!("its configuration cannot be read: {error}")))?;
+            let (_, platform) = Config::parse(&content).map_err(|error| {
+                unsupported(format!("its configuration cannot be read: {error}"))
+            })?;
             if let Some(platform) = platform.filter(|platform| machine.runs(platform).is_none()) {
                 return Err(other(vec![platform.to_string()]));
             }
@@ -108,17 +119,26 @@ mod tests {
 
     fn failure(fake: &Fake) -> String {
         let reference = Reference::parse(&format!("{}/x:1", fake.host)).unwrap();
-        let error = pull(&Blobs { cache: Path::new("/nowhere") }, &Registries::default(), &reference, None, &|_| ()).unwrap_err();
+        let error = pull(
+            &Blobs { cache: Path::new("/nowhere") },
+            &Registries::default(),
+            &reference,
+            None,
+            &|_| (),
+        )
+        .unwrap_err();
         error.to_string().replace(&format!("{}/", fake.host), "")
     }
 
     #[test]
     fn an_image_for_other_machines_is_refused_with_their_names() {
         let fake = Fake::start();
-        let image =
-            |architecture| json!({ "digest": Digest::of(b""), "size": 0, "platform": { "os": "linux", "architecture": architecture } });
+        let image = |architecture| json!({ "digest": Digest::of(b""), "size": 0, "platform": { "os": "linux", "architecture": architecture } });
         fake.push_manifest("x", "1", &json!({ "manifests": [image("pdp11"), image("vax")] }));
-        assert_eq!(failure(&fake), format!("x:1 has no image for {}, only for linux/pdp11, linux/vax", Platform::here()));
+        assert_eq!(
+            failure(&fake),
+            format!("x:1 has no image for {}, only for linux/pdp11, linux/vax", Platform::here())
+        );
     }
 
     #[test]
@@ -134,9 +154,15 @@ mod tests {
         let (fake, cache) = (Fake::start(), tempfile::tempdir().unwrap());
         crate::targets::image_store::Store::open(cache.path()).unwrap();
         let image = fake.push("x", "image", &[]);
-        let inner = fake.push_manifest("x", "inner", &json!({"manifests": [{"digest": image, "size": 1}]}));
-        let outer = fake.push_manifest("x", "1", &json!({"manifests": [{"digest": inner, "size": 1}]}));
+        let inner =
+            fake.push_manifest("x", "inner", &json!({"manifests": [{"digest": image, "size": 1}]}));
+        let outer =
+            fake.push_manifest("x", "1", &json!({"manifests": [{"digest": inner, "size": 1}]}));
         let reference = Reference::parse(&format!("{}/x:1", fake.host)).unwrap();
-        assert_eq!(pull(&Blobs { cache: cache.path() }, &Registries::default(), &reference, None, &|_| ()).unwrap(), (outer, image));
+        assert_eq!(
+            pull(&Blobs { cache: cache.path() }, &Registries::default(), &reference, None, &|_| ())
+                .unwrap(),
+            (outer, image)
+        );
     }
 }

@@ -27,9 +27,9 @@ pub(super) fn follow<'a>(
             return Ok((answer, url));
         }
         let place = answer.headers().get(header::LOCATION).and_then(|place| place.to_str().ok());
-        url = place
-            .and_then(|place| beside(&url, place))
-            .ok_or_else(|| connection.unreachable("it redirects to an address that cannot be used"))?;
+        url = place.and_then(|place| beside(&url, place)).ok_or_else(|| {
+            connection.unreachable("it redirects to an address that cannot be used")
+        })?;
     }
     Err(connection.unreachable("it redirects in a circle"))
 }
@@ -38,9 +38,15 @@ pub(super) fn follow<'a>(
 fn beside(url: &str, place: &str) -> Option<String> {
     let (scheme, rest) = url.split_once("://")?;
     match place {
-        _ if place.starts_with("https://") || (place.starts_with("http://") && scheme == "http") => Some(place.to_owned()),
+        _ if place.starts_with("https://")
+            || (place.starts_with("http://") && scheme == "http") =>
+        {
+            Some(place.to_owned())
+        }
         _ if place.starts_with("//") => Some(format!("{scheme}:{place}")),
-        _ if place.starts_with('/') => Some(format!("{scheme}://{}{place}", rest.split('/').next()?)),
+        _ if place.starts_with('/') => {
+            Some(format!("{scheme}://{}{place}", rest.split('/').next()?))
+        }
         _ => None,
     }
 }

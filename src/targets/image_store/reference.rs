@@ -29,20 +29,28 @@ impl Reference {
             return Err(refused("a repository is written in lower-case letters"));
         }
         if repository.len() > 255 || !repository.split('/').all(is_part) {
-            return Err(refused("its repository may have lower-case letters and digits, with `.`, `_`, `-` or `/` between them"));
+            return Err(refused(
+                "its repository may have lower-case letters and digits, with `.`, `_`, `-` or `/` between them",
+            ));
         }
         if !tag.as_deref().is_none_or(is_tag) {
             return Err(refused("a tag has at most 128 letters, digits, `.`, `_` or `-`"));
         }
-        let digest =
-            digest.map(|digest| Digest::parse(&digest).ok_or_else(|| refused("its digest is not `sha256:` and 64 digits"))).transpose()?;
+        let digest = digest
+            .map(|digest| {
+                Digest::parse(&digest)
+                    .ok_or_else(|| refused("its digest is not `sha256:` and 64 digits"))
+            })
+            .transpose()?;
         let tag = tag.or_else(|| digest.is_none().then(|| "latest".to_owned()));
         Ok(Self { registry, repository, tag, digest })
     }
 
     /// What the registry is asked for: the digest, or else the tag.
     pub(super) fn version(&self) -> String {
-        self.digest.as_ref().map_or_else(|| self.tag.clone().unwrap_or_default(), ToString::to_string)
+        self.digest
+            .as_ref()
+            .map_or_else(|| self.tag.clone().unwrap_or_default(), ToString::to_string)
     }
 }
 
@@ -62,23 +70,35 @@ fn is_registry(text: &str) -> bool {
         Some((host, port)) if !port.ends_with(']') => (host, Some(port)),
         _ => (text, None),
     };
-    let name = |part: &str| !part.is_empty() && part.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-');
+    let name = |part: &str| {
+        !part.is_empty() && part.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-')
+    };
     let address = host.strip_prefix('[').and_then(|host| host.strip_suffix(']'));
-    address.map_or_else(|| host.split('.').all(name), |address| address.parse::<std::net::Ipv6Addr>().is_ok())
-        && port.is_none_or(|port| port.bytes().all(|byte| byte.is_ascii_digit()) && port.parse::<u16>().is_ok())
+    address.map_or_else(
+        || host.split('.').all(name),
+        |address| address.parse::<std::net::Ipv6Addr>().is_ok(),
+    ) && port.is_none_or(|port| {
+        port.bytes().all(|byte| byte.is_ascii_digit()) && port.parse::<u16>().is_ok()
+    })
 }
 
 /// Words of small letters and digits with one `.`, one or two `_`, or any number of `-` between them.
 fn is_part(text: &str) -> bool {
     let word = |byte: &u8| byte.is_ascii_lowercase() || byte.is_ascii_digit();
-    let between = |run: &[u8]| matches!(run, b"" | b"." | b"_" | b"__") || run.iter().all(|byte| *byte == b'-');
+    let between = |run: &[u8]| {
+        matches!(run, b"" | b"." | b"_" | b"__") || run.iter().all(|byte| *byte == b'-')
+    };
     let bytes = text.as_bytes();
-    bytes.first().is_some_and(word) && bytes.last().is_some_and(word) && bytes.split(word).all(between)
+    bytes.first().is_some_and(word)
+        && bytes.last().is_some_and(word)
+        && bytes.split(word).all(between)
 }
 
 pub(super) fn is_tag(text: &str) -> bool {
     let letter = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'_';
-    text.len() <= 128 && text.bytes().next().is_some_and(letter) && text.bytes().all(|byte| letter(byte) || matches!(byte, b'.' | b'-'))
+    text.len() <= 128
+        && text.bytes().next().is_some_and(letter)
+        && text.bytes().all(|byte| letter(byte) || matches!(byte, b'.' | b'-'))
 }
 
 #[cfg(test)]
@@ -102,7 +122,10 @@ mod tests {
     fn a_digest_decides_where_there_is_a_tag_too() {
         let digest = Digest::of(b"");
         let reference = Reference::parse(&format!("ghcr.io/x/y:3@{digest}")).unwrap();
-        assert_eq!((reference.version(), reference.to_string()), (digest.to_string(), format!("ghcr.io/x/y:3@{digest}")));
+        assert_eq!(
+            (reference.version(), reference.to_string()),
+            (digest.to_string(), format!("ghcr.io/x/y:3@{digest}"))
+        );
         assert_eq!(Reference::parse(&format!("ghcr.io/x/y@{digest}")).unwrap().tag, None);
     }
 
@@ -119,13 +142,35 @@ mod tests {
     #[case("${image}", "its repository may have")]
     fn what_is_no_reference_is_refused_with_the_reason(#[case] text: &str, #[case] reason: &str) {
         let message = Reference::parse(text).unwrap_err().to_string();
-        assert!(message.starts_with(&format!("`{text}` is not the name of an image: {reason}")), "{message}");
+        assert!(
+            message.starts_with(&format!("`{text}` is not the name of an image: {reason}")),
+            "{message}"
+        );
     }
 
     #[test]
     fn whatever_is_accepted_can_stand_in_an_address_and_means_the_same_when_it_is_read_again() {
-        const PARTS: &[&str] =
-            &["redis", "a.b", "localhost", ":", "/", "@", "..", "-", "_", "5000", "A", "?", "#", "%2f", " ", "é", "[", "]", "\n"];
+        const PARTS: &[&str] = &[
+            "redis",
+            "a.b",
+            "localhost",
+            ":",
+            "/",
+            "@",
+            "..",
+            "-",
+            "_",
+            "5000",
+            "A",
+            "?",
+            "#",
+            "%2f",
+            " ",
+            "é",
+            "[",
+            "]",
+            "\n",
+        ];
         let (accepted, digest) = (Cell::new(0), format!("@{}", Digest::of(b"")));
         let config = crate::seeded(20000);
         proptest!(config, |(parts in vec(select(PARTS), 1..8), has_digest in prop::bool::weighted(0.25))| {

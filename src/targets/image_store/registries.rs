@@ -49,8 +49,12 @@ impl Registries {
     /// The first mistake.
     pub fn check(&self) -> Result<(), ImageError> {
         for registry in self.mirrors.keys() {
-            let reference = Reference::parse(&format!("{registry}/any/image")).ok().filter(|reference| reference.registry == *registry);
-            self.endpoint(&reference.ok_or_else(|| ImageError::Mirrored { registry: registry.clone() })?)?;
+            let reference = Reference::parse(&format!("{registry}/any/image"))
+                .ok()
+                .filter(|reference| reference.registry == *registry);
+            self.endpoint(
+                &reference.ok_or_else(|| ImageError::Mirrored { registry: registry.clone() })?,
+            )?;
         }
         Ok(())
     }
@@ -61,18 +65,26 @@ impl Registries {
         let Some(mirror) = self.mirrors.get(registry) else {
             let host = if registry == "docker.io" { "registry-1.docker.io" } else { registry };
             let scheme = if is_loopback(host) { "http" } else { "https" };
-            return Ok(Endpoint { origin: format!("{scheme}://{host}"), repository: repository.clone(), host: registry.clone() });
+            return Ok(Endpoint {
+                origin: format!("{scheme}://{host}"),
+                repository: repository.clone(),
+                host: registry.clone(),
+            });
         };
         // The address is not shown: it may contain a password.
         let refused = || ImageError::Mirror { registry: registry.clone() };
         let (scheme, rest) = mirror.split_once("://").ok_or_else(refused)?;
         let (host, folder) = rest.split_once('/').unwrap_or((rest, ""));
         let folder = folder.trim_matches('/');
-        let plain = |text: &str| text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-_/:[]".contains(&byte));
-        if !matches!(scheme, "http" | "https") || host.is_empty() || !plain(host) || !plain(folder) {
+        let plain = |text: &str| {
+            text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-_/:[]".contains(&byte))
+        };
+        if !matches!(scheme, "http" | "https") || host.is_empty() || !plain(host) || !plain(folder)
+        {
             return Err(refused());
         }
-        let repository = if folder.is_empty() { repository.clone() } else { format!("{folder}/{repository}") };
+        let repository =
+            if folder.is_empty() { repository.clone() } else { format!("{folder}/{repository}") };
         Ok(Endpoint { origin: format!("{scheme}://{host}"), repository, host: host.to_owned() })
     }
 }
@@ -83,7 +95,9 @@ pub(super) fn is_loopback(host: &str) -> bool {
         Some((name, port)) if port.bytes().all(|byte| byte.is_ascii_digit()) => name,
         _ => host,
     };
-    name == "localhost" || name == "[::1]" || name.parse::<Ipv4Addr>().is_ok_and(|address| address.is_loopback())
+    name == "localhost"
+        || name == "[::1]"
+        || name.parse::<Ipv4Addr>().is_ok_and(|address| address.is_loopback())
 }
 
 #[cfg(test)]
@@ -93,8 +107,13 @@ mod tests {
 
     fn endpoint(mirror: Option<&str>, reference: &str) -> Result<(String, String), String> {
         let reference = Reference::parse(reference).unwrap();
-        let mirrors = mirror.map(|mirror| (reference.registry.clone(), mirror.to_owned())).into_iter().collect();
-        let endpoint = Registries { mirrors, ..Registries::default() }.endpoint(&reference).map_err(|error| error.to_string())?;
+        let mirrors = mirror
+            .map(|mirror| (reference.registry.clone(), mirror.to_owned()))
+            .into_iter()
+            .collect();
+        let endpoint = Registries { mirrors, ..Registries::default() }
+            .endpoint(&reference)
+            .map_err(|error| error.to_string())?;
         Ok((endpoint.origin, endpoint.repository))
     }
 
@@ -113,7 +132,10 @@ mod tests {
         #[case] origin: &str,
         #[case] repository: &str,
     ) {
-        assert_eq!(endpoint(mirror, reference).unwrap(), (origin.to_owned(), repository.to_owned()));
+        assert_eq!(
+            endpoint(mirror, reference).unwrap(),
+            (origin.to_owned(), repository.to_owned())
+        );
     }
 
     #[rstest]
@@ -122,21 +144,41 @@ mod tests {
     #[case("https://docker.io", Some("`https://docker.io` is not the name of a registry"))]
     #[case("docker.io/library", Some("`docker.io/library` is not the name of a registry"))]
     #[case("docker", Some("`docker` is not the name of a registry"))]
-    fn a_mirror_that_no_image_would_come_from_is_refused(#[case] registry: &str, #[case] expected: Option<&str>) {
+    fn a_mirror_that_no_image_would_come_from_is_refused(
+        #[case] registry: &str,
+        #[case] expected: Option<&str>,
+    ) {
         let mirrors = [(registry.to_owned(), "https://mirror.example".to_owned())].into();
-        let message = Registries { mirrors, ..Registries::default() }.check().err().map(|error| error.to_string());
+        let message = Registries { mirrors, ..Registries::default() }
+            .check()
+            .err()
+            .map(|error| error.to_string());
         assert_eq!(message.as_deref().and_then(|message| message.split(';').next()), expected);
     }
 
     #[test]
     fn only_this_machine_is_this_machine() {
-        assert!(["localhost", "localhost:5000", "127.0.0.1:1", "[::1]", "[::1]:5000"].into_iter().all(is_loopback));
-        assert!(!["127.0.0.1:1@host.example", "localhost.example", "[::2]", "10.0.0.1:5000", ""].into_iter().any(is_loopback));
+        assert!(
+            ["localhost", "localhost:5000", "127.0.0.1:1", "[::1]", "[::1]:5000"]
+                .into_iter()
+                .all(is_loopback)
+        );
+        assert!(
+            !["127.0.0.1:1@host.example", "localhost.example", "[::2]", "10.0.0.1:5000", ""]
+                .into_iter()
+                .any(is_loopback)
+        );
     }
 
     #[test]
     fn a_password_in_a_mirrors_address_is_refused_and_not_repeated() {
-        for mirror in ["https://me:secret@mirror.example", "mirror.example", "ftp://mirror.example", "https://", "https://a/b?secret"] {
+        for mirror in [
+            "https://me:secret@mirror.example",
+            "mirror.example",
+            "ftp://mirror.example",
+            "https://",
+            "https://a/b?secret",
+        ] {
             let message = endpoint(Some(mirror), "redis").unwrap_err();
             assert_eq!(
                 message,

@@ -1,8 +1,8 @@
 //! Images from an archive, as `docker save` writes it. Where the archive comes from is for others.
 
 use super::{
-    Config, ImageError, Store, blobs::Blobs, compression::decompressed, digest::Digest, lock, manifest::Platform, reference::Reference,
-    store::Record,
+    Config, ImageError, Store, blobs::Blobs, compression::decompressed, digest::Digest, lock,
+    manifest::Platform, reference::Reference, store::Record,
 };
 use serde::Deserialize;
 use serde_json::json;
@@ -33,8 +33,8 @@ impl Store {
     /// # Errors
     /// [`ImageError`] when the archive cannot be read, has no named image, or only some for other machines.
     pub fn load(&self, archive: impl Read) -> Result<Vec<String>, ImageError> {
-        let _pulling =
-            lock::shared(&self.directory.join("lock")).map_err(|cause| ImageError::writing(&"the archive", &self.directory, cause))?;
+        let _pulling = lock::shared(&self.directory.join("lock"))
+            .map_err(|cause| ImageError::writing(&"the archive", &self.directory, cause))?;
         let unreadable = |cause| match ImageError::writing(&"the archive", &self.directory, cause) {
             ImageError::Cache { cause, .. } => ImageError::Archive { reason: cause.to_string() },
             full => full,
@@ -52,7 +52,11 @@ impl Store {
             let here = Platform::here();
             if let Some(platform) = platform.filter(|platform| here.runs(platform).is_none()) {
                 let reference = tags.first().map_or("the image", String::as_str).to_owned();
-                foreign.get_or_insert(ImageError::Platform { reference, wanted: here.to_string(), there: vec![platform.to_string()] });
+                foreign.get_or_insert(ImageError::Platform {
+                    reference,
+                    wanted: here.to_string(),
+                    there: vec![platform.to_string()],
+                });
                 continue;
             }
             let manifest = manifest(&files, &image).map_err(unreadable)?;
@@ -60,7 +64,12 @@ impl Store {
             blobs.keep(&own, manifest.as_bytes()).map_err(unreadable)?;
             for tag in tags {
                 let reference = Reference::parse(tag)?.to_string();
-                let record = Record { reference: reference.clone(), digest: Digest::of(&config), manifest: own.clone(), is_saved: true };
+                let record = Record {
+                    reference: reference.clone(),
+                    digest: Digest::of(&config),
+                    manifest: own.clone(),
+                    is_saved: true,
+                };
                 self.write_record(&self.record_file(&reference), &record).map_err(unreadable)?;
                 names.push(reference);
             }
@@ -68,7 +77,9 @@ impl Store {
         match (names.is_empty(), foreign) {
             (false, _) => Ok(names),
             (true, Some(foreign)) => Err(foreign),
-            (true, None) => Err(ImageError::Archive { reason: "none of its images has a name".to_owned() }),
+            (true, None) => {
+                Err(ImageError::Archive { reason: "none of its images has a name".to_owned() })
+            }
         }
     }
 }
@@ -85,7 +96,9 @@ fn files(blobs: &Blobs<'_>, archive: impl Read) -> io::Result<Files> {
                 files.insert(path, blobs.add(&mut entry)?);
             }
             // A layer that several images have is there once.
-            EntryType::Symlink => links.push((beside(&path, &entry.link_name()?.unwrap_or_default()), path)),
+            EntryType::Symlink => {
+                links.push((beside(&path, &entry.link_name()?.unwrap_or_default()), path))
+            }
             _ => {}
         }
     }
@@ -121,7 +134,9 @@ fn content(blobs: &Blobs<'_>, files: &Files, path: &Path) -> io::Result<Vec<u8>>
 
 /// The image's manifest, as a registry would have it.
 fn manifest(files: &Files, image: &Saved) -> io::Result<String> {
-    let blob = |path: &PathBuf| found(files, path).map(|(digest, size)| json!({ "digest": digest, "size": size }));
+    let blob = |path: &PathBuf| {
+        found(files, path).map(|(digest, size)| json!({ "digest": digest, "size": size }))
+    };
     let layers = image.layers.iter().map(blob).collect::<io::Result<Vec<_>>>()?;
     Ok(json!({ "config": blob(&image.config)?, "layers": layers }).to_string())
 }
@@ -156,11 +171,18 @@ mod tests {
     #[test]
     fn an_image_of_an_archive_needs_no_registry_even_where_one_is_asked_first() {
         let (_folder, store) = store();
-        assert_eq!(store.load(&saved("127.0.0.1:1/x:dev", "one")[..]).unwrap(), ["127.0.0.1:1/x:dev"]);
+        assert_eq!(
+            store.load(&saved("127.0.0.1:1/x:dev", "one")[..]).unwrap(),
+            ["127.0.0.1:1/x:dev"]
+        );
         for policy in [Pull::Never, Pull::IfNotPresent, Pull::Always] {
-            let image = store.image("127.0.0.1:1/x:dev", policy, &Registries::default(), &|_| ()).unwrap();
+            let image =
+                store.image("127.0.0.1:1/x:dev", policy, &Registries::default(), &|_| ()).unwrap();
             assert_eq!(
-                (fs::read_to_string(image.tree.join("file")).unwrap().as_str(), image.config.command),
+                (
+                    fs::read_to_string(image.tree.join("file")).unwrap().as_str(),
+                    image.config.command
+                ),
                 ("one", vec!["one".to_owned()])
             );
         }

@@ -67,7 +67,9 @@ impl Image {
         if let Some(attributes) = self.directories.get(path) {
             return Some(*attributes);
         }
-        let opened = open_beneath(File::open(&self.tree).ok()?, path, OFlag::O_RDONLY | OFlag::O_NONBLOCK).ok()?;
+        let opened =
+            open_beneath(File::open(&self.tree).ok()?, path, OFlag::O_RDONLY | OFlag::O_NONBLOCK)
+                .ok()?;
         let entry = File::from(opened).metadata().ok()?;
         Some((entry.mode() & 0o7777, entry.uid(), entry.gid()))
     }
@@ -113,7 +115,13 @@ impl Store {
     ///
     /// # Errors
     /// [`ImageError`]; the cache then holds nothing half done.
-    pub fn image(&self, reference: &str, policy: Pull, registries: &Registries, progress: &dyn Fn(Progress)) -> Result<Image, ImageError> {
+    pub fn image(
+        &self,
+        reference: &str,
+        policy: Pull,
+        registries: &Registries,
+        progress: &dyn Fn(Progress),
+    ) -> Result<Image, ImageError> {
         let reference = Reference::parse(reference)?;
         let unusable = |cause| ImageError::writing(&reference, &self.directory, cause);
         self.remove_leftovers().map_err(unusable)?;
@@ -150,12 +158,21 @@ impl Store {
         let (record, unchecked) = match (known, refused) {
             (Some(known), _) if current => (known, None),
             (Some(known), Some(reason)) => (known, Some(reason.to_owned())),
-            (None, Some(reason)) => return Err(ImageError::NotCached { reference: reference.to_string(), reason }),
+            (None, Some(reason)) => {
+                return Err(ImageError::NotCached { reference: reference.to_string(), reason });
+            }
             (known, None) => {
-                let before = known.as_ref().map(|known| (known.digest.clone(), known.manifest.clone()));
-                match (pull(&self.blobs(), registries, reference, before.as_ref(), progress), known) {
+                let before =
+                    known.as_ref().map(|known| (known.digest.clone(), known.manifest.clone()));
+                match (pull(&self.blobs(), registries, reference, before.as_ref(), progress), known)
+                {
                     (Ok((digest, manifest)), _) => {
-                        let record = Record { reference: reference.to_string(), digest, manifest, is_saved: false };
+                        let record = Record {
+                            reference: reference.to_string(),
+                            digest,
+                            manifest,
+                            is_saved: false,
+                        };
                         self.write_record(&file, &record).map_err(unusable)?;
                         (record, None)
                     }
@@ -169,12 +186,19 @@ impl Store {
             }
         };
         // Says when it was last used.
-        File::open(&file).and_then(|file| file.set_modified(SystemTime::now())).map_err(unusable)?;
+        File::open(&file)
+            .and_then(|file| file.set_modified(SystemTime::now()))
+            .map_err(unusable)?;
         Ok((record, unchecked))
     }
 
     /// The image of a record; `None` if a layer in the cache was damaged.
-    fn unpack(&self, reference: &Reference, record: Record, progress: &dyn Fn(Progress)) -> Result<Option<Image>, ImageError> {
+    fn unpack(
+        &self,
+        reference: &Reference,
+        record: Record,
+        progress: &dyn Fn(Progress),
+    ) -> Result<Option<Image>, ImageError> {
         let unusable = |cause| ImageError::writing(reference, &self.directory, cause);
         let manifest = self.manifest(&record.manifest).map_err(unusable)?;
         let config = fs::read(self.blobs().path(&manifest.config.digest)).map_err(unusable)?;
@@ -210,7 +234,9 @@ impl Store {
             full => return full,
         };
         match fs::remove_file(self.record_file(&reference.to_string())) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => ImageError::writing(reference, &self.directory, error),
+            Err(error) if error.kind() != io::ErrorKind::NotFound => {
+                ImageError::writing(reference, &self.directory, error)
+            }
             _ => ImageError::Layer { reference: reference.to_string(), reason: cause.to_string() },
         }
     }
@@ -243,7 +269,8 @@ impl Store {
         let manifest = self.manifest(&record.manifest).ok()?;
         let blobs = self.blobs();
         // The layers are checked when they are read.
-        let is_described = blobs.is_intact(&record.manifest) && blobs.is_intact(&manifest.config.digest);
+        let is_described =
+            blobs.is_intact(&record.manifest) && blobs.is_intact(&manifest.config.digest);
         (is_described && manifest.layers.iter().all(|layer| blobs.has(layer))).then_some(record)
     }
 
@@ -290,7 +317,10 @@ mod tests {
 
     /// Everything for docker.io comes from `host`.
     fn mirrored(host: &str) -> Registries {
-        Registries { mirrors: [("docker.io".to_owned(), format!("http://{host}"))].into(), ..Registries::default() }
+        Registries {
+            mirrors: [("docker.io".to_owned(), format!("http://{host}"))].into(),
+            ..Registries::default()
+        }
     }
 
     fn push(registry: &Registry, layers: &[Vec<u8>]) -> String {
@@ -311,12 +341,24 @@ mod tests {
         let digest = push(&registry, &[file("old"), file("new")]);
         let image = get(&store, Pull::IfNotPresent, &mirrored(&registry.host)).unwrap();
         assert_eq!((image.reference.as_str(), image.digest.clone()), ("docker.io/x/y:1", digest));
-        assert_eq!((content(&image).as_str(), image.config.user.as_str(), image.config.command[0].as_str()), ("new", "7", "1"));
+        assert_eq!(
+            (
+                content(&image).as_str(),
+                image.config.user.as_str(),
+                image.config.command[0].as_str()
+            ),
+            ("new", "7", "1")
+        );
         // The index, the manifest, the configuration and two layers.
         assert_eq!(registry.requests().len(), 5);
         let again = get(&store, Pull::IfNotPresent, &mirrored(&registry.host)).unwrap();
-        let never = get(&store, Pull::Never, &Registries { offline: true, ..mirrored(&registry.host) }).unwrap();
-        assert_eq!((&again.tree, &never.tree, again.unchecked, never.unchecked), (&image.tree, &image.tree, None, None));
+        let never =
+            get(&store, Pull::Never, &Registries { offline: true, ..mirrored(&registry.host) })
+                .unwrap();
+        assert_eq!(
+            (&again.tree, &never.tree, again.unchecked, never.unchecked),
+            (&image.tree, &image.tree, None, None)
+        );
         assert_eq!(registry.requests(), Vec::<String>::new());
     }
 
@@ -340,11 +382,13 @@ mod tests {
         fake.push("x/y", "1", &[file("old")]);
         let registries = mirrored(&fake.host);
         get(&store, Pull::Always, &registries).unwrap();
-        let offline = get(&store, Pull::Always, &Registries { offline: true, ..registries.clone() }).unwrap();
+        let offline =
+            get(&store, Pull::Always, &Registries { offline: true, ..registries.clone() }).unwrap();
         assert_eq!(offline.unchecked.as_deref(), Some("no registry may be asked"));
         fake.answers(|_| Some((503, Vec::new(), Vec::new())));
         let outage = get(&store, Pull::Always, &registries).unwrap();
-        let reason = format!("{} answers docker.io/x/y:1 with status 503; try again later", fake.host);
+        let reason =
+            format!("{} answers docker.io/x/y:1 with status 503; try again later", fake.host);
         assert_eq!((content(&outage).as_str(), outage.unchecked), ("old", Some(reason)));
         // A refusal is an answer.
         fake.answers(|_| Some((403, Vec::new(), Vec::new())));
@@ -354,10 +398,20 @@ mod tests {
     #[test]
     fn an_image_that_is_not_in_the_cache_needs_a_registry() {
         let (_folder, store) = cache();
-        let message = |policy, offline| get(&store, policy, &Registries { offline, ..Registries::default() }).unwrap_err().to_string();
+        let message = |policy, offline| {
+            get(&store, policy, &Registries { offline, ..Registries::default() })
+                .unwrap_err()
+                .to_string()
+        };
         let rest = "pull it first, while the registry can be reached";
-        assert_eq!(message(Pull::Never, false), format!("docker.io/x/y:1 is not in the cache, and its pull policy is Never; {rest}"));
-        assert_eq!(message(Pull::Always, true), format!("docker.io/x/y:1 is not in the cache, and no registry may be asked; {rest}"));
+        assert_eq!(
+            message(Pull::Never, false),
+            format!("docker.io/x/y:1 is not in the cache, and its pull policy is Never; {rest}")
+        );
+        assert_eq!(
+            message(Pull::Always, true),
+            format!("docker.io/x/y:1 is not in the cache, and no registry may be asked; {rest}")
+        );
     }
 
     #[test]
@@ -372,7 +426,10 @@ mod tests {
                     // As another process: a store of its own has locks of its own.
                     let store = Store::open(&folder.path().join("cache")).unwrap();
                     start.wait();
-                    assert_eq!(content(&get(&store, Pull::IfNotPresent, &registries).unwrap()), "text");
+                    assert_eq!(
+                        content(&get(&store, Pull::IfNotPresent, &registries).unwrap()),
+                        "text"
+                    );
                 });
             }
         });
@@ -397,17 +454,29 @@ mod tests {
         let cut = file("text").len() - 1;
         for (content, reason) in [
             (file("tex!"), format!("the content of {digest} has another digest")),
-            (file("text")[..cut].to_vec(), format!("{digest} has {cut} bytes instead of {}", cut + 1)),
-            ([file("text"), file("text")].concat(), format!("{digest} has more than {0} bytes instead of {0}", cut + 1)),
+            (
+                file("text")[..cut].to_vec(),
+                format!("{digest} has {cut} bytes instead of {}", cut + 1),
+            ),
+            (
+                [file("text"), file("text")].concat(),
+                format!("{digest} has more than {0} bytes instead of {0}", cut + 1),
+            ),
         ] {
             fake.serve(&format!("/v2/x/y/blobs/{digest}"), &content);
             let error = get(&store, Pull::IfNotPresent, &mirrored(&fake.host)).unwrap_err();
-            assert!(matches!(&error, ImageError::Damaged { reason: said, .. } if *said == reason), "{error}");
+            assert!(
+                matches!(&error, ImageError::Damaged { reason: said, .. } if *said == reason),
+                "{error}"
+            );
             assert!(!store.blobs().path(&digest).exists());
             assert_eq!(fs::read_dir(folder.path().join("cache/partial")).unwrap().count(), 0);
         }
         fake.serve(&format!("/v2/x/y/blobs/{digest}"), &file("text"));
-        assert_eq!(content(&get(&store, Pull::IfNotPresent, &mirrored(&fake.host)).unwrap()), "text");
+        assert_eq!(
+            content(&get(&store, Pull::IfNotPresent, &mirrored(&fake.host)).unwrap()),
+            "text"
+        );
     }
 
     #[test]
@@ -424,13 +493,19 @@ mod tests {
         let (fake, (folder, store)) = (Fake::start(), cache());
         fake.push("x/y", "1", &[file("text")]);
         let tree = get(&store, Pull::IfNotPresent, &mirrored(&fake.host)).unwrap().tree;
-        let blobs: Vec<_> = fs::read_dir(folder.path().join("cache/blobs")).unwrap().map(|blob| blob.unwrap().path()).collect();
+        let blobs: Vec<_> = fs::read_dir(folder.path().join("cache/blobs"))
+            .unwrap()
+            .map(|blob| blob.unwrap().path())
+            .collect();
         assert_eq!(blobs.len(), 3);
         for blob in blobs {
             let intact = fs::read(&blob).unwrap();
             fs::write(&blob, vec![0; intact.len()]).unwrap();
             remove_all(&tree).unwrap();
-            assert_eq!(content(&get(&store, Pull::IfNotPresent, &mirrored(&fake.host)).unwrap()), "text");
+            assert_eq!(
+                content(&get(&store, Pull::IfNotPresent, &mirrored(&fake.host)).unwrap()),
+                "text"
+            );
             assert_eq!(fs::read(&blob).unwrap(), intact);
         }
     }
@@ -440,11 +515,17 @@ mod tests {
         let (fake, (folder, store)) = (Fake::start(), cache());
         fake.push("x/y", "1", &[file("text"), layer(&[("../file", Regular, "")])]);
         let error = get(&store, Pull::IfNotPresent, &mirrored(&fake.host)).unwrap_err();
-        assert_eq!(error.to_string(), "a layer of docker.io/x/y:1 cannot be unpacked: ../file: its path leads upwards");
+        assert_eq!(
+            error.to_string(),
+            "a layer of docker.io/x/y:1 cannot be unpacked: ../file: its path leads upwards"
+        );
         for part in ["partial", "references", "trees"] {
             assert_eq!(fs::read_dir(folder.path().join("cache").join(part)).unwrap().count(), 0);
         }
         fake.push("x/y", "1", &[file("corrected")]);
-        assert_eq!(content(&get(&store, Pull::IfNotPresent, &mirrored(&fake.host)).unwrap()), "corrected");
+        assert_eq!(
+            content(&get(&store, Pull::IfNotPresent, &mirrored(&fake.host)).unwrap()),
+            "corrected"
+        );
     }
 }

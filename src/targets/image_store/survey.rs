@@ -56,14 +56,19 @@ fn is_empty(directory: &Path) -> bool {
 }
 
 /// Visits each entry with its place on this machine and its path in the image, a directory before its content. It follows no link.
-fn walk(place: &Path, path: &Path, visit: &mut dyn FnMut(&Path, &Path, &Metadata) -> io::Result<()>) -> io::Result<()> {
+fn walk(
+    place: &Path,
+    path: &Path,
+    visit: &mut dyn FnMut(&Path, &Path, &Metadata) -> io::Result<()>,
+) -> io::Result<()> {
     let entry = fs::symlink_metadata(place)?;
     visit(place, path, &entry)?;
     if !entry.is_dir() {
         return Ok(());
     }
 
-    let mut names = fs::read_dir(place)?.map(|entry| Ok(entry?.file_name())).collect::<io::Result<Vec<_>>>()?;
+    let mut names =
+        fs::read_dir(place)?.map(|entry| Ok(entry?.file_name())).collect::<io::Result<Vec<_>>>()?;
     names.sort();
     for name in names {
         walk(&place.join(&name), &path.join(&name), visit)?;
@@ -89,7 +94,9 @@ mod tests {
     #[case::a_shorter_file(|tool: &Path| fs::write(tool, ""))]
     #[case::another_mode(|tool: &Path| fs::set_permissions(tool, Permissions::from_mode(0o711)))]
     #[case::a_new_file(|tool: &Path| fs::write(tool.with_file_name("other"), ""))]
-    fn a_change_deep_in_the_tree_changes_the_fingerprint(#[case] change: fn(&Path) -> io::Result<()>) {
+    fn a_change_deep_in_the_tree_changes_the_fingerprint(
+        #[case] change: fn(&Path) -> io::Result<()>,
+    ) {
         let root = tree();
         let before = fingerprint(root.path()).unwrap();
         assert_eq!(fingerprint(root.path()).unwrap(), before);
@@ -104,7 +111,10 @@ mod tests {
         fs::set_permissions(&directory, Permissions::from_mode(0o555)).unwrap();
         let changed = make_removable(root.path()).unwrap();
         let now = fs::metadata(&directory).unwrap();
-        assert_eq!(changed, Directories::from([("/usr/bin".into(), (0o555, now.uid(), now.gid()))]));
+        assert_eq!(
+            changed,
+            Directories::from([("/usr/bin".into(), (0o555, now.uid(), now.gid()))])
+        );
         assert_eq!(now.mode() & 0o777, 0o755);
     }
 }

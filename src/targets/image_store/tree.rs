@@ -8,7 +8,10 @@ use nix::{
     fcntl::{AtFlags, OFlag, openat, readlinkat},
     libc::mode_t,
     sys::{
-        stat::{FchmodatFlags, Mode, UtimensatFlags, fchmod, fchmodat, fstat, futimens, mkdirat, utimensat},
+        stat::{
+            FchmodatFlags, Mode, UtimensatFlags, fchmod, fchmodat, fstat, futimens, mkdirat,
+            utimensat,
+        },
         time::TimeSpec,
     },
     unistd::{Gid, Uid, UnlinkatFlags, fchownat, linkat, symlinkat, unlinkat},
@@ -103,7 +106,12 @@ impl Tree {
             self.root.try_clone()?
         } else {
             let place = self.place(path)?;
-            match openat(&place.folder, place.name.as_os_str(), FOLDER | OFlag::O_NOFOLLOW, Mode::empty()) {
+            match openat(
+                &place.folder,
+                place.name.as_os_str(),
+                FOLDER | OFlag::O_NOFOLLOW,
+                Mode::empty(),
+            ) {
                 Ok(folder) => folder,
                 Err(Errno::ENOENT) => self.new_folder(&place)?,
                 Err(Errno::ENOTDIR | Errno::ELOOP) => {
@@ -121,10 +129,21 @@ impl Tree {
     }
 
     /// Writes a file, in the place of whatever is there; gives its length.
-    pub(super) fn file(&mut self, path: &Path, attributes: Attributes, content: &mut dyn Read) -> io::Result<u64> {
+    pub(super) fn file(
+        &mut self,
+        path: &Path,
+        attributes: Attributes,
+        content: &mut dyn Read,
+    ) -> io::Result<u64> {
         let place = self.free_place(path)?;
-        let flags = OFlag::O_WRONLY | OFlag::O_CREAT | OFlag::O_EXCL | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC;
-        let mut file = File::from(openat(&place.folder, place.name.as_os_str(), flags, Mode::S_IRUSR | Mode::S_IWUSR)?);
+        let flags =
+            OFlag::O_WRONLY | OFlag::O_CREAT | OFlag::O_EXCL | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC;
+        let mut file = File::from(openat(
+            &place.folder,
+            place.name.as_os_str(),
+            flags,
+            Mode::S_IRUSR | Mode::S_IWUSR,
+        )?);
         let length = io::copy(content, &mut file)?;
         // A new owner takes the bits for another user away, so the mode comes after.
         self.set_owner(&file, OsStr::new(""), attributes, ITSELF)?;
@@ -134,17 +153,30 @@ impl Tree {
     }
 
     /// Makes a symbolic link, which may lead anywhere.
-    pub(super) fn link(&mut self, path: &Path, target: &Path, attributes: Attributes) -> io::Result<()> {
+    pub(super) fn link(
+        &mut self,
+        path: &Path,
+        target: &Path,
+        attributes: Attributes,
+    ) -> io::Result<()> {
         let place = self.free_place(path)?;
         symlinkat(target, &place.folder, place.name.as_os_str())?;
         self.set_owner(&place.folder, &place.name, attributes, AtFlags::AT_SYMLINK_NOFOLLOW)?;
         let time = time(attributes.modified);
-        Ok(utimensat(&place.folder, place.name.as_os_str(), &time, &time, UtimensatFlags::NoFollowSymlink)?)
+        Ok(utimensat(
+            &place.folder,
+            place.name.as_os_str(),
+            &time,
+            &time,
+            UtimensatFlags::NoFollowSymlink,
+        )?)
     }
 
     /// Gives the file at `target` another name.
     pub(super) fn hard_link(&mut self, path: &Path, target: &Path) -> io::Result<()> {
-        let (Some(parent), Some(name)) = (target.parent(), target.file_name()) else { return Err(Errno::EISDIR.into()) };
+        let (Some(parent), Some(name)) = (target.parent(), target.file_name()) else {
+            return Err(Errno::EISDIR.into());
+        };
         let folder = self.open(parent)?;
         let place = self.place(path)?;
         if (fstat(&folder)?.st_ino, name) == (place.inode, place.name.as_os_str()) {
@@ -167,7 +199,9 @@ impl Tree {
     /// Removes what lower layers have in the folder `path`.
     pub(super) fn make_opaque(&mut self, path: &Path) -> io::Result<()> {
         match self.open(path) {
-            Ok(folder) => names(folder.try_clone()?)?.into_iter().try_for_each(|(name, _)| Ok(self.hide(&folder, &name)?)),
+            Ok(folder) => names(folder.try_clone()?)?
+                .into_iter()
+                .try_for_each(|(name, _)| Ok(self.hide(&folder, &name)?)),
             Err(Errno::ENOENT | Errno::ENOTDIR | Errno::ELOOP) => Ok(()),
             Err(error) => Err(error.into()),
         }
@@ -198,7 +232,9 @@ impl Tree {
 
     /// The place of `path`, which this layer now has; folders that lead there are made.
     fn place(&mut self, path: &Path) -> io::Result<Place> {
-        let (Some(parent), Some(name)) = (path.parent(), path.file_name()) else { return Err(Errno::EISDIR.into()) };
+        let (Some(parent), Some(name)) = (path.parent(), path.file_name()) else {
+            return Err(Errno::EISDIR.into());
+        };
         let folder = self.open_or_make(parent, 0)?;
         let inode = fstat(&folder)?.st_ino;
         self.brought.insert((inode, name.to_owned()));
@@ -219,7 +255,9 @@ impl Tree {
             Err(Errno::ENOENT) => return Err(too_deep()),
             opened => return Ok(opened?),
         }
-        let (Some(parent), Some(name)) = (path.parent(), path.file_name()) else { return Err(Errno::ENOENT.into()) };
+        let (Some(parent), Some(name)) = (path.parent(), path.file_name()) else {
+            return Err(Errno::ENOENT.into());
+        };
         let folder = self.open_or_make(parent, steps + 1)?;
         match readlinkat(&folder, name) {
             // A link to a folder that is not there yet: `/var/run`, before there is `/run`.
@@ -240,8 +278,16 @@ impl Tree {
             return Err(too_deep());
         }
         mkdirat(&place.folder, place.name.as_os_str(), Mode::S_IRWXU)?;
-        let folder = openat(&place.folder, place.name.as_os_str(), FOLDER | OFlag::O_NOFOLLOW, Mode::empty())?;
-        self.folders.insert(fstat(&folder)?.st_ino, Folder { mode: IMPLIED.mode, modified: IMPLIED.modified, depth });
+        let folder = openat(
+            &place.folder,
+            place.name.as_os_str(),
+            FOLDER | OFlag::O_NOFOLLOW,
+            Mode::empty(),
+        )?;
+        self.folders.insert(
+            fstat(&folder)?.st_ino,
+            Folder { mode: IMPLIED.mode, modified: IMPLIED.modified, depth },
+        );
         Ok(folder)
     }
 
@@ -253,7 +299,11 @@ impl Tree {
                 for (name, _) in names(inner.try_clone().map_err(|_| Errno::EMFILE)?)? {
                     self.hide(&inner, &name)?;
                 }
-                match if brought { Ok(()) } else { unlinkat(folder, name, UnlinkatFlags::RemoveDir) } {
+                match if brought {
+                    Ok(())
+                } else {
+                    unlinkat(folder, name, UnlinkatFlags::RemoveDir)
+                } {
                     // Something in it is new.
                     Err(Errno::ENOTEMPTY) => Ok(()),
                     removed => removed,
@@ -261,12 +311,20 @@ impl Tree {
             }
             Err(Errno::ENOENT) => Ok(()),
             Err(Errno::ENOTDIR | Errno::ELOOP) if brought => Ok(()),
-            Err(Errno::ENOTDIR | Errno::ELOOP) => unlinkat(folder, name, UnlinkatFlags::NoRemoveDir),
+            Err(Errno::ENOTDIR | Errno::ELOOP) => {
+                unlinkat(folder, name, UnlinkatFlags::NoRemoveDir)
+            }
             Err(error) => Err(error),
         }
     }
 
-    fn set_owner(&mut self, folder: impl AsFd, name: &OsStr, attributes: Attributes, flags: AtFlags) -> io::Result<()> {
+    fn set_owner(
+        &mut self,
+        folder: impl AsFd,
+        name: &OsStr,
+        attributes: Attributes,
+        flags: AtFlags,
+    ) -> io::Result<()> {
         let (uid, gid) = (Uid::from_raw(attributes.uid), Gid::from_raw(attributes.gid));
         match fchownat(folder, name, Some(uid), Some(gid), flags) {
             // Not ours to give away, or an owner whom this user namespace does not have.
@@ -296,7 +354,9 @@ pub(super) fn open_beneath(_root: impl AsFd, _path: &Path, _flags: OFlag) -> nix
 pub(super) fn open_beneath(root: impl AsFd, path: &Path, flags: OFlag) -> nix::Result<OwnedFd> {
     use nix::fcntl::{OpenHow, ResolveFlag, openat2};
     let path = if path.as_os_str().is_empty() { Path::new(".") } else { path };
-    let how = OpenHow::new().flags(flags | OFlag::O_CLOEXEC).resolve(ResolveFlag::RESOLVE_IN_ROOT | ResolveFlag::RESOLVE_NO_MAGICLINKS);
+    let how = OpenHow::new()
+        .flags(flags | OFlag::O_CLOEXEC)
+        .resolve(ResolveFlag::RESOLVE_IN_ROOT | ResolveFlag::RESOLVE_NO_MAGICLINKS);
     loop {
         match openat2(&root, path, how) {
             // Something was renamed somewhere on this machine while the kernel went up a folder.
@@ -308,7 +368,9 @@ pub(super) fn open_beneath(root: impl AsFd, path: &Path, flags: OFlag) -> nix::R
 
 /// Removes whatever is at `path`, if anything is, also folders that nobody may write to.
 pub(super) fn remove_all(path: &Path) -> io::Result<()> {
-    let (Some(parent), Some(name)) = (path.parent(), path.file_name()) else { return Err(Errno::EISDIR.into()) };
+    let (Some(parent), Some(name)) = (path.parent(), path.file_name()) else {
+        return Err(Errno::EISDIR.into());
+    };
     Ok(remove(&OwnedFd::from(File::open(parent)?), name)?)
 }
 
@@ -331,8 +393,11 @@ fn remove(folder: &OwnedFd, name: &OsStr) -> nix::Result<()> {
 /// What is in a folder, and what it is where the file system says so.
 fn names(folder: OwnedFd) -> nix::Result<Vec<(OsString, Option<Type>)>> {
     let mut folder = Dir::from_fd(folder)?;
-    let entries =
-        folder.iter().map(|entry| entry.map(|entry| (OsStr::from_bytes(entry.file_name().to_bytes()).to_owned(), entry.file_type())));
+    let entries = folder.iter().map(|entry| {
+        entry.map(|entry| {
+            (OsStr::from_bytes(entry.file_name().to_bytes()).to_owned(), entry.file_type())
+        })
+    });
     entries.filter(|entry| !matches!(entry, Ok((name, _)) if name == "." || name == "..")).collect()
 }
 
@@ -385,7 +450,13 @@ mod tests {
         }
 
         /// The folders from the root to `path`, seen from `from`.
-        fn walk(&mut self, mut from: Vec<usize>, path: &[&'static str], make: bool, links: &mut u32) -> Option<Vec<usize>> {
+        fn walk(
+            &mut self,
+            mut from: Vec<usize>,
+            path: &[&'static str],
+            make: bool,
+            links: &mut u32,
+        ) -> Option<Vec<usize>> {
             for name in path {
                 let folder = *from.last()?;
                 match *name {
@@ -406,7 +477,11 @@ mod tests {
                             Node::File(_) => return None,
                             Node::Link(target) => {
                                 *links = links.checked_sub(1)?;
-                                let target: Vec<_> = if target == "/" { vec![""] } else { target.split('/').collect() };
+                                let target: Vec<_> = if target == "/" {
+                                    vec![""]
+                                } else {
+                                    target.split('/').collect()
+                                };
                                 from = self.walk(from, &target, make, links)?;
                             }
                         }
@@ -471,7 +546,9 @@ mod tests {
             let (kind, path) = (entry.file_type().unwrap(), path.join(entry.file_name()));
             let text = match kind {
                 _ if kind.is_dir() => "a folder".to_owned(),
-                _ if kind.is_symlink() => format!("-> {}", fs::read_link(entry.path()).unwrap().display()),
+                _ if kind.is_symlink() => {
+                    format!("-> {}", fs::read_link(entry.path()).unwrap().display())
+                }
                 _ => fs::read_to_string(entry.path()).unwrap(),
             };
             if kind.is_dir() {
@@ -485,9 +562,15 @@ mod tests {
     type Step = (u8, Vec<&'static str>, Vec<&'static str>, &'static str);
 
     /// Does one thing to both; whether each could do it.
-    fn step((kind, path, other, target): Step, number: usize, tree: &mut Tree, model: &mut Model) -> (String, bool, bool) {
+    fn step(
+        (kind, path, other, target): Step,
+        number: usize,
+        tree: &mut Tree,
+        model: &mut Model,
+    ) -> (String, bool, bool) {
         let (name, parent) = path.split_last().unwrap();
-        let (path, other_path): (PathBuf, PathBuf) = (path.iter().collect(), other.iter().collect());
+        let (path, other_path): (PathBuf, PathBuf) =
+            (path.iter().collect(), other.iter().collect());
         let place = |model: &mut Model| {
             let folder = model.folder(parent, true)?;
             model.brought.insert((folder, name));
@@ -507,7 +590,13 @@ mod tests {
             }
             2 => {
                 if let Some(folder) = model.folder(parent, false) {
-                    model.children(folder).keys().copied().collect::<Vec<_>>().into_iter().for_each(|name| model.hide(folder, name));
+                    model
+                        .children(folder)
+                        .keys()
+                        .copied()
+                        .collect::<Vec<_>>()
+                        .into_iter()
+                        .for_each(|name| model.hide(folder, name));
                 }
                 let parent: PathBuf = parent.iter().collect();
                 (format!("make {parent:?} opaque"), tree.make_opaque(&parent).is_ok(), true)
@@ -519,11 +608,20 @@ mod tests {
                         model.put(folder, name, Node::Folder(BTreeMap::new()));
                     }
                 });
-                (format!("folder {path:?}"), tree.folder(&path, attributes(0o755)).is_ok(), expected.is_some())
+                (
+                    format!("folder {path:?}"),
+                    tree.folder(&path, attributes(0o755)).is_ok(),
+                    expected.is_some(),
+                )
             }
             5..=7 => {
-                let expected = place(model).map(|folder| model.put(folder, name, Node::Link(target)));
-                (format!("link {path:?} to {target}"), tree.link(&path, Path::new(target), attributes(0o777)).is_ok(), expected.is_some())
+                let expected =
+                    place(model).map(|folder| model.put(folder, name, Node::Link(target)));
+                (
+                    format!("link {path:?} to {target}"),
+                    tree.link(&path, Path::new(target), attributes(0o777)).is_ok(),
+                    expected.is_some(),
+                )
             }
             8 => {
                 let (target, above) = other.split_last().unwrap();
@@ -531,18 +629,30 @@ mod tests {
                     let folder = place(model)?;
                     if (from, target) != (folder, name) {
                         model.remove(folder, name);
-                        let node =
-                            model.children(from).get(target).copied().filter(|node| !matches!(model.nodes[*node], Node::Folder(_)))?;
+                        let node = model
+                            .children(from)
+                            .get(target)
+                            .copied()
+                            .filter(|node| !matches!(model.nodes[*node], Node::Folder(_)))?;
                         model.children(folder).insert(name, node);
                     }
                     Some(())
                 });
-                (format!("hard link {path:?} to {other_path:?}"), tree.hard_link(&path, &other_path).is_ok(), expected.is_some())
+                (
+                    format!("hard link {path:?} to {other_path:?}"),
+                    tree.hard_link(&path, &other_path).is_ok(),
+                    expected.is_some(),
+                )
             }
             _ => {
                 let text = format!("file {number}");
-                let expected = place(model).map(|folder| model.put(folder, name, Node::File(text.clone())));
-                (format!("{text} {path:?}"), tree.file(&path, attributes(0o644), &mut text.as_bytes()).is_ok(), expected.is_some())
+                let expected =
+                    place(model).map(|folder| model.put(folder, name, Node::File(text.clone())));
+                (
+                    format!("{text} {path:?}"),
+                    tree.file(&path, attributes(0o644), &mut text.as_bytes()).is_ok(),
+                    expected.is_some(),
+                )
             }
         }
     }
@@ -588,7 +698,11 @@ mod tests {
         tree.finish().unwrap();
         for (path, mode) in [("closed", 0o555), ("closed/su", 0o4755), ("closed/secret", 0o400)] {
             let metadata = fs::metadata(root.join(path)).unwrap();
-            assert_eq!((metadata.permissions().mode() & 0o7777, metadata.mtime()), (mode, 1_000_000_000), "{path}");
+            assert_eq!(
+                (metadata.permissions().mode() & 0o7777, metadata.mtime()),
+                (mode, 1_000_000_000),
+                "{path}"
+            );
         }
         remove_all(&root).unwrap();
         assert!(!root.exists());

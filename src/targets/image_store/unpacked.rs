@@ -53,7 +53,12 @@ impl From<io::Error> for Refusal {
 
 impl Unpacked {
     /// The image of `manifest`, whose digest is `digest`; unpacked now, unless it was before. `progress` hears of the bytes that are done, and of all.
-    pub(super) fn of(blobs: &Blobs<'_>, digest: &Digest, manifest: &Manifest, progress: impl Fn(u64, u64)) -> Result<Self, Refusal> {
+    pub(super) fn of(
+        blobs: &Blobs<'_>,
+        digest: &Digest,
+        manifest: &Manifest,
+        progress: impl Fn(u64, u64),
+    ) -> Result<Self, Refusal> {
         let name = format!("{}-{}", digest.hex(), id_map()?);
         let unpacked = Self(blobs.cache.join("trees").join(&name));
         let _lock = lock::exclusive(&blobs.cache.join("locks").join(&name))?;
@@ -77,15 +82,24 @@ impl Unpacked {
         progress(done, total);
         for layer in &manifest.layers {
             let file = File::open(blobs.path(&layer.digest))?;
-            unpack(BufReader::with_capacity(1 << 16, file), &mut tree, &mut left).map_err(Refusal::Layer)?;
+            unpack(BufReader::with_capacity(1 << 16, file), &mut tree, &mut left)
+                .map_err(Refusal::Layer)?;
             done += layer.size;
             progress(done, total);
         }
 
         let owners = tree.finish()?;
         let directories = make_removable(&root)?;
-        let about = About { owners, bytes: Limits::default().bytes - left.bytes, directories, fingerprint: Some(fingerprint(&root)?) };
-        fs::write(part.path().join("about.json"), serde_json::to_vec(&about).map_err(io::Error::from)?)?;
+        let about = About {
+            owners,
+            bytes: Limits::default().bytes - left.bytes,
+            directories,
+            fingerprint: Some(fingerprint(&root)?),
+        };
+        fs::write(
+            part.path().join("about.json"),
+            serde_json::to_vec(&about).map_err(io::Error::from)?,
+        )?;
         fs::rename(part.path(), &unpacked.0)?;
         // It is not where it was made, so there is nothing to remove.
         let _ = part.keep();
@@ -114,7 +128,10 @@ impl Unpacked {
 
     /// Whether it was made from the manifest with this digest.
     pub(super) fn is_of(&self, manifest: &Digest) -> bool {
-        self.0.file_name().and_then(|name| name.to_str()).is_some_and(|name| name.starts_with(manifest.hex()))
+        self.0
+            .file_name()
+            .and_then(|name| name.to_str())
+            .is_some_and(|name| name.starts_with(manifest.hex()))
     }
 
     /// Prevents removal until the lock is dropped.
@@ -140,7 +157,8 @@ impl Unpacked {
 
 /// A short name for who owns what in a tree that is unpacked here: the same owner is another user in another namespace.
 fn id_map() -> io::Result<String> {
-    let maps = fs::read_to_string("/proc/self/uid_map")? + &fs::read_to_string("/proc/self/gid_map")?;
+    let maps =
+        fs::read_to_string("/proc/self/uid_map")? + &fs::read_to_string("/proc/self/gid_map")?;
     let words: Vec<&str> = maps.split_whitespace().collect();
     Ok(Digest::of(format!("{} {}", geteuid(), words.join(" ")).as_bytes()).hex()[..16].to_owned())
 }

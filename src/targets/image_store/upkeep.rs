@@ -50,9 +50,17 @@ impl Store {
     pub fn list(&self) -> io::Result<Vec<Cached>> {
         let trees = Unpacked::all(&self.directory)?;
         let cached = |Entry { record, used, .. }: Entry| {
-            let layers = self.manifest(&record.manifest).map_or(0, |manifest| manifest.layers.iter().map(|layer| layer.size).sum());
-            let unpacked: u64 = trees.iter().filter(|tree| tree.is_of(&record.manifest)).map(unpacked_bytes).sum();
-            Cached { reference: record.reference, digest: record.digest.to_string(), bytes: layers + unpacked, used }
+            let layers = self
+                .manifest(&record.manifest)
+                .map_or(0, |manifest| manifest.layers.iter().map(|layer| layer.size).sum());
+            let unpacked: u64 =
+                trees.iter().filter(|tree| tree.is_of(&record.manifest)).map(unpacked_bytes).sum();
+            Cached {
+                reference: record.reference,
+                digest: record.digest.to_string(),
+                bytes: layers + unpacked,
+                used,
+            }
         };
         Ok(self.entries()?.into_iter().rev().map(cached).collect())
     }
@@ -62,11 +70,17 @@ impl Store {
     /// # Errors
     /// The cache cannot be read or changed.
     pub fn remove(&self, reference: &str) -> io::Result<Removal> {
-        let Some(_alone) = lock::try_exclusive(&self.directory.join("lock"))? else { return Ok(Removal::Busy) };
+        let Some(_alone) = lock::try_exclusive(&self.directory.join("lock"))? else {
+            return Ok(Removal::Busy);
+        };
         let entries = self.entries()?;
-        let name = Reference::parse(reference).map_or_else(|_| reference.to_owned(), |reference| reference.to_string());
-        let Some(entry) = entries.iter().find(|entry| entry.record.reference == name) else { return Ok(Removal::Absent) };
-        let names = entries.iter().filter(|other| other.record.manifest == entry.record.manifest).count();
+        let name = Reference::parse(reference)
+            .map_or_else(|_| reference.to_owned(), |reference| reference.to_string());
+        let Some(entry) = entries.iter().find(|entry| entry.record.reference == name) else {
+            return Ok(Removal::Absent);
+        };
+        let names =
+            entries.iter().filter(|other| other.record.manifest == entry.record.manifest).count();
         if names == 1 && self.is_in_use(&entry.record)? {
             return Ok(Removal::InUse);
         }
@@ -83,7 +97,9 @@ impl Store {
     /// The cache cannot be read or changed.
     pub fn shrink(&self, limit: u64) -> io::Result<Vec<String>> {
         let mut removed = Vec::new();
-        let Some(_alone) = lock::try_exclusive(&self.directory.join("lock"))? else { return Ok(removed) };
+        let Some(_alone) = lock::try_exclusive(&self.directory.join("lock"))? else {
+            return Ok(removed);
+        };
         self.remove_unnamed()?;
         for Entry { file, record, .. } in self.entries()? {
             if self.bytes()? <= limit {
@@ -104,15 +120,22 @@ impl Store {
         for file in files(&self.directory.join("references"))? {
             // What cannot be read is replaced by the next pull.
             if let Ok(record) = serde_json::from_slice(&fs::read(file.path())?) {
-                entries.push(Entry { file: file.path(), record, used: file.metadata()?.modified()? });
+                entries.push(Entry {
+                    file: file.path(),
+                    record,
+                    used: file.metadata()?.modified()?,
+                });
             }
         }
-        entries.sort_by(|one, other| (one.used, &one.record.reference).cmp(&(other.used, &other.record.reference)));
+        entries.sort_by(|one, other| {
+            (one.used, &one.record.reference).cmp(&(other.used, &other.record.reference))
+        });
         Ok(entries)
     }
 
     fn is_in_use(&self, record: &Record) -> io::Result<bool> {
-        let mut trees = Unpacked::all(&self.directory)?.into_iter().filter(|tree| tree.is_of(&record.manifest));
+        let mut trees =
+            Unpacked::all(&self.directory)?.into_iter().filter(|tree| tree.is_of(&record.manifest));
         trees.try_fold(false, |in_use, tree| Ok(in_use || tree.is_in_use()?))
     }
 
@@ -122,7 +145,9 @@ impl Store {
         let mut named: BTreeSet<Digest> = BTreeSet::new();
         for Entry { record, .. } in &entries {
             if let Ok(manifest) = self.manifest(&record.manifest) {
-                named.extend(manifest.layers.into_iter().chain([manifest.config]).map(|blob| blob.digest));
+                named.extend(
+                    manifest.layers.into_iter().chain([manifest.config]).map(|blob| blob.digest),
+                );
             }
             named.insert(record.manifest.clone());
         }
@@ -132,7 +157,9 @@ impl Store {
             }
         }
         for tree in Unpacked::all(&self.directory)? {
-            if !entries.iter().any(|entry| tree.is_of(&entry.record.manifest)) && !tree.is_in_use()? {
+            if !entries.iter().any(|entry| tree.is_of(&entry.record.manifest))
+                && !tree.is_in_use()?
+            {
                 tree.remove(&self.directory)?;
             }
         }
@@ -140,7 +167,10 @@ impl Store {
     }
 
     fn bytes(&self) -> io::Result<u64> {
-        let blobs = files(&self.directory.join("blobs"))?.iter().map(|blob| Ok(blob.metadata()?.len())).sum::<io::Result<u64>>()?;
+        let blobs = files(&self.directory.join("blobs"))?
+            .iter()
+            .map(|blob| Ok(blob.metadata()?.len()))
+            .sum::<io::Result<u64>>()?;
         Ok(blobs + Unpacked::all(&self.directory)?.iter().map(unpacked_bytes).sum::<u64>())
     }
 }
@@ -166,8 +196,20 @@ mod tests {
         let store = Store::open(folder.path()).unwrap();
         let pull = |tag: &&str| {
             let config = serde_json::json!({ "config": { "Cmd": [tag] } });
-            registry.push("x", tag, &config, &[layer(&[("all", Regular, "1")]), layer(&[("own", Regular, &tag.repeat(10_000))])]);
-            store.image(&format!("{}/x:{tag}", registry.host), Pull::IfNotPresent, &Registries::default(), &|_| ()).unwrap()
+            registry.push(
+                "x",
+                tag,
+                &config,
+                &[layer(&[("all", Regular, "1")]), layer(&[("own", Regular, &tag.repeat(10_000))])],
+            );
+            store
+                .image(
+                    &format!("{}/x:{tag}", registry.host),
+                    Pull::IfNotPresent,
+                    &Registries::default(),
+                    &|_| (),
+                )
+                .unwrap()
         };
         let images = tags.iter().map(pull).collect();
         (folder, store, images)

@@ -9,7 +9,10 @@ use super::{
 use crate::{
     base::wait::{Look, Until},
     manifest::{ObjectKey, json},
-    targets::{ContainerRef, RESTARTS, Target as _, TargetError, image::PAUSE, permanent_obstacle, status::ContainerStatus},
+    targets::{
+        ContainerRef, RESTARTS, Target as _, TargetError, image::PAUSE, permanent_obstacle,
+        status::ContainerStatus,
+    },
 };
 use serde_json::{Value, json};
 use std::time::{Duration, SystemTime};
@@ -19,12 +22,27 @@ const LIMIT: Duration = Duration::from_secs(120);
 
 impl Scenario {
     /// Starts a client pod unless it exists, and waits until it is ready.
-    pub(super) async fn client_pod(&self, container: &ContainerRef, labels: &Value) -> Result<(), TargetError> {
+    pub(super) async fn client_pod(
+        &self,
+        container: &ContainerRef,
+        labels: &Value,
+    ) -> Result<(), TargetError> {
         let namespace = container.namespace.as_str();
-        let key = ObjectKey { kind: "Pod".into(), namespace: namespace.into(), name: container.pod.clone() };
-        let place = self.namespace(namespace).ok_or_else(|| TargetError::Missing(format!("namespace {namespace}")))?;
+        let key = ObjectKey {
+            kind: "Pod".into(),
+            namespace: namespace.into(),
+            name: container.pod.clone(),
+        };
+        let place = self
+            .namespace(namespace)
+            .ok_or_else(|| TargetError::Missing(format!("namespace {namespace}")))?;
         if self.get(&key).await?.is_none() {
-            OurPod::make(&self.cluster, &place, self.names.outgoing(self.pod(container, labels), true).object).await?;
+            OurPod::make(
+                &self.cluster,
+                &place,
+                self.names.outgoing(self.pod(container, labels), true).object,
+            )
+            .await?;
         }
         Until::within(LIMIT)
             .on(self.changes())
@@ -52,8 +70,13 @@ impl Scenario {
             .on(self.changes())
             .met("the client pods to run again", || async {
                 let pods = self.list("Pod", None).await?;
-                let old = pods.iter().filter(|pod| is_client(pod) && !has_started(pod, since)).count();
-                Ok(if old == 0 { Look::Ready(()) } else { Look::NotYet(format!("{old} have not started since")) })
+                let old =
+                    pods.iter().filter(|pod| is_client(pod) && !has_started(pod, since)).count();
+                Ok(if old == 0 {
+                    Look::Ready(())
+                } else {
+                    Look::NotYet(format!("{old} have not started since"))
+                })
             })
             .await
     }
@@ -93,8 +116,14 @@ mod tests {
     fn a_container_of_before_the_power_was_lost_has_not_started_again() {
         let pod = |state: Value| json!({ "status": { "containerStatuses": [{ "state": state }] } });
         let off = UNIX_EPOCH + Duration::from_secs(60);
-        assert!(!has_started(&pod(json!({ "running": { "startedAt": "1970-01-01T00:00:30Z" } })), off));
+        assert!(!has_started(
+            &pod(json!({ "running": { "startedAt": "1970-01-01T00:00:30Z" } })),
+            off
+        ));
         assert!(!has_started(&pod(json!({ "terminated": { "exitCode": 137 } })), off));
-        assert!(has_started(&pod(json!({ "running": { "startedAt": "1970-01-01T00:01:30Z" } })), off));
+        assert!(has_started(
+            &pod(json!({ "running": { "startedAt": "1970-01-01T00:01:30Z" } })),
+            off
+        ));
     }
 }

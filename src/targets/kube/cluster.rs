@@ -59,7 +59,11 @@ pub trait Source: Send + Sync {
     ///
     /// # Errors
     /// The image is here, and the cluster does not take it.
-    async fn bring(&self, image: &str, stand_in: Option<Image>) -> anyhow::Result<Result<(), String>>;
+    async fn bring(
+        &self,
+        image: &str,
+        stand_in: Option<Image>,
+    ) -> anyhow::Result<Result<(), String>>;
 
     /// Whether the image that was brought under this name is one that the command `image` has made.
     ///
@@ -145,13 +149,18 @@ pub(super) struct Probed {
 ///
 /// # Errors
 /// There is none to be had, it does not answer, or the journal cannot be written.
-pub async fn reach(source: Arc<dyn Source>, run: &str, programs: Programs, journal: Arc<Journal>) -> anyhow::Result<Arc<Cluster>> {
+pub async fn reach(
+    source: Arc<dyn Source>,
+    run: &str,
+    programs: Programs,
+    journal: Arc<Journal>,
+) -> anyhow::Result<Arc<Cluster>> {
     let given = source.get(&journal).await?;
     let Access { kubeconfig, context } = &given.access;
     let client = given.access.connect().await?;
-    let kinds = Kinds::discover(&client)
-        .await
-        .with_context(|| format!("the cluster of context {context} in {} does not answer", kubeconfig.display()))?;
+    let kinds = Kinds::discover(&client).await.with_context(|| {
+        format!("the cluster of context {context} in {} does not answer", kubeconfig.display())
+    })?;
     let nodes = kinds.named("Node").context("the cluster serves no nodes")?;
     let has_observer = match nodes.api("").list(&ListParams::default().labels(OBSERVER)).await {
         Ok(observers) => !observers.items.is_empty(),
@@ -195,7 +204,9 @@ impl Cluster {
     /// The cluster cannot be used: it says why. What was made meanwhile is still to be cleared.
     pub async fn make_ready(&self) -> anyhow::Result<()> {
         if let Some(lent) = self.lent_namespace() {
-            lent.take(&self.run).await.map_err(|error| broken("taking the namespace that was lent", error))?;
+            lent.take(&self.run)
+                .await
+                .map_err(|error| broken("taking the namespace that was lent", error))?;
         }
         let image = &self.given.client_image;
         if let Err(reason) = self.has_image(image, "IfNotPresent").await? {
@@ -217,7 +228,9 @@ impl Cluster {
 
     /// The kind of that name, which every cluster serves.
     pub(super) fn kind(&self, name: &str) -> Result<&Kind, TargetError> {
-        self.kinds.named(name).ok_or_else(|| broken("asking for a kind", anyhow::anyhow!("the API server does not serve {name}")))
+        self.kinds.named(name).ok_or_else(|| {
+            broken("asking for a kind", anyhow::anyhow!("the API server does not serve {name}"))
+        })
     }
 
     fn own_name(&self) -> String {
@@ -270,7 +283,8 @@ impl Cluster {
 
     async fn empty(&self, namespace: &str) -> anyhow::Result<()> {
         let pods = self.kind("Pod")?.api(namespace);
-        pods.delete_collection(&DeleteParams::default().grace_period(0), &ListParams::default()).await?;
+        pods.delete_collection(&DeleteParams::default().grace_period(0), &ListParams::default())
+            .await?;
         let claims = self.kind("PersistentVolumeClaim")?.api(namespace);
         for claim in claims.list_metadata(&ListParams::default()).await? {
             gone(claims.delete(&claim.name_any(), &DeleteParams::default()).await)?;
@@ -300,8 +314,11 @@ impl Cluster {
             .on(watch.changes())
             .met("the run's namespaces to be gone", || async {
                 let there = watch.list(kind, "").await?;
-                let left: Vec<String> =
-                    there.iter().filter(|namespace| going.contains(json::text(namespace, "/metadata/name"))).map(|it| held(it)).collect();
+                let left: Vec<String> = there
+                    .iter()
+                    .filter(|namespace| going.contains(json::text(namespace, "/metadata/name")))
+                    .map(|it| held(it))
+                    .collect();
                 Ok(if left.is_empty() { Look::Ready(()) } else { Look::NotYet(left.join("; ")) })
             })
             .await
@@ -310,9 +327,17 @@ impl Cluster {
 
 /// A namespace that stays, and what it says of the reason.
 fn held(namespace: &Value) -> String {
-    let conditions = json::list(namespace, "/status/conditions").iter().filter(|condition| condition["status"] == "True");
-    let messages: Vec<&str> = conditions.filter_map(|condition| condition["message"].as_str()).collect();
-    format!("namespace {} is {}: {}", json::text(namespace, "/metadata/name"), json::text(namespace, "/status/phase"), messages.join(", "))
+    let conditions = json::list(namespace, "/status/conditions")
+        .iter()
+        .filter(|condition| condition["status"] == "True");
+    let messages: Vec<&str> =
+        conditions.filter_map(|condition| condition["message"].as_str()).collect();
+    format!(
+        "namespace {} is {}: {}",
+        json::text(namespace, "/metadata/name"),
+        json::text(namespace, "/status/phase"),
+        messages.join(", ")
+    )
 }
 
 /// Deletes everything of a run that its label names: namespaces, and objects that are in none. One kind that its server cannot serve keeps
@@ -326,7 +351,9 @@ pub(super) async fn sweep(kinds: &Kinds, run: &str) -> anyhow::Result<()> {
         let work = async {
             for object in api.list(&labelled).await?.items {
                 let is_defined = |served: &&Kind| {
-                    kind.resource.kind == CRD && object.name_any() == format!("{}.{}", served.resource.plural, served.resource.group)
+                    kind.resource.kind == CRD
+                        && object.name_any()
+                            == format!("{}.{}", served.resource.plural, served.resource.group)
                 };
                 if let Some(defined) = kinds.in_namespaces().find(is_defined) {
                     release(defined).await?;
@@ -336,11 +363,17 @@ pub(super) async fn sweep(kinds: &Kinds, run: &str) -> anyhow::Result<()> {
             Ok::<_, kube::Error>(())
         };
         let doing = || format!("deleting each {} of run {run}", kind.resource.kind);
-        swept = swept.and(match at_most(LIMIT, "what a run left on the cluster to be deleted", work).await {
-            Some(Err(error)) if holds_nothing_of_ours(&error) => Ok(()),
-            Some(done) => done.with_context(doing),
-            None => Err(anyhow::anyhow!("the API server did not answer within {} s", LIMIT.as_secs())).with_context(doing),
-        });
+        swept = swept.and(
+            match at_most(LIMIT, "what a run left on the cluster to be deleted", work).await {
+                Some(Err(error)) if holds_nothing_of_ours(&error) => Ok(()),
+                Some(done) => done.with_context(doing),
+                None => Err(anyhow::anyhow!(
+                    "the API server did not answer within {} s",
+                    LIMIT.as_secs()
+                ))
+                .with_context(doing),
+            },
+        );
     }
     swept
 }
@@ -349,9 +382,17 @@ pub(super) async fn sweep(kinds: &Kinds, run: &str) -> anyhow::Result<()> {
 async fn release(kind: &Kind) -> kube::Result<()> {
     // The first request for a custom resource starts its watch cache. Until that is ready, a list without a limit gets 429.
     for resource in kind.everywhere().list(&ListParams::default().limit(u32::MAX)).await? {
-        let (api, name) = (kind.api(&resource.namespace().unwrap_or_default()), resource.name_any());
+        let (api, name) =
+            (kind.api(&resource.namespace().unwrap_or_default()), resource.name_any());
         gone(api.delete(&name, &DeleteParams::default()).await)?;
-        gone(api.patch(&name, &PatchParams::default(), &Patch::Merge(json!({ "metadata": { "finalizers": null } }))).await)?;
+        gone(
+            api.patch(
+                &name,
+                &PatchParams::default(),
+                &Patch::Merge(json!({ "metadata": { "finalizers": null } })),
+            )
+            .await,
+        )?;
     }
     Ok(())
 }

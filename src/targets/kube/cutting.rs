@@ -13,7 +13,9 @@ use std::collections::BTreeSet;
 impl Scenario {
     /// Why links cannot be cut here, if so.
     pub(super) async fn can_cut(&self) -> Result<Result<(), String>, TargetError> {
-        let Some(nodes) = &self.cluster.given.nodes else { return Ok(Err("the nodes of this cluster are not accessible".into())) };
+        let Some(nodes) = &self.cluster.given.nodes else {
+            return Ok(Err("the nodes of this cluster are not accessible".into()));
+        };
         let all = self.list("Node", None).await?;
         // They are made of one image.
         let node = all.first().map(|node| json::text(node, "/metadata/name")).unwrap_or_default();
@@ -22,7 +24,11 @@ impl Scenario {
     }
 
     /// Cuts these links and no others, each on the node of the pod that gets the packets: there all of them come by.
-    pub(super) async fn cut_instead(&self, cuts: &mut Cuts, wanted: Cuts) -> Result<(), TargetError> {
+    pub(super) async fn cut_instead(
+        &self,
+        cuts: &mut Cuts,
+        wanted: Cuts,
+    ) -> Result<(), TargetError> {
         let (before, after) = (cuts.by_node(), wanted.by_node());
         let nodes: BTreeSet<&String> = before.keys().chain(after.keys()).collect();
         for node in nodes.into_iter().filter(|node| before.get(*node) != after.get(*node)) {

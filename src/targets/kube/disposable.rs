@@ -23,7 +23,8 @@ impl Cluster {
         for node in idle_workers(&self.all("Node").await?, &self.all("Pod").await?) {
             let doing = || format!("taking node {node} out of the cluster");
             self.source.pause(&node).await.map_err(|error| broken(doing(), error))?;
-            gone(self.kind("Node")?.api("").delete(&node, &DeleteParams::default()).await).map_err(|error| broken(doing(), error))?;
+            gone(self.kind("Node")?.api("").delete(&node, &DeleteParams::default()).await)
+                .map_err(|error| broken(doing(), error))?;
         }
         Ok(())
     }
@@ -31,7 +32,11 @@ impl Cluster {
     async fn all(&self, kind: &str) -> Result<Vec<Value>, TargetError> {
         let kind = self.kind(kind)?;
         let all = kind.everywhere().list(&ListParams::default()).await;
-        Ok(all.map_err(|error| broken(format!("listing each {}", kind.resource.kind), error))?.iter().map(|one| kind.json(one)).collect())
+        Ok(all
+            .map_err(|error| broken(format!("listing each {}", kind.resource.kind), error))?
+            .iter()
+            .map(|one| kind.json(one))
+            .collect())
     }
 }
 
@@ -42,8 +47,10 @@ impl Scenario {
         if self.cluster.source.stays() || self.held().fills_volumes || is_late {
             return Ok(());
         }
-        let (volumes, kept) =
-            (self.cluster.kind("PersistentVolume")?.api(""), json!({ "spec": { "persistentVolumeReclaimPolicy": "Retain" } }));
+        let (volumes, kept) = (
+            self.cluster.kind("PersistentVolume")?.api(""),
+            json!({ "spec": { "persistentVolumeReclaimPolicy": "Retain" } }),
+        );
         for claim in self.list("PersistentVolumeClaim", None).await? {
             // The name of a provisioned volume has the uid of its claim.
             let volume = json::text(&claim, "/spec/volumeName");
@@ -59,9 +66,14 @@ impl Scenario {
 fn idle_workers(nodes: &[Value], pods: &[Value]) -> Vec<String> {
     let mut workers: Vec<&Value> = nodes.iter().rev().filter(|node| !is_apart(node)).collect();
     workers.sort_by_key(|node| json::holds(node, "Ready"));
-    let others = || pods.iter().filter(|pod| json::controller(pod).is_none_or(|owner| owner["kind"] != "DaemonSet"));
-    let idle =
-        workers.iter().map(|node| json::text(node, "/metadata/name")).filter(|node| others().all(|pod| pod["spec"]["nodeName"] != *node));
+    let others = || {
+        pods.iter()
+            .filter(|pod| json::controller(pod).is_none_or(|owner| owner["kind"] != "DaemonSet"))
+    };
+    let idle = workers
+        .iter()
+        .map(|node| json::text(node, "/metadata/name"))
+        .filter(|node| others().all(|pod| pod["spec"]["nodeName"] != *node));
     idle.take(workers.len().saturating_sub(FEW_WORKERS)).map(ToOwned::to_owned).collect()
 }
 
@@ -72,10 +84,14 @@ mod tests {
 
     #[test]
     fn only_workers_without_pods_of_their_own_are_idle() {
-        let mut nodes = ["a", "b", "c", "d", "e", "f"].map(|name| json!({ "kind": "Node", "metadata": { "name": name } }));
+        let mut nodes = ["a", "b", "c", "d", "e", "f"]
+            .map(|name| json!({ "kind": "Node", "metadata": { "name": name } }));
         nodes[5]["metadata"]["labels"] = json!({ OBSERVER: "true" });
         let pod = |node, owner| json!({ "metadata": { "ownerReferences": [{ "kind": owner, "controller": true }] }, "spec": { "nodeName": node } });
-        assert_eq!(idle_workers(&nodes, &[pod("e", "DaemonSet"), pod("d", "ReplicaSet")]), ["e", "c"]);
+        assert_eq!(
+            idle_workers(&nodes, &[pod("e", "DaemonSet"), pod("d", "ReplicaSet")]),
+            ["e", "c"]
+        );
         assert_eq!(idle_workers(&nodes[2..], &[]), [""; 0]);
         for node in &mut nodes[1..] {
             node["status"] = json!({ "conditions": [{ "type": "Ready", "status": "True" }] });

@@ -27,23 +27,35 @@ impl Scenario {
     /// Whether this scenario may disturb the whole cluster.
     pub(super) fn may_disturb(&self, capability: Capability) -> Result<(), TargetError> {
         if self.cluster.given.nodes.is_none() {
-            let reason = "others use this cluster; kind and k3d make one that may be disturbed".into();
+            let reason =
+                "others use this cluster; kind and k3d make one that may be disturbed".into();
             return Err(Unsupported { capability, reason }.into());
         }
         if matches!(self.share, Share::WithOthers { .. }) {
-            return Err(broken("disturbing the cluster", anyhow::anyhow!("other scenarios run on it at the same time")));
+            return Err(broken(
+                "disturbing the cluster",
+                anyhow::anyhow!("other scenarios run on it at the same time"),
+            ));
         }
         Ok(())
     }
 
     pub(super) fn nodes(&self) -> Result<&Nodes, Unsupported> {
         let reason = || "the nodes of this cluster cannot be stopped or started".into();
-        self.cluster.given.nodes.as_ref().ok_or_else(|| Unsupported { capability: Capability::NodeFaults, reason: reason() })
+        self.cluster
+            .given
+            .nodes
+            .as_ref()
+            .ok_or_else(|| Unsupported { capability: Capability::NodeFaults, reason: reason() })
     }
 
     /// Writes down how a thing is put back, before it is changed.
     pub(super) fn owe(&self, healing: Healing) -> Result<(), TargetError> {
-        let debt = self.cluster.journal.owes(healing.clone()).map_err(|error| broken("recording a fault to undo", error))?;
+        let debt = self
+            .cluster
+            .journal
+            .owes(healing.clone())
+            .map_err(|error| broken("recording a fault to undo", error))?;
         self.held().disturbed.push((debt, healing));
         Ok(())
     }
@@ -51,7 +63,10 @@ impl Scenario {
     /// It is as it was.
     fn healed(&self, debt: Debt) -> Result<(), TargetError> {
         self.held().disturbed.retain(|(other, _)| *other != debt);
-        self.cluster.journal.healed(debt).map_err(|error| broken("recording that a fault was undone", error))
+        self.cluster
+            .journal
+            .healed(debt)
+            .map_err(|error| broken("recording that a fault was undone", error))
     }
 
     /// What is owed and is meant by this.
@@ -61,11 +76,16 @@ impl Scenario {
 
     async fn repair_one(&self, healing: &Healing) -> Result<(), TargetError> {
         let kinds = ready(Ok(Arc::clone(&self.cluster.kinds)));
-        repair(healing, kinds).await.map_err(|error| broken("putting back what a fault has changed", error))
+        repair(healing, kinds)
+            .await
+            .map_err(|error| broken("putting back what a fault has changed", error))
     }
 
     /// Puts back what is owed and is meant by this.
-    pub(super) async fn repair_pending(&self, is_meant: impl Fn(&Healing) -> bool) -> Result<(), TargetError> {
+    pub(super) async fn repair_pending(
+        &self,
+        is_meant: impl Fn(&Healing) -> bool,
+    ) -> Result<(), TargetError> {
         for (debt, healing) in self.owed(is_meant) {
             self.repair_one(&healing).await?;
             self.healed(debt)?;
@@ -93,7 +113,8 @@ impl Scenario {
         // Before anything is lost: what pods have in emptyDirs goes first.
         self.capability(Capability::NodeFaults).await?;
         let nodes = self.machines().await?;
-        let names: Vec<&str> = nodes.iter().filter_map(|node| node["metadata"]["name"].as_str()).collect();
+        let names: Vec<&str> =
+            nodes.iter().filter_map(|node| node["metadata"]["name"].as_str()).collect();
         self.drop_scratch(&names).await?;
         self.take_power(&names).await?;
         let off = SystemTime::now();
@@ -107,9 +128,16 @@ impl Scenario {
             .on(self.changes())
             .met::<_, TargetError, _>("every node to tell that it is there again", || async {
                 let now = self.machines().await?;
-                let silent: Vec<&str> =
-                    now.iter().filter(|node| !has_spoken(node, off)).filter_map(|it| it["metadata"]["name"].as_str()).collect();
-                Ok(if silent.is_empty() { Look::Ready(()) } else { Look::NotYet(format!("not from {}", silent.join(", "))) })
+                let silent: Vec<&str> = now
+                    .iter()
+                    .filter(|node| !has_spoken(node, off))
+                    .filter_map(|it| it["metadata"]["name"].as_str())
+                    .collect();
+                Ok(if silent.is_empty() {
+                    Look::Ready(())
+                } else {
+                    Look::NotYet(format!("not from {}", silent.join(", ")))
+                })
             })
             .await?;
         self.clients_run_again(off).await?;
@@ -132,7 +160,11 @@ impl Scenario {
 
     /// Objects of the whole cluster stay as they are, but for whether a class is the default and whether a node takes pods: how that is
     /// put back is written down before it is changed.
-    pub(super) async fn will_change_the_cluster(&self, key: &ObjectKey, patch: &Value) -> Result<(), TargetError> {
+    pub(super) async fn will_change_the_cluster(
+        &self,
+        key: &ObjectKey,
+        patch: &Value,
+    ) -> Result<(), TargetError> {
         match key.kind.as_str() {
             "StorageClass" if mark(patch).is_some() => {
                 self.may_disturb(Capability::StorageClasses)?;
@@ -140,7 +172,8 @@ impl Scenario {
                 if !self.owed(is_owed).is_empty() {
                     return Ok(());
                 }
-                let class = self.get(key).await?.ok_or_else(|| TargetError::Missing(key.to_string()))?;
+                let class =
+                    self.get(key).await?.ok_or_else(|| TargetError::Missing(key.to_string()))?;
                 let mark = mark(&class).and_then(|mark| mark.as_str().map(ToOwned::to_owned));
                 self.owe(Healing::DefaultClass { class: key.name.clone(), mark })
             }
@@ -148,7 +181,12 @@ impl Scenario {
                 self.may_disturb(Capability::NodeFaults)?;
                 self.owe(Healing::Uncordon { node: key.name.clone() })
             }
-            "Node" if patch == &json!({ "spec": { "unschedulable": null } }) && !self.owed(is_cordon_of(&key.name)).is_empty() => Ok(()),
+            "Node"
+                if patch == &json!({ "spec": { "unschedulable": null } })
+                    && !self.owed(is_cordon_of(&key.name)).is_empty() =>
+            {
+                Ok(())
+            }
             _ => Err(not_ours(key)),
         }
     }

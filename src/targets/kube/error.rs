@@ -21,30 +21,52 @@ const HOUSE_RULES: &[&str] = &[
 pub(super) fn broken(doing: impl Into<String>, cause: impl Into<anyhow::Error>) -> TargetError {
     let cause = cause.into();
     let said = cause.chain().find_map(|link| match link.downcast_ref::<kube::Error>() {
-        Some(kube::Error::Api(status)) => {
-            Some(anyhow::anyhow!("the API server says: {} ({} {})", status.message, status.code, status.reason))
-        }
+        Some(kube::Error::Api(status)) => Some(anyhow::anyhow!(
+            "the API server says: {} ({} {})",
+            status.message,
+            status.code,
+            status.reason
+        )),
         _ => None,
     });
     let Some(said) = said else { return TargetError::broken(doing, cause) };
-    let contexts: Vec<String> =
-        cause.chain().take_while(|link| link.downcast_ref::<kube::Error>().is_none()).map(ToString::to_string).collect();
+    let contexts: Vec<String> = cause
+        .chain()
+        .take_while(|link| link.downcast_ref::<kube::Error>().is_none())
+        .map(ToString::to_string)
+        .collect();
     TargetError::broken(doing, contexts.into_iter().rev().fold(said, anyhow::Error::context))
 }
 
 /// What the API server says to an object: no, or nothing that makes sense.
-pub(super) fn refused(key: &ObjectKey, place: &Place, names: &Names) -> impl FnOnce(kube::Error) -> TargetError {
+pub(super) fn refused(
+    key: &ObjectKey,
+    place: &Place,
+    names: &Names,
+) -> impl FnOnce(kube::Error) -> TargetError {
     move |error| match error {
-        kube::Error::Api(status) if status.is_not_found() && !status.message.contains("namespaces") => {
+        kube::Error::Api(status)
+            if status.is_not_found() && !status.message.contains("namespaces") =>
+        {
             TargetError::Missing(key.to_string())
         }
-        kube::Error::Api(status) if HOUSE_RULES.iter().any(|rule| status.message.contains(rule)) => broken(
-            format!("applying {key} ({place}), which this cluster's own rules forbid"),
-            anyhow::anyhow!(names.words(&status.message)),
-        ),
+        kube::Error::Api(status)
+            if HOUSE_RULES.iter().any(|rule| status.message.contains(rule)) =>
+        {
+            broken(
+                format!("applying {key} ({place}), which this cluster's own rules forbid"),
+                anyhow::anyhow!(names.words(&status.message)),
+            )
+        }
         // A server that is overloaded, that stops, or that no longer knows us says nothing about the object; nor does another's change of it.
-        kube::Error::Api(status) if (400..500).contains(&status.code) && !matches!(status.code, 401 | 409 | 429) => {
-            TargetError::Refused { key: key.clone(), place: place.clone(), reason: names.words(&status.message) }
+        kube::Error::Api(status)
+            if (400..500).contains(&status.code) && !matches!(status.code, 401 | 409 | 429) =>
+        {
+            TargetError::Refused {
+                key: key.clone(),
+                place: place.clone(),
+                reason: names.words(&status.message),
+            }
         }
         error => broken(format!("telling the API server of {key}"), error),
     }
@@ -55,8 +77,13 @@ pub(super) fn kept(pod: &ObjectKey, names: &Names) -> impl FnOnce(kube::Error) -
     move |error| match error {
         kube::Error::Api(status) if status.is_not_found() => TargetError::Missing(pod.to_string()),
         kube::Error::Api(status) if is_of_a_budget(&status) => {
-            let causes = status.details.iter().flat_map(|details| &details.causes).map(|cause| cause.message.as_str());
-            let reason = [status.message.as_str()].into_iter().chain(causes).collect::<Vec<_>>().join(" ");
+            let causes = status
+                .details
+                .iter()
+                .flat_map(|details| &details.causes)
+                .map(|cause| cause.message.as_str());
+            let reason =
+                [status.message.as_str()].into_iter().chain(causes).collect::<Vec<_>>().join(" ");
             TargetError::Kept { pod: pod.clone(), reason: names.words(&reason) }
         }
         error => broken(format!("evicting {pod}"), error),
@@ -66,7 +93,8 @@ pub(super) fn kept(pod: &ObjectKey, names: &Names) -> impl FnOnce(kube::Error) -
 /// An overloaded server says 429 as well, of no budget.
 pub(super) fn is_of_a_budget(status: &Status) -> bool {
     let causes = status.details.iter().flat_map(|details| &details.causes);
-    causes.map(|cause| cause.reason.as_str()).any(|reason| reason == "DisruptionBudget") || status.message.contains("PodDisruptionBudget")
+    causes.map(|cause| cause.reason.as_str()).any(|reason| reason == "DisruptionBudget")
+        || status.message.contains("PodDisruptionBudget")
 }
 
 /// What is not there any more is as good as deleted.
@@ -98,18 +126,53 @@ mod tests {
         let error = kube::Error::Api(Status::failure(words, "Forbidden").with_code(403).boxed());
         let within = anyhow::Error::from(error).context("deleting each Pod of run r");
         let shown = format!("{:#}", anyhow::Error::from(broken("clearing", within)));
-        assert_eq!(shown, format!("clearing: deleting each Pod of run r: the API server says: {words} (403 Forbidden)"));
+        assert_eq!(
+            shown,
+            format!(
+                "clearing: deleting each Pod of run r: the API server says: {words} (403 Forbidden)"
+            )
+        );
     }
 
     #[rstest]
-    #[case::the_object_is_wrong(422, "Invalid", "Deployment.apps \"a\" is invalid: spec.replicas: must be positive", "refused")]
-    #[case::a_quota(403, "Forbidden", "pods \"a\" is forbidden: exceeded quota: small, requested: pods=1", "broken")]
-    #[case::a_webhook(400, "BadRequest", "admission webhook \"no.example\" denied the request: no", "broken")]
+    #[case::the_object_is_wrong(
+        422,
+        "Invalid",
+        "Deployment.apps \"a\" is invalid: spec.replicas: must be positive",
+        "refused"
+    )]
+    #[case::a_quota(
+        403,
+        "Forbidden",
+        "pods \"a\" is forbidden: exceeded quota: small, requested: pods=1",
+        "broken"
+    )]
+    #[case::a_webhook(
+        400,
+        "BadRequest",
+        "admission webhook \"no.example\" denied the request: no",
+        "broken"
+    )]
     #[case::it_is_not_there(404, "NotFound", "deployments.apps \"a\" not found", "missing")]
-    #[case::a_right_is_lacking(403, "Forbidden", "deployments.apps \"a\" is forbidden: User \"u\" cannot patch resource", "broken")]
+    #[case::a_right_is_lacking(
+        403,
+        "Forbidden",
+        "deployments.apps \"a\" is forbidden: User \"u\" cannot patch resource",
+        "broken"
+    )]
     #[case::we_are_not_known(401, "Unauthorized", "Unauthorized", "broken")]
-    #[case::somebody_changed_it_meanwhile(409, "Conflict", "the object has been modified", "broken")]
-    #[case::a_quota_that_is_not_counted_yet(403, "Forbidden", "pods \"a\" is forbidden: status unknown for quota: small", "broken")]
+    #[case::somebody_changed_it_meanwhile(
+        409,
+        "Conflict",
+        "the object has been modified",
+        "broken"
+    )]
+    #[case::a_quota_that_is_not_counted_yet(
+        403,
+        "Forbidden",
+        "pods \"a\" is forbidden: status unknown for quota: small",
+        "broken"
+    )]
     #[case::the_server_is_busy(429, "TooManyRequests", "slow down", "broken")]
     #[case::the_server_is_ill(500, "InternalError", "etcd is gone", "broken")]
     fn an_answer_is_about_the_object_the_cluster_or_the_server(

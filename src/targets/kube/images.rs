@@ -27,7 +27,11 @@ const PULL: Duration = Duration::from_secs(180);
 impl Cluster {
     /// Whether the cluster can run the image, pulled as the container asks for it, and which fixture of ours stands for it there; the inner
     /// error is the reason why not.
-    pub(super) async fn has_image(&self, image: &str, policy: &str) -> Result<Result<Option<&'static str>, String>, TargetError> {
+    pub(super) async fn has_image(
+        &self,
+        image: &str,
+        policy: &str,
+    ) -> Result<Result<Option<&'static str>, String>, TargetError> {
         // Who brings images himself does not leave it to the policy whether they are there.
         let policy = if self.given.nodes.is_some() { "" } else { policy };
         let cell = {
@@ -37,10 +41,17 @@ impl Cluster {
         cell.get_or_try_init(|| self.find_image(image, policy)).await.cloned()
     }
 
-    async fn find_image(&self, image: &str, policy: &str) -> Result<Result<Option<&'static str>, String>, TargetError> {
+    async fn find_image(
+        &self,
+        image: &str,
+        policy: &str,
+    ) -> Result<Result<Option<&'static str>, String>, TargetError> {
         if self.given.nodes.is_none() {
             let tried = match built_image(image, &self.programs) {
-                Some(built) => self.try_image(&built.name(), policy).await?.map_err(|reason| format!("{reason}; {}", built.remedy())),
+                Some(built) => self
+                    .try_image(&built.name(), policy)
+                    .await?
+                    .map_err(|reason| format!("{reason}; {}", built.remedy())),
                 None => self.try_image(image, policy).await?,
             };
             return Ok(tried.map(|()| None));
@@ -49,7 +60,10 @@ impl Cluster {
         let stand_in = self.programs.image(image).ok().filter(|_| !Programs::is_published(image));
         let fixture = stand_in.as_ref().and_then(|stand_in| stand_in.fixture);
         let failed = |error| broken(format!("bringing image {image} to the cluster"), error);
-        if fixture.is_some() && self.programs.may_be_own_server(image) && self.source.bring(image, None).await.map_err(failed)?.is_ok() {
+        if fixture.is_some()
+            && self.programs.may_be_own_server(image)
+            && self.source.bring(image, None).await.map_err(failed)?.is_ok()
+        {
             return Ok(Ok(None));
         }
         if let Some(server) = fixture.filter(|_| !cfg!(target_os = "linux")) {
@@ -73,9 +87,17 @@ impl Cluster {
             && let Ok(stand_in) = self.programs.image(image)
         {
             self.stand_ins.lock().unwrap_or_else(PoisonError::into_inner).push(image.to_owned());
-            return Ok(self.source.bring(image, Some(stand_in)).await.map_err(failed)?.map(|()| None));
+            return Ok(self
+                .source
+                .bring(image, Some(stand_in))
+                .await
+                .map_err(failed)?
+                .map(|()| None));
         }
-        if brought.is_ok() && Programs::is_published(image) && self.source.has_stand_in(image).await.map_err(failed)? {
+        if brought.is_ok()
+            && Programs::is_published(image)
+            && self.source.has_stand_in(image).await.map_err(failed)?
+        {
             self.stand_ins.lock().unwrap_or_else(PoisonError::into_inner).push(image.to_owned());
         }
         Ok(brought.map(|()| fixture))
@@ -86,7 +108,8 @@ impl Cluster {
         if self.given.nodes.is_none() {
             return;
         }
-        let is_configured = !Programs::is_published(image) && self.programs.image(image).is_ok_and(|found| found.fixture.is_none());
+        let is_configured = !Programs::is_published(image)
+            && self.programs.image(image).is_ok_and(|found| found.fixture.is_none());
         if is_fixture || is_configured || self.stand_ins().iter().any(|known| known == image) {
             applied.stand_ins.insert(image.to_owned());
             applied.assumed.extend(self.programs.record(image));
@@ -100,7 +123,11 @@ impl Cluster {
         self.stand_ins.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    async fn try_image(&self, image: &str, policy: &str) -> Result<Result<(), String>, TargetError> {
+    async fn try_image(
+        &self,
+        image: &str,
+        policy: &str,
+    ) -> Result<Result<(), String>, TargetError> {
         let mut container = json!({
             // What no image holds: that it cannot be started is proof that the image is there.
             "name": "probe", "image": image, "command": ["/redis-conformance/no-such-program"],
@@ -109,8 +136,13 @@ impl Cluster {
         if !policy.is_empty() {
             container["imagePullPolicy"] = policy.into();
         }
-        let name = format!("redis-conformance-image-{}", &Object::made(json!([image, policy]), Place::default()).hash()[..12]);
-        let pod = OurPod::make(self, &self.own_namespace().await?, restricted(&name, NOBODY, container)).await?;
+        let name = format!(
+            "redis-conformance-image-{}",
+            &Object::made(json!([image, policy]), Place::default()).hash()[..12]
+        );
+        let pod =
+            OurPod::make(self, &self.own_namespace().await?, restricted(&name, NOBODY, container))
+                .await?;
         let found = pod.met(PULL, &format!("image {image} to be there or not"), judge).await;
         pod.end().await;
         found
@@ -125,7 +157,9 @@ pub(super) fn built_image(image: &str, programs: &Programs) -> Option<BuiltImage
 /// The first image of a pod whose registry the node does not reach. An operator or a procedure may name one that the run did not import.
 pub(super) fn out_of_reach(pod: &Value) -> Option<Unsupported> {
     // A pod that only lacks a sidecar, such as an exporter, can still be judged.
-    if ContainerStatus::lasting(pod).any(|status| status.is_running() && status.name == pod["spec"]["containers"][0]["name"]) {
+    if ContainerStatus::lasting(pod)
+        .any(|status| status.is_running() && status.name == pod["spec"]["containers"][0]["name"])
+    {
         return None;
     }
     let status = ContainerStatus::all(pod).find(ContainerStatus::lacks_registry)?;
@@ -139,10 +173,16 @@ fn judge(pod: &Value) -> Look<Result<(), String>> {
     if let Some(reason) = without_image(pod) {
         return Look::Ready(Err(reason.to_owned()));
     }
-    let ContainerState::Waiting { reason, .. } = ContainerStatus::only(pod).state else { return Look::Ready(Ok(())) };
+    let ContainerState::Waiting { reason, .. } = ContainerStatus::only(pod).state else {
+        return Look::Ready(Ok(()));
+    };
     match reason {
-        "RunContainerError" | "StartError" | "CreateContainerError" | "CrashLoopBackOff" => Look::Ready(Ok(())),
-        reason => Look::NotYet(format!("{} {reason}: {}", pod["status"]["phase"], unscheduled(pod))),
+        "RunContainerError" | "StartError" | "CreateContainerError" | "CrashLoopBackOff" => {
+            Look::Ready(Ok(()))
+        }
+        reason => {
+            Look::NotYet(format!("{} {reason}: {}", pod["status"]["phase"], unscheduled(pod)))
+        }
     }
 }
 
@@ -152,16 +192,32 @@ mod tests {
     use rstest::rstest;
 
     #[rstest]
-    #[case("ErrImagePull", "failed to do request: dial tcp: lookup registry.example: no such host", true)]
-    #[case("ImagePullBackOff", "Back-off pulling image: ErrImagePull: net/http: TLS handshake timeout", true)]
+    #[case(
+        "ErrImagePull",
+        "failed to do request: dial tcp: lookup registry.example: no such host",
+        true
+    )]
+    #[case(
+        "ImagePullBackOff",
+        "Back-off pulling image: ErrImagePull: net/http: TLS handshake timeout",
+        true
+    )]
     #[case("ErrImagePull", "registry.example/tool:9: not found", false)]
     #[case("CreateContainerError", "dial tcp: i/o timeout", false)]
-    fn a_pull_without_a_network_ends_the_wait_and_gives_no_verdict(#[case] reason: &str, #[case] message: &str, #[case] expected: bool) {
+    fn a_pull_without_a_network_ends_the_wait_and_gives_no_verdict(
+        #[case] reason: &str,
+        #[case] message: &str,
+        #[case] expected: bool,
+    ) {
         let status = json!({ "name": "init", "state": { "waiting": { "reason": reason, "message": message } } });
         let spec = json!({ "initContainers": [{ "name": "init", "image": "tool" }] });
         let pod = json!({ "spec": spec, "status": { "initContainerStatuses": [status] } });
         assert_eq!(out_of_reach(&pod).is_some(), expected);
-        assert_eq!(crate::targets::permanent_obstacle(&pod, "redis", 2).is_some_and(|obstacle| obstacle.missing), expected);
+        assert_eq!(
+            crate::targets::permanent_obstacle(&pod, "redis", 2)
+                .is_some_and(|obstacle| obstacle.missing),
+            expected
+        );
     }
 
     #[rstest]
@@ -171,7 +227,11 @@ mod tests {
     #[case::no_name_of_an_image("waiting", "InvalidImageName", Some(false))]
     #[case::being_pulled("waiting", "ContainerCreating", None)]
     #[case::it_has_even_run("terminated", "StartError", Some(true))]
-    fn the_kubelet_says_whether_an_image_is_there(#[case] state: &str, #[case] reason: &str, #[case] there: Option<bool>) {
+    fn the_kubelet_says_whether_an_image_is_there(
+        #[case] state: &str,
+        #[case] reason: &str,
+        #[case] there: Option<bool>,
+    ) {
         let pod = json!({ "status": { "phase": "Pending", "containerStatuses": [{ "state": { state: { "reason": reason, "message": "m" } } }] } });
         let found = match judge(&pod) {
             Look::Ready(found) => Some(found.is_ok()),

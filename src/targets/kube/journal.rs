@@ -102,14 +102,18 @@ impl Journal {
     }
 
     pub(super) fn begin_in(folder: &Path, run: &str) -> anyhow::Result<Self> {
-        fs::create_dir_all(folder).with_context(|| format!("{} cannot be made", folder.display()))?;
+        fs::create_dir_all(folder)
+            .with_context(|| format!("{} cannot be made", folder.display()))?;
         let path = folder.join(format!("{run}.jsonl"));
         let file = File::options().create_new(true).append(true).read(true).open(&path);
-        let file = file.with_context(|| format!("the journal {} cannot be written", path.display()))?;
-        file.try_lock().with_context(|| format!("the journal {} cannot be held", path.display()))?;
+        let file =
+            file.with_context(|| format!("the journal {} cannot be written", path.display()))?;
+        file.try_lock()
+            .with_context(|| format!("the journal {} cannot be held", path.display()))?;
         let journal = Self { file: Mutex::new(file), path, next: AtomicU64::new(0) };
         let pid = std::process::id();
-        let then = start_of_process(pid).context("the kernel does not tell when this process was started")?;
+        let then = start_of_process(pid)
+            .context("the kernel does not tell when this process was started")?;
         journal.write(&Line::Of(pid, then))?;
         Ok(journal)
     }
@@ -145,7 +149,9 @@ impl Journal {
         let mut text = serde_json::to_string(line)?;
         text.push('\n');
         let mut file = self.file.lock().unwrap_or_else(PoisonError::into_inner);
-        file.write_all(text.as_bytes()).and_then(|()| file.sync_data()).with_context(|| format!("{}", self.path.display()))
+        file.write_all(text.as_bytes())
+            .and_then(|()| file.sync_data())
+            .with_context(|| format!("{}", self.path.display()))
     }
 
     /// Ends the journal: nothing is owed any more.
@@ -154,7 +160,11 @@ impl Journal {
     /// Something is still owed, or the file cannot be removed.
     pub fn end(&self) -> anyhow::Result<()> {
         let left = debts(&self.path)?;
-        anyhow::ensure!(left.is_empty(), "changes that were not undone: {}; run `redis-conformance clean`", left.len());
+        anyhow::ensure!(
+            left.is_empty(),
+            "changes that were not undone: {}; run `redis-conformance clean`",
+            left.len()
+        );
         fs::remove_file(&self.path).with_context(|| format!("{}", self.path.display()))
     }
 
@@ -186,9 +196,13 @@ pub(super) async fn left() -> anyhow::Result<Vec<Left>> {
 async fn left_in(folder: &Path) -> anyhow::Result<Vec<Left>> {
     let entries = match fs::read_dir(folder) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
-        entries => entries.with_context(|| format!("the journals in {} cannot be looked for", folder.display()))?,
+        entries => entries.with_context(|| {
+            format!("the journals in {} cannot be looked for", folder.display())
+        })?,
     };
-    let mut paths = entries.map(|entry| entry.map(|entry| entry.path())).collect::<io::Result<Vec<PathBuf>>>()?;
+    let mut paths = entries
+        .map(|entry| entry.map(|entry| entry.path()))
+        .collect::<io::Result<Vec<PathBuf>>>()?;
     paths.retain(|path| path.extension().is_some_and(|extension| extension == "jsonl"));
     paths.sort();
     let mut left = Vec::new();
@@ -196,7 +210,9 @@ async fn left_in(folder: &Path) -> anyhow::Result<Vec<Left>> {
         let file = match File::options().read(true).append(true).open(&path) {
             // Its run has just ended in order.
             Err(error) if error.kind() == ErrorKind::NotFound => continue,
-            file => file.with_context(|| format!("the journal {} cannot be read", path.display()))?,
+            file => {
+                file.with_context(|| format!("the journal {} cannot be read", path.display()))?
+            }
         };
         let free = match file.try_lock() {
             Ok(()) => Ok(()),
@@ -211,7 +227,9 @@ async fn left_in(folder: &Path) -> anyhow::Result<Vec<Left>> {
                 };
                 Until::within(COMMAND).met("the last command of a killed run to end", is_free).await
             }
-            Err(TryLockError::Error(error)) => Err(anyhow::Error::from(error).context(path.display().to_string())),
+            Err(TryLockError::Error(error)) => {
+                Err(anyhow::Error::from(error).context(path.display().to_string()))
+            }
         };
         // Another process may have repaired it meanwhile.
         if path.exists() {
@@ -232,7 +250,8 @@ fn lives(path: &Path) -> bool {
 
 /// What a journal owes. Its last line may be half written: then what it speaks of was not begun.
 fn debts(path: &Path) -> anyhow::Result<Vec<Healing>> {
-    let file = File::open(path).with_context(|| format!("the journal {} cannot be read", path.display()))?;
+    let file = File::open(path)
+        .with_context(|| format!("the journal {} cannot be read", path.display()))?;
     let mut owed = BTreeMap::new();
     for line in BufReader::new(file).split(b'\n') {
         match serde_json::from_slice(&line?) {
@@ -241,8 +260,12 @@ fn debts(path: &Path) -> anyhow::Result<Vec<Healing>> {
             Ok(Line::Healed(debt)) => drop(owed.remove(&debt)),
             Err(error) if error.is_eof() => {}
             Err(error) => {
-                return Err(error)
-                    .with_context(|| format!("{} is no journal of this version; remove it if nothing is left of its run", path.display()));
+                return Err(error).with_context(|| {
+                    format!(
+                        "{} is no journal of this version; remove it if nothing is left of its run",
+                        path.display()
+                    )
+                });
             }
         }
     }
@@ -252,8 +275,14 @@ fn debts(path: &Path) -> anyhow::Result<Vec<Healing>> {
 /// `$XDG_STATE_HOME/redis-conformance/journals`.
 fn folder() -> anyhow::Result<PathBuf> {
     let state = env::var_os("XDG_STATE_HOME").filter(|path| !path.is_empty()).map(PathBuf::from);
-    let home = || env::var_os("HOME").filter(|path| !path.is_empty()).map(|home| PathBuf::from(home).join(".local/state"));
-    let state = state.or_else(home).context("neither XDG_STATE_HOME nor HOME says where the journal of faults may be kept")?;
+    let home = || {
+        env::var_os("HOME")
+            .filter(|path| !path.is_empty())
+            .map(|home| PathBuf::from(home).join(".local/state"))
+    };
+    let state = state
+        .or_else(home)
+        .context("neither XDG_STATE_HOME nor HOME says where the journal of faults may be kept")?;
     Ok(state.join("redis-conformance/journals"))
 }
 
@@ -285,14 +314,24 @@ mod tests {
         journal.owes(start("b")).expect("written");
         journal.owes(start("c")).expect("written");
         journal.healed(first).expect("written");
-        assert!(left_in(folder.path()).await.expect("readable").is_empty(), "whoever holds it lives");
+        assert!(
+            left_in(folder.path()).await.expect("readable").is_empty(),
+            "whoever holds it lives"
+        );
         drop(journal);
         // Whatever another test starts has our descriptors for the moment between its fork and its exec.
         let seen = || async {
             let left = left_in(folder.path()).await?;
-            Ok::<_, anyhow::Error>(if left.is_empty() { Look::NotYet("nothing".into()) } else { Look::Ready(left) })
+            Ok::<_, anyhow::Error>(if left.is_empty() {
+                Look::NotYet("nothing".into())
+            } else {
+                Look::Ready(left)
+            })
         };
-        let left = Until::within(Duration::from_secs(10)).met("the journal to be free", seen).await.expect("in time");
+        let left = Until::within(Duration::from_secs(10))
+            .met("the journal to be free", seen)
+            .await
+            .expect("in time");
         assert_eq!(left.len(), 1);
         assert_eq!(left[0].debts.as_ref().expect("readable"), &[start("c"), start("b")]);
         for left in left {
@@ -304,8 +343,11 @@ mod tests {
     #[tokio::test]
     async fn a_line_that_was_half_written_owes_nothing_and_a_foreign_one_is_reported() {
         let folder = tempfile::tempdir().expect("a folder");
-        fs::write(folder.path().join("r.jsonl"), "{\"owes\":[0,{\"start-nodes\":{\"nodes\":[\"a\"]}}]}\n{\"owes\":[1,{\"sta")
-            .expect("written");
+        fs::write(
+            folder.path().join("r.jsonl"),
+            "{\"owes\":[0,{\"start-nodes\":{\"nodes\":[\"a\"]}}]}\n{\"owes\":[1,{\"sta",
+        )
+        .expect("written");
         fs::write(folder.path().join("s.jsonl"), "something else\n").expect("written");
         let left = left_in(folder.path()).await.expect("readable");
         assert_eq!(left[0].debts.as_ref().expect("readable"), &[start("a")]);
@@ -314,7 +356,10 @@ mod tests {
 
     #[test]
     fn links_are_opened_by_a_later_version_as_well() {
-        let healing = Healing::OpenLinks { node: "kind-worker".into(), table: "redis-conformance-121f-7".into() };
+        let healing = Healing::OpenLinks {
+            node: "kind-worker".into(),
+            table: "redis-conformance-121f-7".into(),
+        };
         let line = r#"{"owes":[0,{"open-links":{"node":"kind-worker","table":"redis-conformance-121f-7"}}]}"#;
         assert_eq!(serde_json::to_string(&Line::Owes(0, healing)).expect("JSON"), line);
     }
@@ -336,11 +381,19 @@ mod tests {
         let folder = tempfile::tempdir().expect("a folder");
         let path = folder.path().join("r.jsonl");
         // No process has a number beyond 2^22.
-        fs::write(&path, "{\"of\":[4194305,1]}\n{\"owes\":[0,{\"start-nodes\":{\"nodes\":[\"a\"]}}]}\n").expect("written");
+        fs::write(
+            &path,
+            "{\"of\":[4194305,1]}\n{\"owes\":[0,{\"start-nodes\":{\"nodes\":[\"a\"]}}]}\n",
+        )
+        .expect("written");
         let file = File::options().read(true).append(true).open(&path).expect("opens");
         file.try_lock().expect("free");
-        let mut command = Command::new("tail").args(["-f", "/dev/null"]).stdin(file).spawn().expect("starts");
-        assert!(timeout(Duration::from_millis(300), left_in(folder.path())).await.is_err(), "its command is at work");
+        let mut command =
+            Command::new("tail").args(["-f", "/dev/null"]).stdin(file).spawn().expect("starts");
+        assert!(
+            timeout(Duration::from_millis(300), left_in(folder.path())).await.is_err(),
+            "its command is at work"
+        );
         command.kill().expect("killed");
         command.wait().expect("ended");
         let left = left_in(folder.path()).await.expect("readable");

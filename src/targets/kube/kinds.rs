@@ -22,7 +22,11 @@ pub(super) struct Kind {
 impl Kind {
     /// The API of its objects in a namespace of the cluster, or of a kind that is in none.
     pub(super) fn api(&self, namespace: &str) -> Api<DynamicObject> {
-        if self.namespaced { Api::namespaced_with(self.client.clone(), namespace, &self.resource) } else { self.everywhere() }
+        if self.namespaced {
+            Api::namespaced_with(self.client.clone(), namespace, &self.resource)
+        } else {
+            self.everywhere()
+        }
     }
 
     pub(super) fn everywhere(&self) -> Api<DynamicObject> {
@@ -67,15 +71,22 @@ impl Kinds {
         let kind = |(resource, capabilities): (ApiResource, ApiCapabilities)| Kind {
             client: client.clone(),
             namespaced: capabilities.scope == Scope::Namespaced,
-            kept: [verbs::LIST, verbs::DELETE].into_iter().all(|verb| capabilities.supports_operation(verb)),
+            kept: [verbs::LIST, verbs::DELETE]
+                .into_iter()
+                .all(|verb| capabilities.supports_operation(verb)),
             resource,
         };
         let mut kinds = Self::default();
         for group in discovery.groups_alphabetical() {
             kinds.preferred.extend(group.recommended_resources().into_iter().map(kind));
             kinds.of_groups.extend(group.resources_by_stability().into_iter().map(kind));
-            for served in group.versions().flat_map(|version| group.versioned_resources(version)).map(kind) {
-                kinds.by_version.insert((served.resource.api_version.clone(), served.resource.kind.clone()), served);
+            for served in
+                group.versions().flat_map(|version| group.versioned_resources(version)).map(kind)
+            {
+                kinds.by_version.insert(
+                    (served.resource.api_version.clone(), served.resource.kind.clone()),
+                    served,
+                );
             }
         }
         Ok(kinds)
@@ -114,7 +125,9 @@ impl Kinds {
 
     /// Whether the group is served at all, in whatever version.
     pub(super) fn has_group(&self, api_version: &str) -> bool {
-        let group = |version: &str| version.parse::<GroupVersion>().map(|parsed| parsed.group).unwrap_or_default();
+        let group = |version: &str| {
+            version.parse::<GroupVersion>().map(|parsed| parsed.group).unwrap_or_default()
+        };
         self.latest().by_version.keys().any(|(version, _)| group(version) == group(api_version))
     }
 }

@@ -9,11 +9,11 @@ use crate::targets::{Kill, TargetError, links};
 use std::net::Ipv4Addr;
 
 /// The processes of a container, as its node's `/proc` has them. The container's number stands in the name of each one's cgroup.
-const PROCESSES: &str =
-    r#"grep -ls "$1" /proc/[0-9]*/cgroup | cut -d/ -f3 | while read -r pid; do cat "/proc/$pid/stat" 2>/dev/null; done; true"#;
+const PROCESSES: &str = r#"grep -ls "$1" /proc/[0-9]*/cgroup | cut -d/ -f3 | while read -r pid; do cat "/proc/$pid/stat" 2>/dev/null; done; true"#;
 
 /// Sends a signal to processes, of which some, a probe's say, may have ended since they were seen.
-const SIGNAL_EACH: &str = r#"signal=$1; shift; for pid; do kill "$signal" "$pid" || [ ! -e "/proc/$pid" ] || exit; done"#;
+const SIGNAL_EACH: &str =
+    r#"signal=$1; shift; for pid; do kill "$signal" "$pid" || [ ! -e "/proc/$pid" ] || exit; done"#;
 
 /// The door to nodes: Docker's own program.
 #[derive(Clone, Debug)]
@@ -36,9 +36,16 @@ impl Nodes {
     }
 
     /// Sends a signal to the main process of a container: the one that was there first.
-    pub(super) async fn signal(&self, node: &str, container: &str, how: Kill) -> Result<(), TargetError> {
+    pub(super) async fn signal(
+        &self,
+        node: &str,
+        container: &str,
+        how: Kill,
+    ) -> Result<(), TargetError> {
         let processes = self.processes(node, container).await?;
-        let main = main(&processes).ok_or_else(|| TargetError::Missing(format!("process of container {container} on {node}")))?;
+        let main = main(&processes).ok_or_else(|| {
+            TargetError::Missing(format!("process of container {container} on {node}"))
+        })?;
         let signal = match how {
             Kill::Term => "-TERM",
             Kill::Kill => "-KILL",
@@ -47,10 +54,17 @@ impl Nodes {
     }
 
     /// Stops every process of a container, or lets each run on; those that come meanwhile run.
-    pub(super) async fn hold(&self, node: &str, container: &str, stop: bool) -> Result<(), TargetError> {
+    pub(super) async fn hold(
+        &self,
+        node: &str,
+        container: &str,
+        stop: bool,
+    ) -> Result<(), TargetError> {
         let processes = self.processes(node, container).await?;
         if processes.is_empty() {
-            return Err(TargetError::Missing(format!("process of container {container} on {node}")));
+            return Err(TargetError::Missing(format!(
+                "process of container {container} on {node}"
+            )));
         }
         let pids: Vec<String> = processes.iter().map(|process| process.pid.to_string()).collect();
         let mut command = vec!["sh", "-c", SIGNAL_EACH, "sh", if stop { "-STOP" } else { "-CONT" }];
@@ -68,14 +82,23 @@ impl Nodes {
     /// this order each gets its own again, as machines do that come up, and routes that others have to them stay right.
     pub(super) async fn by_address(&self, nodes: &[&str]) -> Result<Vec<String>, TargetError> {
         const FORMAT: &str = "{{.Name}}{{range .NetworkSettings.Networks}} {{.IPAddress}}{{end}}";
-        let printed = self.docker("asking for the nodes' addresses", &[&["inspect", "--format", FORMAT], nodes].concat()).await?;
+        let printed = self
+            .docker(
+                "asking for the nodes' addresses",
+                &[&["inspect", "--format", FORMAT], nodes].concat(),
+            )
+            .await?;
         let mut all: Vec<(Option<Ipv4Addr>, String)> = printed.lines().map(addressed).collect();
         all.sort();
         Ok(all.into_iter().map(|(_, name)| name).collect())
     }
 
     /// Takes power from nodes: all their processes end at once.
-    pub(super) async fn power_off(&self, nodes: &[&str], journal: &Journal) -> Result<(), TargetError> {
+    pub(super) async fn power_off(
+        &self,
+        nodes: &[&str],
+        journal: &Journal,
+    ) -> Result<(), TargetError> {
         self.breaking("taking a node's power", &[&["kill"], nodes].concat(), journal).await
     }
 
@@ -85,7 +108,12 @@ impl Nodes {
     }
 
     /// Loads packet filters on a node.
-    pub(super) async fn filter(&self, node: &str, rules: &str, journal: &Journal) -> Result<(), TargetError> {
+    pub(super) async fn filter(
+        &self,
+        node: &str,
+        rules: &str,
+        journal: &Journal,
+    ) -> Result<(), TargetError> {
         self.breaking("cutting links on a node", &["exec", node, "nft", rules], journal).await
     }
 
@@ -111,9 +139,18 @@ impl Nodes {
     }
 
     /// Runs a command that breaks something: nobody repairs it before that has ended.
-    async fn breaking(&self, doing: &str, arguments: &[&str], journal: &Journal) -> Result<(), TargetError> {
+    async fn breaking(
+        &self,
+        doing: &str,
+        arguments: &[&str],
+        journal: &Journal,
+    ) -> Result<(), TargetError> {
         let held = journal.held().map_err(|error| broken(doing, error))?;
-        self.docker.run_with(held, arguments, TIMEOUT).await.map(drop).map_err(|error| broken(doing, error))
+        self.docker
+            .run_with(held, arguments, TIMEOUT)
+            .await
+            .map(drop)
+            .map_err(|error| broken(doing, error))
     }
 
     async fn docker(&self, doing: &str, arguments: &[&str]) -> Result<String, TargetError> {
@@ -158,7 +195,10 @@ mod tests {
 
     #[test]
     fn nodes_are_reported_with_their_addresses() {
-        assert_eq!(addressed("/kind-worker2 172.18.0.10"), (Some(Ipv4Addr::new(172, 18, 0, 10)), "kind-worker2".into()));
+        assert_eq!(
+            addressed("/kind-worker2 172.18.0.10"),
+            (Some(Ipv4Addr::new(172, 18, 0, 10)), "kind-worker2".into())
+        );
         assert_eq!(addressed("/kind-worker"), (None, "kind-worker".into()));
         let mut all = [addressed("/b 172.18.0.10"), addressed("/c 172.18.0.9")];
         all.sort();

@@ -26,8 +26,14 @@ const ACCOUNT: Duration = Duration::from_secs(90);
 /// Pods of ours are scheduled and started, and a controller has seen them.
 pub(super) const START: Duration = Duration::from_secs(60);
 /// What a kubelet says that cannot have an image.
-const NO_IMAGE: &[&str] =
-    &["ErrImagePull", "ImagePullBackOff", "ErrImageNeverPull", "InvalidImageName", "ImageInspectError", "RegistryUnavailable"];
+const NO_IMAGE: &[&str] = &[
+    "ErrImagePull",
+    "ImagePullBackOff",
+    "ErrImageNeverPull",
+    "InvalidImageName",
+    "ImageInspectError",
+    "RegistryUnavailable",
+];
 
 /// A pod of ours.
 pub(super) struct OurPod<'a> {
@@ -39,7 +45,8 @@ pub(super) struct OurPod<'a> {
 
 /// A pod that any policy lets in: `user` runs `container`, which gets what it needs to be restricted.
 pub(super) fn restricted(name: &str, user: i64, mut container: Value) -> Value {
-    container["securityContext"] = json!({ "allowPrivilegeEscalation": false, "capabilities": { "drop": ["ALL"] } });
+    container["securityContext"] =
+        json!({ "allowPrivilegeEscalation": false, "capabilities": { "drop": ["ALL"] } });
     json!({
         "apiVersion": "v1", "kind": "Pod", "metadata": { "name": name, "labels": { OURS: name } },
         "spec": {
@@ -52,27 +59,45 @@ pub(super) fn restricted(name: &str, user: i64, mut container: Value) -> Value {
 
 /// Why the kubelet cannot have the image of a pod's first container, if so.
 pub(super) fn without_image(pod: &Value) -> Option<&str> {
-    let ContainerState::Waiting { reason, message } = ContainerStatus::only(pod).state else { return None };
+    let ContainerState::Waiting { reason, message } = ContainerStatus::only(pod).state else {
+        return None;
+    };
     NO_IMAGE.contains(&reason).then_some(if message.is_empty() { reason } else { message })
 }
 
 /// What a pod waits for that has not begun.
 pub(super) fn unscheduled(pod: &Value) -> &str {
-    json::condition(pod, "PodScheduled").filter(|it| it["status"] != "True").and_then(|it| it["message"].as_str()).unwrap_or_default()
+    json::condition(pod, "PodScheduled")
+        .filter(|it| it["status"] != "True")
+        .and_then(|it| it["message"].as_str())
+        .unwrap_or_default()
 }
 
 impl<'a> OurPod<'a> {
     /// Makes the pod; one of its name that is there already is the same.
-    pub(super) async fn make(cluster: &'a Cluster, namespace: &str, pod: Value) -> Result<Self, TargetError> {
+    pub(super) async fn make(
+        cluster: &'a Cluster,
+        namespace: &str,
+        pod: Value,
+    ) -> Result<Self, TargetError> {
         pods_can_be_made(cluster, namespace).await?;
-        let made =
-            Self { cluster, kind: cluster.kind("Pod")?, namespace: namespace.to_owned(), name: json::text(&pod, "/metadata/name").into() };
+        let made = Self {
+            cluster,
+            kind: cluster.kind("Pod")?,
+            namespace: namespace.to_owned(),
+            name: json::text(&pod, "/metadata/name").into(),
+        };
         made.create(made.kind, pod).await?;
         Ok(made)
     }
 
     /// Waits until the pod is as asked.
-    pub(super) async fn met<T>(&self, limit: Duration, what: &str, is_met: impl Fn(&Value) -> Look<T>) -> Result<T, TargetError> {
+    pub(super) async fn met<T>(
+        &self,
+        limit: Duration,
+        what: &str,
+        is_met: impl Fn(&Value) -> Look<T>,
+    ) -> Result<T, TargetError> {
         self.met_by(self.kind, limit, what, is_met).await
     }
 
@@ -82,12 +107,25 @@ impl<'a> OurPod<'a> {
     }
 
     /// Makes a policy or a budget for the pod, and waits until it is as asked; it goes with the pod.
-    pub(super) async fn under(&self, mut rule: Value, what: &str, is_met: impl Fn(&Value) -> Look<()>) -> Result<(), TargetError> {
-        let uid = self.met(ACCOUNT, "a pod of ours to be there", |pod| Look::Ready(pod["metadata"]["uid"].clone())).await?;
+    pub(super) async fn under(
+        &self,
+        mut rule: Value,
+        what: &str,
+        is_met: impl Fn(&Value) -> Look<()>,
+    ) -> Result<(), TargetError> {
+        let uid = self
+            .met(ACCOUNT, "a pod of ours to be there", |pod| {
+                Look::Ready(pod["metadata"]["uid"].clone())
+            })
+            .await?;
         // By its version: others have kinds of the same names.
         let served = self.cluster.kinds.of(&rule);
-        let kind =
-            served.ok_or_else(|| broken("trying an object", anyhow::anyhow!("the API server does not serve {}", rule["apiVersion"])))?;
+        let kind = served.ok_or_else(|| {
+            broken(
+                "trying an object",
+                anyhow::anyhow!("the API server does not serve {}", rule["apiVersion"]),
+            )
+        })?;
         let owner = json!({ "apiVersion": "v1", "kind": "Pod", "name": self.name, "uid": uid });
         rule["metadata"] = json!({ "name": self.name, "ownerReferences": [owner] });
         self.create(kind, rule).await?;
@@ -99,18 +137,36 @@ impl<'a> OurPod<'a> {
             object["metadata"]["labels"][RUN_LABEL] = self.cluster.run.as_str().into();
         }
         let made = kind.make(&self.namespace, object).await;
-        made.map_err(|error| broken(format!("making {} {} in namespace {}", kind.resource.kind, self.name, self.namespace), error))
+        made.map_err(|error| {
+            broken(
+                format!(
+                    "making {} {} in namespace {}",
+                    kind.resource.kind, self.name, self.namespace
+                ),
+                error,
+            )
+        })
     }
 
-    async fn met_by<T>(&self, kind: &Kind, limit: Duration, what: &str, is_met: impl Fn(&Value) -> Look<T>) -> Result<T, TargetError> {
+    async fn met_by<T>(
+        &self,
+        kind: &Kind,
+        limit: Duration,
+        what: &str,
+        is_met: impl Fn(&Value) -> Look<T>,
+    ) -> Result<T, TargetError> {
         let watch = Watches::default();
         Until::within(limit)
             .on(watch.changes())
             .met(what, || async {
                 let object = watch.get(kind, &self.namespace, &self.name).await?;
-                let Some(object) = object else { return Ok(Look::NotYet("it is not there yet".into())) };
+                let Some(object) = object else {
+                    return Ok(Look::NotYet("it is not there yet".into()));
+                };
                 match (is_met(&object), permanent_obstacle(&object, "", RESTARTS)) {
-                    (Look::NotYet(_), Some(obstacle)) => Err(broken(format!("waiting for {what}"), anyhow::anyhow!(obstacle.words))),
+                    (Look::NotYet(_), Some(obstacle)) => {
+                        Err(broken(format!("waiting for {what}"), anyhow::anyhow!(obstacle.words)))
+                    }
                     // What keeps others from being ready may be just what was to be seen.
                     (seen, _) => Ok(seen),
                 }
@@ -121,13 +177,18 @@ impl<'a> OurPod<'a> {
     /// What it has written.
     pub(super) async fn log(&self) -> Result<String, TargetError> {
         let pods: Api<Pod> = Api::namespaced(self.cluster.client.clone(), &self.namespace);
-        pods.logs(&self.name, &LogParams::default()).await.map_err(|error| broken(format!("reading what pod {} says", self.name), error))
+        pods.logs(&self.name, &LogParams::default())
+            .await
+            .map_err(|error| broken(format!("reading what pod {} says", self.name), error))
     }
 
     /// Asks for its eviction, which is decided and not carried out.
     pub(super) async fn would_be_evicted(&self) -> kube::Result<()> {
         let pods: Api<Pod> = Api::namespaced(self.cluster.client.clone(), &self.namespace);
-        let dry = EvictParams { post_options: PostParams { dry_run: true, ..PostParams::default() }, ..EvictParams::default() };
+        let dry = EvictParams {
+            post_options: PostParams { dry_run: true, ..PostParams::default() },
+            ..EvictParams::default()
+        };
         pods.evict(&self.name, &dry).await.map(drop)
     }
 
@@ -141,9 +202,15 @@ impl<'a> OurPod<'a> {
 }
 
 /// A pod is refused as long as its namespace has no service account, and is not started as long as it has no certificate of the API server.
-pub(super) async fn pods_can_be_made(cluster: &Cluster, namespace: &str) -> Result<(), TargetError> {
+pub(super) async fn pods_can_be_made(
+    cluster: &Cluster,
+    namespace: &str,
+) -> Result<(), TargetError> {
     let watch = Watches::default();
-    let needed = [(cluster.kind("ServiceAccount")?, "default"), (cluster.kind("ConfigMap")?, "kube-root-ca.crt")];
+    let needed = [
+        (cluster.kind("ServiceAccount")?, "default"),
+        (cluster.kind("ConfigMap")?, "kube-root-ca.crt"),
+    ];
     Until::within(ACCOUNT)
         .on(watch.changes())
         .met(format!("namespace {namespace} to have what its pods need"), || async {

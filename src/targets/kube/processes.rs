@@ -4,7 +4,9 @@ use super::{error::broken, scenario::Scenario};
 use crate::{
     base::wait::at_most,
     manifest::ObjectKey,
-    targets::{Attached, ContainerRef, ExecOutput, Target as _, TargetError, status::ContainerStatus},
+    targets::{
+        Attached, ContainerRef, ExecOutput, Target as _, TargetError, status::ContainerStatus,
+    },
 };
 use anyhow::anyhow;
 use futures::{AsyncBufReadExt as _, StreamExt as _, TryStreamExt as _, future::OptionFuture};
@@ -33,7 +35,9 @@ const LOG: i64 = 16 << 20;
 
 impl Scenario {
     fn pods(&self, container: &ContainerRef) -> Result<Api<Pod>, TargetError> {
-        let namespace = self.namespace(&container.namespace).ok_or_else(|| TargetError::Missing(container.to_string()))?;
+        let namespace = self
+            .namespace(&container.namespace)
+            .ok_or_else(|| TargetError::Missing(container.to_string()))?;
         Ok(Api::namespaced(self.cluster.client.clone(), &namespace))
     }
 
@@ -46,17 +50,32 @@ impl Scenario {
     ) -> Result<AttachedProcess, TargetError> {
         // Asked before: a refusal to start says only that the connection was not upgraded.
         self.pod_of_running(container).await?;
-        let parameters = AttachParams::default().container(&container.container).stdin(stdin).stdout(true).stderr(stderr);
-        let parameters = parameters.max_stdin_buf_size(BUFFER).max_stdout_buf_size(BUFFER).max_stderr_buf_size(BUFFER);
-        let begun = self.pods(container)?.exec(&container.pod, command.iter().copied(), &parameters).await;
-        begun.map_err(|error| broken(format!("running {} in {container}", command.join(" ")), error))
+        let parameters = AttachParams::default()
+            .container(&container.container)
+            .stdin(stdin)
+            .stdout(true)
+            .stderr(stderr);
+        let parameters = parameters
+            .max_stdin_buf_size(BUFFER)
+            .max_stdout_buf_size(BUFFER)
+            .max_stderr_buf_size(BUFFER);
+        let begun =
+            self.pods(container)?.exec(&container.pod, command.iter().copied(), &parameters).await;
+        begun
+            .map_err(|error| broken(format!("running {} in {container}", command.join(" ")), error))
     }
 
     /// Runs a command to its end.
-    pub(super) async fn run(&self, container: &ContainerRef, command: &[&str], stdin: &[u8]) -> Result<ExecOutput, TargetError> {
+    pub(super) async fn run(
+        &self,
+        container: &ContainerRef,
+        command: &[&str],
+        stdin: &[u8],
+    ) -> Result<ExecOutput, TargetError> {
         let doing = || format!("running {} in {container}", command.join(" "));
         let work = async {
-            let mut process = self.begin_command(container, command, !stdin.is_empty(), true).await?;
+            let mut process =
+                self.begin_command(container, command, !stdin.is_empty(), true).await?;
             let (mut input, out, err) = (process.stdin(), process.stdout(), process.stderr());
             let writing = async {
                 if let Some(input) = &mut input {
@@ -67,39 +86,74 @@ impl Scenario {
                 }
                 Ok(())
             };
-            let (written, stdout, stderr, status) = tokio::join!(writing, read(out), read(err), OptionFuture::from(process.take_status()));
+            let (written, stdout, stderr, status) = tokio::join!(
+                writing,
+                read(out),
+                read(err),
+                OptionFuture::from(process.take_status())
+            );
             let reported = |error: io::Error| broken(doing(), error);
             written.map_err(reported)?;
             let (stdout, mut stderr) = (stdout.map_err(reported)?, stderr.map_err(reported)?);
-            let status = status.flatten().ok_or_else(|| broken(doing(), anyhow!("the connection broke before the command had ended")))?;
-            let (code, words) = code(&status).ok_or_else(|| broken(doing(), anyhow!("{}", message(&status))))?;
+            let status = status.flatten().ok_or_else(|| {
+                broken(doing(), anyhow!("the connection broke before the command had ended"))
+            })?;
+            let (code, words) =
+                code(&status).ok_or_else(|| broken(doing(), anyhow!("{}", message(&status))))?;
             stderr.extend_from_slice(words.as_bytes());
             Ok(ExecOutput { code, stdout, stderr })
         };
-        match at_most(LONGEST, &format!("the end of {}", command.first().copied().unwrap_or_default()), work).await {
+        match at_most(
+            LONGEST,
+            &format!("the end of {}", command.first().copied().unwrap_or_default()),
+            work,
+        )
+        .await
+        {
             Some(done) => done,
-            None => Err(broken(doing(), anyhow!("it has not ended within {} s", LONGEST.as_secs()))),
+            None => {
+                Err(broken(doing(), anyhow!("it has not ended within {} s", LONGEST.as_secs())))
+            }
         }
     }
 
     /// Starts a command and keeps its input and output.
-    pub(super) async fn start(&self, container: &ContainerRef, command: &[&str]) -> Result<Attached, TargetError> {
+    pub(super) async fn start(
+        &self,
+        container: &ContainerRef,
+        command: &[&str],
+    ) -> Result<Attached, TargetError> {
         let mut process = self.begin_command(container, command, true, false).await?;
         let (Some(stdin), Some(stdout)) = (process.stdin(), process.stdout()) else {
-            return Err(broken(format!("starting {} in {container}", command.join(" ")), anyhow!("it has neither input nor output")));
+            return Err(broken(
+                format!("starting {} in {container}", command.join(" ")),
+                anyhow!("it has neither input nor output"),
+            ));
         };
         let cut = Box::pin(self.held().power_cut.clone().cancelled_owned());
-        Ok(Attached { stdin: Box::pin(stdin), stdout: Box::pin(Output { inner: Box::pin(stdout), cut, _process: process }) })
+        Ok(Attached {
+            stdin: Box::pin(stdin),
+            stdout: Box::pin(Output { inner: Box::pin(stdout), cut, _process: process }),
+        })
     }
 
-    pub(super) async fn read_logs(&self, container: &ContainerRef, previous: bool) -> Result<Vec<u8>, TargetError> {
-        let parameters =
-            LogParams { container: Some(container.container.clone()), previous, limit_bytes: Some(LOG), ..LogParams::default() };
+    pub(super) async fn read_logs(
+        &self,
+        container: &ContainerRef,
+        previous: bool,
+    ) -> Result<Vec<u8>, TargetError> {
+        let parameters = LogParams {
+            container: Some(container.container.clone()),
+            previous,
+            limit_bytes: Some(LOG),
+            ..LogParams::default()
+        };
         match self.pods(container)?.logs(&container.pod, &parameters).await {
             Ok(text) => Ok(text.into_bytes()),
             Err(kube::Error::Api(status)) if status.code == 400 || status.is_not_found() => {
                 let heard = self.held().heard.get(container).cloned().filter(|_| previous);
-                let log = heard.map(|heard| heard.lock().unwrap_or_else(PoisonError::into_inner).clone());
+                let log =
+                    heard.map(|heard| heard.lock().unwrap_or_else(PoisonError::into_inner).clone());
                 log.ok_or_else(|| TargetError::Missing(status.message.clone()))
             }
             Err(error) => Err(broken(format!("reading the log of {container}"), error)),
@@ -107,9 +161,16 @@ impl Scenario {
     }
 
     /// Streams the log of a running container. The kubelet keeps the file open, so deleting the pod does not cut the stream short.
-    pub(super) async fn stream_logs(&self, container: &ContainerRef) -> Result<Pin<Box<dyn AsyncRead + Send>>, TargetError> {
+    pub(super) async fn stream_logs(
+        &self,
+        container: &ContainerRef,
+    ) -> Result<Pin<Box<dyn AsyncRead + Send>>, TargetError> {
         self.pod_of_running(container).await?;
-        let parameters = LogParams { container: Some(container.container.clone()), follow: true, ..LogParams::default() };
+        let parameters = LogParams {
+            container: Some(container.container.clone()),
+            follow: true,
+            ..LogParams::default()
+        };
         let log = match self.pods(container)?.log_stream(&container.pod, &parameters).await {
             Ok(log) => log,
             Err(kube::Error::Api(status)) if status.code == 400 || status.is_not_found() => {
@@ -129,7 +190,11 @@ impl Scenario {
 
     /// Listens to a container until it ends: a kubelet may have forgotten the log of an ended one before anybody asks for it.
     pub(super) async fn remember_log(&self, container: &ContainerRef) -> Result<(), TargetError> {
-        let parameters = LogParams { container: Some(container.container.clone()), follow: true, ..LogParams::default() };
+        let parameters = LogParams {
+            container: Some(container.container.clone()),
+            follow: true,
+            ..LogParams::default()
+        };
         let stream = self.pods(container)?.log_stream(&container.pod, &parameters).await;
         let stream = stream.map_err(|error| broken(format!("listening to {container}"), error))?;
         let heard = Arc::new(Mutex::new(Vec::new()));
@@ -147,16 +212,32 @@ impl Scenario {
     }
 
     /// The pod of a container that runs.
-    pub(super) async fn pod_of_running(&self, container: &ContainerRef) -> Result<Value, TargetError> {
-        let key = ObjectKey { kind: "Pod".into(), namespace: container.namespace.clone(), name: container.pod.clone() };
+    pub(super) async fn pod_of_running(
+        &self,
+        container: &ContainerRef,
+    ) -> Result<Value, TargetError> {
+        let key = ObjectKey {
+            kind: "Pod".into(),
+            namespace: container.namespace.clone(),
+            name: container.pod.clone(),
+        };
         let missing = || TargetError::Missing(format!("running container {container}"));
-        self.get(&key).await?.filter(|pod| ContainerStatus::of(pod, &container.container).is_running()).ok_or_else(missing)
+        self.get(&key)
+            .await?
+            .filter(|pod| ContainerStatus::of(pod, &container.container).is_running())
+            .ok_or_else(missing)
     }
 
     /// The node on which a container runs, and its number there.
-    pub(super) async fn on_node(&self, container: &ContainerRef) -> Result<(String, String), TargetError> {
+    pub(super) async fn on_node(
+        &self,
+        container: &ContainerRef,
+    ) -> Result<(String, String), TargetError> {
         let pod = self.pod_of_running(container).await?;
-        let id = ContainerStatus::of(&pod, &container.container).id.rsplit_once("://").map(|(_, id)| id.to_owned());
+        let id = ContainerStatus::of(&pod, &container.container)
+            .id
+            .rsplit_once("://")
+            .map(|(_, id)| id.to_owned());
         let node = pod["spec"]["nodeName"].as_str().map(ToOwned::to_owned);
         node.zip(id).ok_or_else(|| TargetError::Missing(format!("node of {container}")))
     }
@@ -180,7 +261,11 @@ struct Output<R> {
 }
 
 impl<R: AsyncRead> AsyncRead for Output<R> {
-    fn poll_read(mut self: Pin<&mut Self>, context: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
         if self.cut.as_mut().poll(context).is_ready() {
             return Poll::Ready(Ok(()));
         }
@@ -198,13 +283,15 @@ fn code(status: &Status) -> Option<(i32, String)> {
         return Some((0, String::new()));
     }
     let causes = status.details.iter().flat_map(|details| details.causes.iter().flatten());
-    let reported =
-        causes.filter(|cause| cause.reason.as_deref() == Some("ExitCode")).find_map(|cause| cause.message.as_deref()?.parse().ok());
+    let reported = causes
+        .filter(|cause| cause.reason.as_deref() == Some("ExitCode"))
+        .find_map(|cause| cause.message.as_deref()?.parse().ok());
     if let Some(code) = reported {
         return Some((code, String::new()));
     }
     let words = message(status);
-    let is_absent = words.contains("executable file not found") || words.contains("no such file or directory");
+    let is_absent =
+        words.contains("executable file not found") || words.contains("no such file or directory");
     let is_forbidden = words.contains("permission denied");
     (is_absent || is_forbidden).then(|| (if is_absent { 127 } else { 126 }, words.to_owned()))
 }

@@ -33,7 +33,9 @@ impl Program {
         if let Some(path) = find_program(name) {
             return Ok(Self { path });
         }
-        let check = [&docker::CLIENT, &docker::KIND, &docker::K3D].into_iter().find(|check| check.name == name);
+        let check = [&docker::CLIENT, &docker::KIND, &docker::K3D]
+            .into_iter()
+            .find(|check| check.name == name);
         host::require(&ThisHost::default(), check.as_slice())?;
         bail!("{name} is not installed; install it with your package manager")
     }
@@ -50,22 +52,32 @@ impl Program {
     ///
     /// # Errors
     /// As [`Program::run`].
-    pub(super) async fn run_with(&self, stdin: Stdio, arguments: &[&str], limit: Duration) -> anyhow::Result<String> {
+    pub(super) async fn run_with(
+        &self,
+        stdin: Stdio,
+        arguments: &[&str],
+        limit: Duration,
+    ) -> anyhow::Result<String> {
         let name = self.path.file_name().unwrap_or_default().to_string_lossy();
         let shown = format!("{name} {}", arguments.join(" "));
         let mut command = Command::new(&self.path);
         // A process group of its own: Ctrl-C is ours to hear, and a tool that is cut short leaves half of its work.
         command.args(arguments).process_group(0).stdin(stdin).kill_on_drop(true);
-        let Some(output) = at_most(limit, &format!("the end of {shown}"), command.output()).await else {
+        let Some(output) = at_most(limit, &format!("the end of {shown}"), command.output()).await
+        else {
             bail!("{shown} has not ended within {} s", limit.as_secs());
         };
-        let Output { status, stdout, stderr } = output.with_context(|| format!("{} cannot be started", self.path.display()))?;
+        let Output { status, stdout, stderr } =
+            output.with_context(|| format!("{} cannot be started", self.path.display()))?;
         if status.success() {
             return Ok(String::from_utf8_lossy(&stdout).into_owned());
         }
         let words = String::from_utf8_lossy(&stderr);
         let lines: Vec<&str> = words.lines().filter(|line| !line.trim().is_empty()).collect();
-        bail!("{shown} fails ({status}): {}", lines[lines.len().saturating_sub(LAST_WORDS)..].join("\n  "))
+        bail!(
+            "{shown} fails ({status}): {}",
+            lines[lines.len().saturating_sub(LAST_WORDS)..].join("\n  ")
+        )
     }
 }
 
@@ -79,9 +91,13 @@ mod tests {
 
     #[tokio::test]
     async fn a_program_that_fails_is_reported_with_its_own_words() {
-        let error = program("/bin/sh").run(&["-c", "echo no such node >&2; exit 3"], TIMEOUT).await.expect_err("it fails");
+        let error = program("/bin/sh")
+            .run(&["-c", "echo no such node >&2; exit 3"], TIMEOUT)
+            .await
+            .expect_err("it fails");
         assert!(error.to_string().ends_with("(exit status: 3): no such node"), "{error}");
-        let error = program("/nowhere/docker").run(&["ps"], TIMEOUT).await.expect_err("there is none");
+        let error =
+            program("/nowhere/docker").run(&["ps"], TIMEOUT).await.expect_err("there is none");
         assert_eq!(error.to_string(), "/nowhere/docker cannot be started");
     }
 

@@ -53,7 +53,8 @@ pub async fn repair_all() -> anyhow::Result<Vec<Repaired>> {
         let cluster_goes = debts.iter().any(is_whole);
         let mut repaired = Vec::new();
         for healing in debts.iter().filter(|healing| !cluster_goes || is_whole(healing)) {
-            let problem = repair(healing, open(debts)).await.err().map(|error| format!("{error:#}"));
+            let problem =
+                repair(healing, open(debts)).await.err().map(|error| format!("{error:#}"));
             repaired.push(Repaired { what: words(healing), problem });
         }
         if repaired.iter().all(|repaired| repaired.problem.is_none()) {
@@ -66,23 +67,38 @@ pub async fn repair_all() -> anyhow::Result<Vec<Repaired>> {
 
 fn words(healing: &Healing) -> String {
     match healing {
-        Healing::StartNodes { nodes } => format!("{} {} started again", nodes.join(", "), if nodes.len() == 1 { "is" } else { "are" }),
+        Healing::StartNodes { nodes } => format!(
+            "{} {} started again",
+            nodes.join(", "),
+            if nodes.len() == 1 { "is" } else { "are" }
+        ),
         Healing::Uncordon { node } => format!("node {node} takes pods again"),
         Healing::OpenLinks { node, .. } => format!("packets reach every pod on node {node} again"),
         Healing::DefaultClass { class, mark } => {
-            format!("storage class {class} is {} the default", if mark.as_deref() == Some("true") { "again" } else { "not" })
+            format!(
+                "storage class {class} is {} the default",
+                if mark.as_deref() == Some("true") { "again" } else { "not" }
+            )
         }
         Healing::DeleteCluster { tool, name } => format!("{tool} cluster {name} is deleted"),
-        Healing::DeleteObjects { access, run, .. } => format!("what run {run} made on context {} is deleted", access.context),
+        Healing::DeleteObjects { access, run, .. } => {
+            format!("what run {run} made on context {} is deleted", access.context)
+        }
     }
 }
 
 /// Repairs one thing on the cluster of these kinds, which is asked for only where it is needed; what is repaired already stays as it is.
-pub(super) async fn repair(healing: &Healing, kinds: impl Future<Output = anyhow::Result<Arc<Kinds>>>) -> anyhow::Result<()> {
+pub(super) async fn repair(
+    healing: &Healing,
+    kinds: impl Future<Output = anyhow::Result<Arc<Kinds>>>,
+) -> anyhow::Result<()> {
     match healing {
         Healing::StartNodes { nodes } => {
             let nodes: Vec<&str> = nodes.iter().map(String::as_str).collect();
-            Program::find("docker")?.run(&[&["start"], &nodes[..]].concat(), TIMEOUT).await.map(drop)
+            Program::find("docker")?
+                .run(&[&["start"], &nodes[..]].concat(), TIMEOUT)
+                .await
+                .map(drop)
         }
         Healing::Uncordon { node } => {
             let kinds = kinds.await?;
@@ -91,12 +107,16 @@ pub(super) async fn repair(healing: &Healing, kinds: impl Future<Output = anyhow
             let done = nodes.patch(node, &PatchParams::default(), &patch).await;
             done.map(drop).with_context(|| format!("letting node {node} take pods again"))
         }
-        Healing::OpenLinks { node, table } => Ok(Nodes::by(Program::find("docker")?).unfilter(node, table).await?),
+        Healing::OpenLinks { node, table } => {
+            Ok(Nodes::by(Program::find("docker")?).unfilter(node, table).await?)
+        }
         Healing::DefaultClass { class, mark } => {
             let kinds = kinds.await?;
-            let classes = kinds.named("StorageClass").context("the cluster has no storage classes")?.api("");
+            let classes =
+                kinds.named("StorageClass").context("the cluster has no storage classes")?.api("");
             // Without a mark the annotation is taken away.
-            let patch = Patch::Merge(json!({ "metadata": { "annotations": { DEFAULT_CLASS: mark } } }));
+            let patch =
+                Patch::Merge(json!({ "metadata": { "annotations": { DEFAULT_CLASS: mark } } }));
             let done = classes.patch(class, &PatchParams::default(), &patch).await;
             done.map(drop).with_context(|| format!("marking storage class {class}"))
         }

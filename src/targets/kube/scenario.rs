@@ -15,8 +15,8 @@ use super::{
 use crate::{
     manifest::{Object, ObjectKey, Place, json},
     targets::{
-        Applied, Attached, Capability, ContainerRef, ExecOutput, Kill, Link, Loss, Process, Target, TargetError, Unsupported, links::Cuts,
-        schedulable, status::ContainerStatus,
+        Applied, Attached, Capability, ContainerRef, ExecOutput, Kill, Link, Loss, Process, Target,
+        TargetError, Unsupported, links::Cuts, schedulable, status::ContainerStatus,
     },
 };
 use async_trait::async_trait;
@@ -112,9 +112,14 @@ impl Scenario {
 
     /// Kills the frozen containers of a deleted pod. A kubelet takes several seconds for that.
     async fn kill_frozen(&self, pod: &ObjectKey) {
-        let is_in_pod = |container: &ContainerRef| container.namespace == pod.namespace && container.pod == pod.name;
-        let frozen: Vec<_> = self.held().frozen.extract_if(.., |container, _| is_in_pod(container)).collect();
-        let kills = frozen.iter().map(|(_, (node, id))| async move { self.nodes()?.signal(node, id, Kill::Kill).await });
+        let is_in_pod = |container: &ContainerRef| {
+            container.namespace == pod.namespace && container.pod == pod.name
+        };
+        let frozen: Vec<_> =
+            self.held().frozen.extract_if(.., |container, _| is_in_pod(container)).collect();
+        let kills = frozen
+            .iter()
+            .map(|(_, (node, id))| async move { self.nodes()?.signal(node, id, Kill::Kill).await });
         for error in join_all(kills).await.into_iter().filter_map(Result::err) {
             // The deletion has succeeded, even if the node is off.
             if !matches!(error, TargetError::Missing(_)) {
@@ -130,7 +135,9 @@ impl Scenario {
             return self.namespace(&key.name).map(|name| (kind, String::new(), name));
         }
         if kind.namespaced {
-            return self.namespace(&key.namespace).map(|namespace| (kind, namespace, key.name.clone()));
+            return self
+                .namespace(&key.namespace)
+                .map(|namespace| (kind, namespace, key.name.clone()));
         }
         Some((kind, String::new(), self.names.cluster_scoped(&key.kind, &key.name)))
     }
@@ -151,21 +158,41 @@ impl Target for Scenario {
                 self.nodes()?;
                 return self.may_disturb(capability);
             }
-            Capability::Nodes(wanted) => schedulable::enough(&self.list("Node", None).await?, *wanted)
-                .map_err(|few| format!("{few}; a cluster gets more as ci/kind.yaml and ci/k3d.yaml show")),
+            Capability::Nodes(wanted) => {
+                schedulable::enough(&self.list("Node", None).await?, *wanted).map_err(|few| {
+                    format!("{few}; a cluster gets more as ci/kind.yaml and ci/k3d.yaml show")
+                })
+            }
             Capability::NetworkPolicies => decided(self.cluster.policies().await)?,
             Capability::DisruptionBudgets => decided(self.cluster.budgets().await)?,
             Capability::Partition => self.can_cut().await?,
             Capability::StorageClasses if self.cluster.given.nodes.is_some() => Ok(()),
-            Capability::StorageClasses => Err("others use this cluster and its storage classes".into()),
-            Capability::VolumeExpansion => {
-                let grows = self.list("StorageClass", None).await?.iter().any(|class| class["allowVolumeExpansion"] == true);
-                if grows { Ok(()) } else { Err("none of its classes allows volumes to grow".into()) }
+            Capability::StorageClasses => {
+                Err("others use this cluster and its storage classes".into())
             }
-            Capability::SharedStorage => Err("whether a volume follows its pod is known only of classes that are bound to nodes".into()),
-            Capability::RootOwnedVolumes => Err("its storage makes directories that everybody may write".into()),
+            Capability::VolumeExpansion => {
+                let grows = self
+                    .list("StorageClass", None)
+                    .await?
+                    .iter()
+                    .any(|class| class["allowVolumeExpansion"] == true);
+                if grows {
+                    Ok(())
+                } else {
+                    Err("none of its classes allows volumes to grow".into())
+                }
+            }
+            Capability::SharedStorage => Err(
+                "whether a volume follows its pod is known only of classes that are bound to nodes"
+                    .into(),
+            ),
+            Capability::RootOwnedVolumes => {
+                Err("its storage makes directories that everybody may write".into())
+            }
             Capability::PowerLoss => Err("a killed process keeps its node's page cache".into()),
-            Capability::Shell => which::which("kubectl").map(drop).map_err(|_| "kubectl is not installed".into()),
+            Capability::Shell => {
+                which::which("kubectl").map(drop).map_err(|_| "kubectl is not installed".into())
+            }
             Capability::Program(image) => self.cluster.has_image(image, "").await?.map(|_| ()),
             Capability::Field(field) => Err(format!("{field} is not supported here")),
         };
@@ -213,7 +240,8 @@ impl Target for Scenario {
         }
         if !kind.namespaced {
             let all = self.watches.list(kind, "").await?;
-            let seen = all.iter().filter(|object| self.names.is_visible(object) && !is_apart(object));
+            let seen =
+                all.iter().filter(|object| self.names.is_visible(object) && !is_apart(object));
             return Ok(seen.map(|object| self.names.incoming(Value::clone(object))).collect());
         }
         let namespaces: Vec<String> = match namespace {
@@ -224,7 +252,9 @@ impl Target for Scenario {
         for namespace in namespaces {
             let all = self.watches.list(kind, &namespace).await?;
             let held = self.held();
-            let now = all.iter().filter(|object| !held.events_before.contains(json::text(object, "/metadata/uid")));
+            let now = all
+                .iter()
+                .filter(|object| !held.events_before.contains(json::text(object, "/metadata/uid")));
             found.extend(now.map(|object| self.names.incoming(Value::clone(object))));
         }
         Ok(found)
@@ -235,14 +265,20 @@ impl Target for Scenario {
     }
 
     async fn delete(&self, key: &ObjectKey, grace: Option<Duration>) -> Result<(), TargetError> {
-        let (kind, namespace, name) = self.find(key).ok_or_else(|| TargetError::Missing(key.to_string()))?;
+        let (kind, namespace, name) =
+            self.find(key).ok_or_else(|| TargetError::Missing(key.to_string()))?;
         if self.is_of_the_cluster(kind, key, &name) {
             return Err(not_ours(key));
         }
         self.may_change(kind, key, &namespace).await?;
         let mut parameters = DeleteParams::background();
-        parameters.grace_period_seconds = grace.map(|grace| u32::try_from(grace.as_secs()).unwrap_or(u32::MAX));
-        let deleted = kind.api(&namespace).delete(&name, &parameters).await.map_err(refused(key, &Place::default(), &self.names))?;
+        parameters.grace_period_seconds =
+            grace.map(|grace| u32::try_from(grace.as_secs()).unwrap_or(u32::MAX));
+        let deleted = kind.api(&namespace).delete(&name, &parameters).await.map_err(refused(
+            key,
+            &Place::default(),
+            &self.names,
+        ))?;
         // With its grace period over at once, the object in the answer is the one that is gone.
         let at_once = grace == Some(Duration::ZERO);
         if at_once && key.kind == "Pod" {
@@ -259,7 +295,8 @@ impl Target for Scenario {
     }
 
     async fn evict(&self, pod: &ObjectKey) -> Result<(), TargetError> {
-        let namespace = self.namespace(&pod.namespace).ok_or_else(|| TargetError::Missing(pod.to_string()))?;
+        let namespace =
+            self.namespace(&pod.namespace).ok_or_else(|| TargetError::Missing(pod.to_string()))?;
         let pods: Api<Pod> = Api::namespaced(self.cluster.client.clone(), &namespace);
         let kind = self.cluster.kind("Pod")?;
         self.may_change(kind, pod, &namespace).await?;
@@ -271,13 +308,15 @@ impl Target for Scenario {
     }
 
     async fn patch(&self, key: &ObjectKey, patch: &Value) -> Result<Value, TargetError> {
-        let (kind, namespace, name) = self.find(key).ok_or_else(|| TargetError::Missing(key.to_string()))?;
+        let (kind, namespace, name) =
+            self.find(key).ok_or_else(|| TargetError::Missing(key.to_string()))?;
         let of_the_cluster = self.is_of_the_cluster(kind, key, &name);
         if of_the_cluster {
             self.will_change_the_cluster(key, patch).await?;
         }
         self.may_change(kind, key, &namespace).await?;
-        let done = kind.api(&namespace).patch(&name, &PatchParams::default(), &Patch::Merge(patch)).await;
+        let done =
+            kind.api(&namespace).patch(&name, &PatchParams::default(), &Patch::Merge(patch)).await;
         let done = done.map_err(refused(key, &Place::default(), &self.names))?;
         self.watches.seen(kind, &namespace, done.metadata.resource_version.as_deref()).await?;
         let done = kind.json(&done);
@@ -287,11 +326,20 @@ impl Target for Scenario {
         Ok(self.names.incoming(done))
     }
 
-    async fn exec(&self, container: &ContainerRef, command: &[&str], stdin: &[u8]) -> Result<ExecOutput, TargetError> {
+    async fn exec(
+        &self,
+        container: &ContainerRef,
+        command: &[&str],
+        stdin: &[u8],
+    ) -> Result<ExecOutput, TargetError> {
         self.run(container, command, stdin).await
     }
 
-    async fn attach(&self, container: &ContainerRef, command: &[&str]) -> Result<Attached, TargetError> {
+    async fn attach(
+        &self,
+        container: &ContainerRef,
+        command: &[&str],
+    ) -> Result<Attached, TargetError> {
         self.start(container, command).await
     }
 
@@ -299,7 +347,10 @@ impl Target for Scenario {
         self.read_logs(container, previous).await
     }
 
-    async fn follow_logs(&self, container: &ContainerRef) -> Result<Pin<Box<dyn AsyncRead + Send>>, TargetError> {
+    async fn follow_logs(
+        &self,
+        container: &ContainerRef,
+    ) -> Result<Pin<Box<dyn AsyncRead + Send>>, TargetError> {
         self.stream_logs(container).await
     }
 
@@ -352,8 +403,9 @@ impl Target for Scenario {
 
     async fn stop_node(&self, node: &str) -> Result<(), TargetError> {
         if !leaves_a_control_plane(&self.machines().await?, node) {
-            let reason =
-                format!("node {node} runs the API server as well; ci/kind.yaml and ci/k3d.yaml make clusters that keep pods away from it");
+            let reason = format!(
+                "node {node} runs the API server as well; ci/kind.yaml and ci/k3d.yaml make clusters that keep pods away from it"
+            );
             return Err(Unsupported { capability: Capability::NodeFaults, reason }.into());
         }
         self.take_power(&[node]).await
@@ -369,11 +421,16 @@ impl Target for Scenario {
     }
 
     async fn client(&self, namespace: &str) -> Result<ContainerRef, TargetError> {
-        let (container, (label, value)) = (ContainerRef::of_client(namespace), crate::targets::CLIENT_LABEL);
+        let (container, (label, value)) =
+            (ContainerRef::of_client(namespace), crate::targets::CLIENT_LABEL);
         self.client_pod(&container, &serde_json::json!({ label: value })).await.map(|()| container)
     }
 
-    async fn client_with_labels(&self, container: &ContainerRef, labels: &Value) -> Result<(), TargetError> {
+    async fn client_with_labels(
+        &self,
+        container: &ContainerRef,
+        labels: &Value,
+    ) -> Result<(), TargetError> {
         self.client_pod(container, labels).await
     }
 
@@ -383,10 +440,15 @@ impl Target for Scenario {
 
     async fn shell(&self, container: &ContainerRef) -> Result<String, TargetError> {
         self.capability(Capability::Shell).await?;
-        let namespace = self.namespace(&container.namespace).ok_or_else(|| TargetError::Missing(container.to_string()))?;
+        let namespace = self
+            .namespace(&container.namespace)
+            .ok_or_else(|| TargetError::Missing(container.to_string()))?;
         let Access { kubeconfig, context } = &self.cluster.given.access;
         let (pod, name) = (&container.pod, &container.container);
-        Ok(format!("kubectl --kubeconfig {} --context {context} exec -it -n {namespace} {pod} -c {name} -- sh", kubeconfig.display()))
+        Ok(format!(
+            "kubectl --kubeconfig {} --context {context} exec -it -n {namespace} {pod} -c {name} -- sh",
+            kubeconfig.display()
+        ))
     }
 
     async fn down(&self) -> Result<(), TargetError> {
@@ -400,7 +462,8 @@ impl Target for Scenario {
             Some(lent) => {
                 let [_, (label, value)] = self.names.labels();
                 let emptied = lent.empty(&format!("{label}={value}")).await;
-                first = first.and(emptied.map_err(|error| broken("taking the scenario down", error)));
+                first =
+                    first.and(emptied.map_err(|error| broken("taking the scenario down", error)));
             }
             None => {
                 for namespace in &namespaces {
@@ -417,13 +480,20 @@ impl Target for Scenario {
 
 impl Scenario {
     /// In a namespace that was lent, an object is this scenario's to change that bears its labels or was made by one that does.
-    async fn may_change(&self, kind: &Kind, key: &ObjectKey, namespace: &str) -> Result<(), TargetError> {
+    async fn may_change(
+        &self,
+        kind: &Kind,
+        key: &ObjectKey,
+        namespace: &str,
+    ) -> Result<(), TargetError> {
         if self.cluster.given.lent.is_none() || !kind.namespaced {
             return Ok(());
         }
         let (mut kind, mut name) = (kind, key.name.clone());
         loop {
-            let Some(there) = self.watches.get(kind, namespace, &name).await? else { return Ok(()) };
+            let Some(there) = self.watches.get(kind, namespace, &name).await? else {
+                return Ok(());
+            };
             if self.names.is_ours(&there) {
                 return Ok(());
             }
@@ -435,7 +505,9 @@ impl Scenario {
 
     /// Whether an object belongs to the whole cluster and not to this scenario.
     fn is_of_the_cluster(&self, kind: &Kind, key: &ObjectKey, name: &str) -> bool {
-        !kind.namespaced && key.kind != "Namespace" && !self.held().objects.contains(&(key.kind.clone(), name.to_owned()))
+        !kind.namespaced
+            && key.kind != "Namespace"
+            && !self.held().objects.contains(&(key.kind.clone(), name.to_owned()))
     }
 }
 
@@ -445,5 +517,8 @@ fn active(name: &str) -> Value {
 }
 
 pub(super) fn not_ours(key: &ObjectKey) -> TargetError {
-    broken(format!("changing {key}"), anyhow::anyhow!("it belongs to others and not to this scenario"))
+    broken(
+        format!("changing {key}"),
+        anyhow::anyhow!("it belongs to others and not to this scenario"),
+    )
 }

@@ -11,7 +11,10 @@ use std::{fmt::Write, fs, io, process::Command};
 pub(super) fn write(pid: Pid) -> io::Result<Option<String>> {
     if Uid::effective().is_root() {
         for map in ["uid_map", "gid_map"] {
-            fs::write(format!("/proc/{pid}/{map}"), identity(&fs::read_to_string(format!("/proc/self/{map}"))?))?;
+            fs::write(
+                format!("/proc/{pid}/{map}"),
+                identity(&fs::read_to_string(format!("/proc/self/{map}"))?),
+            )?;
         }
         return Ok(None);
     }
@@ -43,12 +46,24 @@ fn subordinate(pid: Pid) -> Result<(), String> {
     let ranges = id_ranges::find(&ThisHost::default()).map_err(|failure| failure.to_string())?;
     for ((tool, own), (start, count)) in id_ranges::TOOLS.into_iter().zip(own).zip(ranges) {
         let output = Command::new(tool)
-            .args([pid.to_string(), "0".into(), own.to_string(), "1".into(), "1".into(), start.to_string(), count.to_string()])
+            .args([
+                pid.to_string(),
+                "0".into(),
+                own.to_string(),
+                "1".into(),
+                "1".into(),
+                start.to_string(),
+                count.to_string(),
+            ])
             .output()
             .map_err(|error| format!("{tool}: {error}"))?;
         if !output.status.success() {
             let error = String::from_utf8_lossy(&output.stderr);
-            return Err(format!("{tool} failed ({}); {}", error.trim(), users_remedy(&ThisHost::default())));
+            return Err(format!(
+                "{tool} failed ({}); {}",
+                error.trim(),
+                users_remedy(&ThisHost::default())
+            ));
         }
     }
     Ok(())
@@ -60,7 +75,10 @@ mod tests {
 
     #[test]
     fn the_identity_map_keeps_every_range_that_exists_here() {
-        assert_eq!(identity("         0       1000          1\n 1 100000 65536\n"), "0 0 1\n1 1 65536\n");
+        assert_eq!(
+            identity("         0       1000          1\n 1 100000 65536\n"),
+            "0 0 1\n1 1 65536\n"
+        );
         assert_eq!(identity("0 0 4294967295\n"), "0 0 4294967295\n");
     }
 }

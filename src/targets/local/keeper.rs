@@ -79,7 +79,14 @@ fn at<E: Into<io::Error>>(stage: Stage, doing: &'static str) -> impl FnOnce(E) -
 fn keep(orders: &Orders, arguments: &[OsString], status: &mut File) -> Result<ExitCode, Failed> {
     let reason = enter_user_namespace(orders, status)?;
     let mut signals = SigSet::empty();
-    for signal in [ORPHANED, Signal::SIGCHLD, Signal::SIGTERM, Signal::SIGINT, Signal::SIGHUP, Signal::SIGQUIT] {
+    for signal in [
+        ORPHANED,
+        Signal::SIGCHLD,
+        Signal::SIGTERM,
+        Signal::SIGINT,
+        Signal::SIGHUP,
+        Signal::SIGQUIT,
+    ] {
         signals.add(signal);
     }
     signals.thread_set_mask().map_err(at(Stage::Start, "blocking signals"))?;
@@ -89,7 +96,8 @@ fn keep(orders: &Orders, arguments: &[OsString], status: &mut File) -> Result<Ex
     if orders.sweep {
         return Ok(report_sweep(&swept, &failed));
     }
-    let directory = RunDirectory::create(&orders.base).map_err(at(Stage::RunDirectory, "making the run directory"))?;
+    let directory = RunDirectory::create(&orders.base)
+        .map_err(at(Stage::RunDirectory, "making the run directory"))?;
     let ended = run_node(orders, &reason, directory.path(), arguments, &signals);
     if let Err(error) = remove_leftovers() {
         eprintln!("redis-conformance: the cache of images cannot be cleaned up: {error}");
@@ -102,10 +110,13 @@ fn keep(orders: &Orders, arguments: &[OsString], status: &mut File) -> Result<Ex
 
 /// `Ok(reason)`: empty, or why there is only a single user.
 fn enter_user_namespace(orders: &Orders, status: &mut File) -> Result<String, Failed> {
-    let mut go = status::open_inherited(orders.go, false, false).map_err(at(Stage::Start, "opening the outer process's pipe"))?;
-    unshare(CloneFlags::CLONE_NEWUSER).map_err(at(Stage::UserNamespace, "making a user namespace"))?;
+    let mut go = status::open_inherited(orders.go, false, false)
+        .map_err(at(Stage::Start, "opening the outer process's pipe"))?;
+    unshare(CloneFlags::CLONE_NEWUSER)
+        .map_err(at(Stage::UserNamespace, "making a user namespace"))?;
     // After unshare, which may clear it; until there is something to clear up, dying is enough.
-    set_pdeathsig(Signal::SIGKILL).map_err(at(Stage::Start, "asking to die with the outer process"))?;
+    set_pdeathsig(Signal::SIGKILL)
+        .map_err(at(Stage::Start, "asking to die with the outer process"))?;
     if getppid() != Pid::from_raw(orders.outer) {
         return Err((Stage::Start, "starting", io::Error::other("the outer process is gone")));
     }
@@ -119,24 +130,37 @@ fn enter_user_namespace(orders: &Orders, status: &mut File) -> Result<String, Fa
     }
 }
 
-fn run_node(orders: &Orders, reason: &str, directory: &Path, arguments: &[OsString], signals: &SigSet) -> Result<u8, Failed> {
+fn run_node(
+    orders: &Orders,
+    reason: &str,
+    directory: &Path,
+    arguments: &[OsString],
+    signals: &SigSet,
+) -> Result<u8, Failed> {
     unshare(CloneFlags::CLONE_NEWPID).map_err(at(Stage::PidNamespace, "making a PID namespace"))?;
     let outer = Pid::from_raw(orders.outer);
     let orders = this_node::Orders {
         status: orders.status,
         keeper: std::process::id(),
-        keeper_started: process::start_of(Path::new("/proc/self/stat")).map_err(at(Stage::Start, "reading /proc/self/stat"))?,
+        keeper_started: process::start_of(Path::new("/proc/self/stat"))
+            .map_err(at(Stage::Start, "reading /proc/self/stat"))?,
         directory: directory.to_owned(),
         single_user: reason.to_owned(),
         outer: orders.outer,
     };
     // Temporary files of the run are part of it, so that a kill leaves none.
     let temporary = directory.join("tmp");
-    std::fs::DirBuilder::new().mode(0o700).create(&temporary).map_err(at(Stage::Start, "making a directory for temporary files"))?;
+    std::fs::DirBuilder::new()
+        .mode(0o700)
+        .create(&temporary)
+        .map_err(at(Stage::Start, "making a directory for temporary files"))?;
     let mut node = Command::new("/proc/self/exe")
         .env("TMPDIR", temporary)
         .arg(this_node::WITHIN)
-        .arg(serde_json::to_string(&orders).map_err(|error| (Stage::Start, "writing orders", io::Error::other(error)))?)
+        .arg(
+            serde_json::to_string(&orders)
+                .map_err(|error| (Stage::Start, "writing orders", io::Error::other(error)))?,
+        )
         .args(arguments)
         .spawn()
         .map_err(at(Stage::PidNamespace, "starting the node"))?;
@@ -194,14 +218,21 @@ fn on_signal(node: Pid, signal: Signal) -> io::Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build()?;
     let status = Path::new("/proc").join(node.to_string()).join("status");
     let limit = Until::within(HEARING).every(Duration::from_millis(5));
-    let met: Result<(), TimedOut> = runtime.block_on(limit.met(format!("the node to handle {signal}"), || async {
-        // One that has ended hears nothing, and nothing is lost.
-        let Ok(text) = std::fs::read_to_string(&status) else { return Ok(Look::Ready(())) };
-        let field = |name: &str| text.lines().find_map(|line| line.strip_prefix(name)).map(str::trim);
-        let caught = field("SigCgt:").and_then(|set| u64::from_str_radix(set, 16).ok()).unwrap_or(0);
-        let ended = field("State:").is_some_and(|state| state.starts_with('Z'));
-        Ok(if ended || caught >> (signal as i32 - 1) & 1 == 1 { Look::Ready(()) } else { Look::NotYet("it starts".into()) })
-    }));
+    let met: Result<(), TimedOut> =
+        runtime.block_on(limit.met(format!("the node to handle {signal}"), || async {
+            // One that has ended hears nothing, and nothing is lost.
+            let Ok(text) = std::fs::read_to_string(&status) else { return Ok(Look::Ready(())) };
+            let field =
+                |name: &str| text.lines().find_map(|line| line.strip_prefix(name)).map(str::trim);
+            let caught =
+                field("SigCgt:").and_then(|set| u64::from_str_radix(set, 16).ok()).unwrap_or(0);
+            let ended = field("State:").is_some_and(|state| state.starts_with('Z'));
+            Ok(if ended || caught >> (signal as i32 - 1) & 1 == 1 {
+                Look::Ready(())
+            } else {
+                Look::NotYet("it starts".into())
+            })
+        }));
     if let Err(error) = met {
         tracing::debug!(%error, "the signal is sent anyway");
     }

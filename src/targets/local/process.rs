@@ -19,7 +19,10 @@ pub(super) fn pid_of(child: &Child) -> io::Result<Pid> {
 pub(super) fn start_of(stat: &Path) -> io::Result<u64> {
     let text = fs::read_to_string(stat)?;
     // The program's name stands in parentheses and may hold anything.
-    let fields: Vec<_> = text.rsplit_once(')').map(|(_, rest)| rest.split_whitespace().collect()).unwrap_or_default();
+    let fields: Vec<_> = text
+        .rsplit_once(')')
+        .map(|(_, rest)| rest.split_whitespace().collect())
+        .unwrap_or_default();
     match fields[..] {
         ["Z" | "X", ..] => Err(io::Error::other("it has ended")),
         _ => fields

@@ -86,10 +86,12 @@ impl RunDirectory {
     pub(super) fn create(base: &Path) -> io::Result<Self> {
         // Nobody sweeps between the making of the directory and its lock.
         let _door = locked(&base.join("lock"), FlockArg::LockExclusive)?;
-        let moment = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis());
+        let moment =
+            SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis());
         let path = base.join(format!("run-{moment}-{}", process::id()));
         fs::DirBuilder::new().mode(0o700).create(&path)?;
-        let lock = locked(&path.join("lock"), FlockArg::LockExclusiveNonblock)?.ok_or_else(|| io::Error::other("locked by another run"))?;
+        let lock = locked(&path.join("lock"), FlockArg::LockExclusiveNonblock)?
+            .ok_or_else(|| io::Error::other("locked by another run"))?;
         Ok(Self { path, lock })
     }
 
@@ -112,7 +114,9 @@ pub(super) fn stale(base: &Path) -> Vec<PathBuf> {
     let mut found: Vec<_> = entries
         .filter_map(Result::ok)
         .map(|entry| entry.path())
-        .filter(|path| path.file_name().is_some_and(|name| name.to_string_lossy().starts_with("run-")))
+        .filter(|path| {
+            path.file_name().is_some_and(|name| name.to_string_lossy().starts_with("run-"))
+        })
         .filter(|path| !is_held(path))
         .collect();
     found.sort();
@@ -159,7 +163,8 @@ fn remove(path: &Path) -> io::Result<()> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build()?;
         runtime.block_on(remove_cgroup(Path::new(cgroup))).map_err(io::Error::other)?;
     }
-    emptied(path).or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })
+    emptied(path)
+        .or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })
 }
 
 /// The lock goes last: without it nothing is left that its run would miss, and any run that finds the directory then may remove it as well.
@@ -167,7 +172,11 @@ fn emptied(path: &Path) -> io::Result<()> {
     for entry in fs::read_dir(path)? {
         let entry = entry?;
         if entry.file_name() != "lock" {
-            if entry.file_type()?.is_dir() { fs::remove_dir_all(entry.path()) } else { fs::remove_file(entry.path()) }?;
+            if entry.file_type()?.is_dir() {
+                fs::remove_dir_all(entry.path())
+            } else {
+                fs::remove_file(entry.path())
+            }?;
         }
     }
     match fs::remove_file(path.join("lock")) {

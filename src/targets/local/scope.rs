@@ -11,13 +11,18 @@ use std::{
 };
 
 const TIMEOUT: Duration = Duration::from_secs(5);
-const MANAGER: [&str; 3] = ["org.freedesktop.systemd1", "/org/freedesktop/systemd1", "org.freedesktop.systemd1.Manager"];
+const MANAGER: [&str; 3] =
+    ["org.freedesktop.systemd1", "/org/freedesktop/systemd1", "org.freedesktop.systemd1.Manager"];
 
 /// Moves the process if it is in a login session with a user manager. The scope ends with its last process.
 pub(super) fn enter(pid: Pid) -> anyhow::Result<()> {
     let cgroups = format!("/proc/{pid}/cgroup");
-    let has_manager = env::var_os("XDG_RUNTIME_DIR").is_some_and(|folder| Path::new(&folder).join("systemd").is_dir());
-    if Uid::effective().is_root() || !has_manager || !is_login_session(&fs::read_to_string(&cgroups)?) {
+    let has_manager = env::var_os("XDG_RUNTIME_DIR")
+        .is_some_and(|folder| Path::new(&folder).join("systemd").is_dir());
+    if Uid::effective().is_root()
+        || !has_manager
+        || !is_login_session(&fs::read_to_string(&cgroups)?)
+    {
         return Ok(());
     }
     let unit = format!("redis-conformance-{pid}.scope");
@@ -26,7 +31,19 @@ pub(super) fn enter(pid: Pid) -> anyhow::Result<()> {
         .args(["--user", &format!("--timeout={}", TIMEOUT.as_secs()), "call"])
         .args(MANAGER)
         .args(["StartTransientUnit", "ssa(sv)a(sa(sv))", &unit, "fail", "3"])
-        .args(["PIDs", "au", "1", &pid.to_string(), "Delegate", "b", "true", "CollectMode", "s", "inactive-or-failed", "0"])
+        .args([
+            "PIDs",
+            "au",
+            "1",
+            &pid.to_string(),
+            "Delegate",
+            "b",
+            "true",
+            "CollectMode",
+            "s",
+            "inactive-or-failed",
+            "0",
+        ])
         .stdin(Stdio::null())
         .output()?;
     ensure!(output.status.success(), "busctl: {}", String::from_utf8_lossy(&output.stderr).trim());
@@ -35,12 +52,17 @@ pub(super) fn enter(pid: Pid) -> anyhow::Result<()> {
         anyhow::Ok(if current.contains(&unit) { Look::Ready(()) } else { Look::NotYet(current) })
     };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build()?;
-    runtime.block_on(Until::within(TIMEOUT).every(Duration::from_millis(5)).met(format!("systemd to start {unit}"), poll))
+    runtime.block_on(
+        Until::within(TIMEOUT)
+            .every(Duration::from_millis(5))
+            .met(format!("systemd to start {unit}"), poll),
+    )
 }
 
 /// A service keeps its processes, because its limits and its end must apply to them. With cgroup v1, systemd delegates nothing.
 fn is_login_session(cgroups: &str) -> bool {
-    cgroups.starts_with("0::/user.slice/") && cgroups.rsplit('/').next().is_some_and(|unit| unit.starts_with("session-"))
+    cgroups.starts_with("0::/user.slice/")
+        && cgroups.rsplit('/').next().is_some_and(|unit| unit.starts_with("session-"))
 }
 
 #[cfg(test)]

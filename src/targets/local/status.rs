@@ -101,7 +101,8 @@ pub(super) fn open_inherited(number: i32, write: bool, keep: bool) -> io::Result
 
 /// Writes one line; an outer process that is gone is no error, its death is noticed elsewhere.
 pub(super) fn write_status(to: &mut File, status: &Status) {
-    let mut line = serde_json::to_vec(status).unwrap_or_else(|error| format!("{{\"unsayable\":\"{error}\"}}").into_bytes());
+    let mut line = serde_json::to_vec(status)
+        .unwrap_or_else(|error| format!("{{\"unsayable\":\"{error}\"}}").into_bytes());
     line.push(b'\n');
     if let Err(error) = to.write_all(&line) {
         tracing::debug!(%error, "the outer process does not listen");

@@ -39,7 +39,10 @@ pub(super) struct Node {
 /// Outside the node.
 #[must_use]
 pub fn run_directory() -> &'static Path {
-    #[expect(clippy::expect_used, reason = "only the node has sandboxes, and everything that asks has one")]
+    #[expect(
+        clippy::expect_used,
+        reason = "only the node has sandboxes, and everything that asks has one"
+    )]
     &NODE.get().expect("this is the node").orders.directory
 }
 

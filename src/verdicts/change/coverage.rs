@@ -18,7 +18,8 @@ impl Changes {
     /// A guarantee that has not run whole is neither as good as before nor better.
     pub(crate) fn add_not_run(&mut self, not_run: NotRun) {
         self.changes.retain(|change| {
-            let is_unfinished = change.system == not_run.system && not_run.guarantees.contains(&change.subject);
+            let is_unfinished =
+                change.system == not_run.system && not_run.guarantees.contains(&change.subject);
             !is_unfinished || !matches!(change.turn, Turn::Same | Turn::Better | Turn::New)
         });
         self.not_run.push(not_run);
@@ -26,7 +27,10 @@ impl Changes {
 
     /// Leaves a guarantee undecided: this scenario of it cannot run, and the change edits what it checks.
     pub(crate) fn add_unguarded(&mut self, system: &str, result: &ScenarioResult) {
-        let of_guarantee = self.changes.iter_mut().filter(|change| change.system == system && change.subject == result.guarantee);
+        let of_guarantee = self
+            .changes
+            .iter_mut()
+            .filter(|change| change.system == system && change.subject == result.guarantee);
         for change in of_guarantee.filter(|change| change.turn > Turn::Unknown) {
             change.turn = Turn::Unknown;
             change.after = Some(Found::Standing(result.outcome.standing()));
@@ -34,7 +38,10 @@ impl Changes {
             if change.before.is_some_and(|before| !before.is_bad()) {
                 change.before = change.after;
             }
-            change.why = vec![format!("the change edits what it checks, and it cannot run: {}", result.first_line())];
+            change.why = vec![format!(
+                "the change edits what it checks, and it cannot run: {}",
+                result.first_line()
+            )];
         }
     }
 
@@ -48,7 +55,10 @@ impl Changes {
 
     /// Whether nothing fails, is open or is accepted, and there is no new finding.
     pub(crate) fn is_uneventful(&self) -> bool {
-        let are_settled = self.changes.iter().all(|change| matches!(change.turn, Turn::Same | Turn::AsBad | Turn::Better));
+        let are_settled = self
+            .changes
+            .iter()
+            .all(|change| matches!(change.turn, Turn::Same | Turn::AsBad | Turn::Better));
         are_settled && self.undecided.is_empty() && self.findings_to_show(false).is_empty()
     }
 }

@@ -55,8 +55,11 @@ impl Change {
 impl Changes {
     /// A removed Rule leaves the change undecided, even if none of its scenarios has run.
     pub(crate) fn add_removed_rules(&mut self) {
-        for RuleEdit { system, id, promise, .. } in self.rules.iter().filter(|rule| rule.edit == EditKind::Removed) {
-            if !self.changes.iter().any(|change| change.system == *system && change.subject == *id) {
+        for RuleEdit { system, id, promise, .. } in
+            self.rules.iter().filter(|rule| rule.edit == EditKind::Removed)
+        {
+            if !self.changes.iter().any(|change| change.system == *system && change.subject == *id)
+            {
                 self.changes.push(Change::of_removed_rule(system, id, promise));
             }
         }
@@ -75,13 +78,21 @@ impl Changes {
             // A worse result stays beside it, because a repetition may withdraw that.
             self.changes.retain(|change| !is_its(change) || change.turn == Turn::Worse);
             let removed = Change::of_removed_rule(system, guarantee, "a new exemption");
-            self.changes.push(Change { why: vec![exemption.to_string()], place: Some(exemption.place.clone()), ..removed });
+            self.changes.push(Change {
+                why: vec![exemption.to_string()],
+                place: Some(exemption.place.clone()),
+                ..removed
+            });
         }
     }
 
     /// The ids of the Rules that may promise less than before.
     pub(crate) fn edited_rules(&self) -> Vec<&str> {
-        self.rules.iter().filter(|rule| rule.edit == EditKind::Edited).map(|rule| rule.id.as_str()).collect()
+        self.rules
+            .iter()
+            .filter(|rule| rule.edit == EditKind::Edited)
+            .map(|rule| rule.id.as_str())
+            .collect()
     }
 
     /// Adds a remark on something that blocks nothing and was not tested. The heading is then not green.

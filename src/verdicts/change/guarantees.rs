@@ -1,7 +1,10 @@
 //! Compares guarantees scenario by scenario. The worst scenario decides for its guarantee.
 
 use super::{Change, Changes, Found, Turn};
-use crate::verdicts::{BLOCKED, Outcome, Qualifier, Reported, ScenarioResult, Standing, Verdict, finding::Finding, without_names};
+use crate::verdicts::{
+    BLOCKED, Outcome, Qualifier, Reported, ScenarioResult, Standing, Verdict, finding::Finding,
+    without_names,
+};
 use std::collections::BTreeSet;
 
 /// The results of one system. A scenario has the same guarantee, feature and name in all of them.
@@ -35,7 +38,10 @@ impl Change {
 impl Changes {
     pub(crate) fn add_guarantees(&mut self, system: &str, runs: &GuaranteeRuns<'_>) {
         let mut ids = BTreeSet::new();
-        for result in [runs.after, runs.before, runs.replaced].into_iter().flat_map(|verdict| &verdict.scenarios) {
+        for result in [runs.after, runs.before, runs.replaced]
+            .into_iter()
+            .flat_map(|verdict| &verdict.scenarios)
+        {
             if result.survival.is_none() && ids.insert(&result.guarantee) {
                 self.add_guarantee(system, result, runs);
             }
@@ -47,15 +53,24 @@ impl Changes {
         let id = first.guarantee.as_str();
         let before = standing(runs.before, id).map(Found::Standing);
         let after = standing(runs.after, id).map(Found::Standing);
-        let mut change = Change { before, after, ..Change::of_removed_rule(system, id, &first.promise) };
-        let worst = runs.judge(id).into_iter().min_by_key(|one| (one.turn, one.result.outcome == Outcome::Passed, one.result.is_blocked()));
-        if let Some(Judged { turn, result, is_replaced }) = worst.filter(|worst| after.is_some() || worst.turn == Turn::Worse) {
+        let mut change =
+            Change { before, after, ..Change::of_removed_rule(system, id, &first.promise) };
+        let worst = runs.judge(id).into_iter().min_by_key(|one| {
+            (one.turn, one.result.outcome == Outcome::Passed, one.result.is_blocked())
+        });
+        if let Some(Judged { turn, result, is_replaced }) =
+            worst.filter(|worst| after.is_some() || worst.turn == Turn::Worse)
+        {
             change.turn = turn;
             change.place = result.manifests.first().cloned();
             if is_replaced {
                 change.after = Some(Found::Standing(result.outcome.standing()));
             }
-            let is_blocked = result.is_blocked() || runs.after.bypassed_fault().is_some_and(|(other, _)| std::ptr::eq(other, result));
+            let is_blocked = result.is_blocked()
+                || runs
+                    .after
+                    .bypassed_fault()
+                    .is_some_and(|(other, _)| std::ptr::eq(other, result));
             if is_blocked {
                 let blocker = Finding::blocker(result.first_line(), change.place.clone());
                 change.findings.push(self.take(Reported::new(blocker, system, None)));
@@ -63,7 +78,11 @@ impl Changes {
             if is_blocked || result.outcome != Outcome::Passed {
                 let whose = if is_replaced { "with the scenario of the base: " } else { "" };
                 let blocked = if is_blocked { BLOCKED } else { "" };
-                let place = change.place.as_ref().map(ToString::to_string).filter(|place| !result.first_line().contains(place.as_str()));
+                let place = change
+                    .place
+                    .as_ref()
+                    .map(ToString::to_string)
+                    .filter(|place| !result.first_line().contains(place.as_str()));
                 let place = place.map(|place| format!(" ({place})")).unwrap_or_default();
                 change.why.push(format!("{whose}{blocked}{}{place}", result.first_line()));
             }
@@ -72,7 +91,10 @@ impl Changes {
 
         let limits = runs.new_qualifiers(id);
         if !limits.is_empty() {
-            self.leave_out(format!("{id} in {system} proved less after the change: {}", Vec::from_iter(limits).join("; ")));
+            self.leave_out(format!(
+                "{id} in {system} proved less after the change: {}",
+                Vec::from_iter(limits).join("; ")
+            ));
         }
     }
 }
@@ -89,20 +111,36 @@ impl<'v> GuaranteeRuns<'v> {
             };
             all.push(Judged { turn, result, is_replaced: false });
         }
-        for result in scenarios(self.replaced, id).into_iter().filter(|result| result.outcome != Outcome::Passed) {
+        for result in scenarios(self.replaced, id)
+            .into_iter()
+            .filter(|result| result.outcome != Outcome::Passed)
+        {
             let turn = match counterpart(self.before, result) {
                 None => Turn::Unknown,
-                Some(old) if old.outcome == Outcome::Passed || fails_earlier(old, result) => turn_of_scenario(old, result),
+                Some(old) if old.outcome == Outcome::Passed || fails_earlier(old, result) => {
+                    turn_of_scenario(old, result)
+                }
                 // The manifests fail it in another way, which the edit may hide.
-                Some(old) if fails_alike(old, result) && old.first_line() != result.first_line() => Turn::Unknown,
+                Some(old)
+                    if fails_alike(old, result) && old.first_line() != result.first_line() =>
+                {
+                    Turn::Unknown
+                }
                 // It did not hold in the base, which may be why it is replaced.
                 Some(_) => continue,
             };
             all.push(Judged { turn, result, is_replaced: true });
         }
-        if let Some((result, _)) = self.after.bypassed_fault().filter(|(result, _)| result.guarantee == id) {
-            let was_bad = self.before.bypassed_fault().is_some() || standing(self.before, id) == Some(Standing::Violated);
-            all.push(Judged { turn: if was_bad { Turn::AsBad } else { self.turn_of_new_failure(id) }, result, is_replaced: false });
+        if let Some((result, _)) =
+            self.after.bypassed_fault().filter(|(result, _)| result.guarantee == id)
+        {
+            let was_bad = self.before.bypassed_fault().is_some()
+                || standing(self.before, id) == Some(Standing::Violated);
+            all.push(Judged {
+                turn: if was_bad { Turn::AsBad } else { self.turn_of_new_failure(id) },
+                result,
+                is_replaced: false,
+            });
         }
         all
     }
@@ -111,10 +149,26 @@ impl<'v> GuaranteeRuns<'v> {
     fn new_qualifiers(&self, id: &str) -> BTreeSet<String> {
         let mut all = BTreeSet::new();
         // The limits of a second attempt come from the machine.
-        for new in scenarios(self.after, id).into_iter().filter(|new| new.outcome == Outcome::Passed && new.retried.is_none()) {
-            let Some(old) = counterpart(self.before, new).filter(|old| old.outcome == Outcome::Passed) else { continue };
-            let known: Vec<String> = old.qualifiers.iter().map(|qualifier| without_names(&qualifier.summary())).collect();
-            all.extend(new.qualifiers.iter().map(Qualifier::summary).filter(|summary| !known.contains(&without_names(summary))));
+        for new in scenarios(self.after, id)
+            .into_iter()
+            .filter(|new| new.outcome == Outcome::Passed && new.retried.is_none())
+        {
+            let Some(old) =
+                counterpart(self.before, new).filter(|old| old.outcome == Outcome::Passed)
+            else {
+                continue;
+            };
+            let known: Vec<String> = old
+                .qualifiers
+                .iter()
+                .map(|qualifier| without_names(&qualifier.summary()))
+                .collect();
+            all.extend(
+                new.qualifiers
+                    .iter()
+                    .map(Qualifier::summary)
+                    .filter(|summary| !known.contains(&without_names(summary))),
+            );
         }
         all
     }
@@ -133,14 +187,22 @@ impl<'v> GuaranteeRuns<'v> {
             Outcome::Failed { .. } => self.turn_of_new_failure(id),
             Outcome::Skipped { .. } | Outcome::Broken { .. } => Turn::Unknown,
             _ if before.is_none() => Turn::New,
-            Outcome::Unsupported { .. } if unmatched.iter().any(|old| old.outcome == Outcome::Passed) => Turn::Unknown,
+            Outcome::Unsupported { .. }
+                if unmatched.iter().any(|old| old.outcome == Outcome::Passed) =>
+            {
+                Turn::Unknown
+            }
             _ if standing(self.after, id) < before => Turn::Better,
             _ => Turn::Same,
         }
     }
 
     fn turn_of_new_failure(&self, id: &str) -> Turn {
-        if self.new_must_hold || standing(self.before, id).is_some() { Turn::Worse } else { Turn::NewAndBad }
+        if self.new_must_hold || standing(self.before, id).is_some() {
+            Turn::Worse
+        } else {
+            Turn::NewAndBad
+        }
     }
 }
 
@@ -152,14 +214,19 @@ fn turn_of_scenario(old: &ScenarioResult, new: &ScenarioResult) -> Turn {
     } else if was_hidden || has_same_gap(old, new) {
         Turn::Same
     } else {
-        Turn::of(Some(Found::Standing(old.outcome.standing())), Some(Found::Standing(new.outcome.standing())))
+        Turn::of(
+            Some(Found::Standing(old.outcome.standing())),
+            Some(Found::Standing(new.outcome.standing())),
+        )
     }
 }
 
 /// Whether both fail at the same step, whatever its numbers are.
 fn fails_alike(old: &ScenarioResult, new: &ScenarioResult) -> bool {
     match (&old.outcome, &new.outcome) {
-        (Outcome::Failed { step: old, .. }, Outcome::Failed { step: new, .. }) => without_names(old) == without_names(new),
+        (Outcome::Failed { step: old, .. }, Outcome::Failed { step: new, .. }) => {
+            without_names(old) == without_names(new)
+        }
         _ => false,
     }
 }
@@ -173,8 +240,10 @@ fn fails_earlier(old: &ScenarioResult, new: &ScenarioResult) -> bool {
 fn has_same_gap(old: &ScenarioResult, new: &ScenarioResult) -> bool {
     match (&old.outcome, &new.outcome) {
         (Outcome::Unsupported { .. }, Outcome::Unsupported { .. }) => true,
-        (Outcome::Skipped { .. }, Outcome::Skipped { .. }) | (Outcome::Broken { .. }, Outcome::Broken { .. }) => {
-            new.retried.is_none() && without_names(old.first_line()) == without_names(new.first_line())
+        (Outcome::Skipped { .. }, Outcome::Skipped { .. })
+        | (Outcome::Broken { .. }, Outcome::Broken { .. }) => {
+            new.retried.is_none()
+                && without_names(old.first_line()) == without_names(new.first_line())
         }
         _ => false,
     }
@@ -185,7 +254,10 @@ fn scenarios<'v>(verdict: &'v Verdict, id: &str) -> Vec<&'v ScenarioResult> {
 }
 
 fn counterpart<'v>(verdict: &'v Verdict, of: &ScenarioResult) -> Option<&'v ScenarioResult> {
-    let is_it = |other: &&ScenarioResult| (&other.feature, &other.scenario, other.repetition) == (&of.feature, &of.scenario, of.repetition);
+    let is_it = |other: &&ScenarioResult| {
+        (&other.feature, &other.scenario, other.repetition)
+            == (&of.feature, &of.scenario, of.repetition)
+    };
     scenarios(verdict, &of.guarantee).into_iter().find(is_it)
 }
 
@@ -193,5 +265,10 @@ fn standing(verdict: &Verdict, id: &str) -> Option<Standing> {
     if verdict.bypassed_fault().is_some_and(|(result, _)| result.guarantee == id) {
         return Some(Standing::Violated);
     }
-    verdict.guarantees().iter().filter(|guarantee| guarantee.id == id).map(|guarantee| guarantee.standing).max()
+    verdict
+        .guarantees()
+        .iter()
+        .filter(|guarantee| guarantee.id == id)
+        .map(|guarantee| guarantee.standing)
+        .max()
 }

@@ -23,7 +23,8 @@ impl Changes {
             Severity::Untested => Some(Turn::Unknown),
             Severity::Error => Some(Turn::Worse),
         };
-        finding.severity = if finding.accepted.is_some() { Severity::Warning } else { finding.severity };
+        finding.severity =
+            if finding.accepted.is_some() { Severity::Warning } else { finding.severity };
         let change = turn.map(|turn| Change {
             system: system.clone(),
             subject: finding.subject.clone(),

@@ -46,11 +46,13 @@ impl Found {
     /// From good to bad; `None` where nobody knows.
     fn rank(self) -> Option<u8> {
         match self {
-            Self::Fate(survival::Fate::Keeps) | Self::Standing(Standing::Holds | Standing::HoldsInPart) => Some(0),
+            Self::Fate(survival::Fate::Keeps)
+            | Self::Standing(Standing::Holds | Standing::HoldsInPart) => Some(0),
             Self::Fate(survival::Fate::Waits) => Some(1),
             Self::Fate(survival::Fate::Loses) | Self::Standing(Standing::Violated) => Some(2),
             Self::Fate(survival::Fate::NeverStarts) => Some(3),
-            Self::Fate(survival::Fate::NotTried) | Self::Standing(Standing::NotProven | Standing::Undecided | Standing::Broken) => None,
+            Self::Fate(survival::Fate::NotTried)
+            | Self::Standing(Standing::NotProven | Standing::Undecided | Standing::Broken) => None,
         }
     }
 
@@ -113,7 +115,9 @@ impl Turn {
         };
         match (before.rank(), after.rank()) {
             // What this machine cannot prove says nothing of the change.
-            (None, None) if before == after && after == Found::Standing(Standing::NotProven) => Self::Same,
+            (None, None) if before == after && after == Found::Standing(Standing::NotProven) => {
+                Self::Same
+            }
             (_, None) => Self::Unknown,
             (None, Some(_)) if after.is_bad() => Self::Unknown,
             (None, Some(_)) => Self::Better,
@@ -191,7 +195,10 @@ impl Changes {
     /// Holds the two verdicts about one set of manifests against each other; either may be of nothing.
     pub fn add(&mut self, system: &str, before: &Verdict, after: &Verdict) {
         self.add_events(system, before, after);
-        self.add_guarantees(system, &GuaranteeRuns { before, after, replaced: &Verdict::default(), new_must_hold: false });
+        self.add_guarantees(
+            system,
+            &GuaranteeRuns { before, after, replaced: &Verdict::default(), new_must_hold: false },
+        );
     }
 
     /// The same for their events and findings alone.
@@ -209,57 +216,93 @@ impl Changes {
                 seen.key.0.clone_from(is);
             }
         }
-        let old_errors: BTreeSet<_> = old.iter().flat_map(|seen| seen.errors.iter().map(|id| (&seen.key.0, id))).collect();
+        let old_errors: BTreeSet<_> =
+            old.iter().flat_map(|seen| seen.errors.iter().map(|id| (&seen.key.0, id))).collect();
         // An error of a Redis that is gone may have moved to one with a new name.
         let is_known = |redis: &String, id: &String| {
-            old_errors.iter().any(|&(other, known)| known == id && (other == redis || !is.contains(other) && !was.contains(redis)))
+            old_errors.iter().any(|&(other, known)| {
+                known == id && (other == redis || !is.contains(other) && !was.contains(redis))
+            })
         };
-        let mut unmatched: BTreeMap<&Key, &Seen> = old.iter().filter(|seen| !seen.inapplicable).map(|seen| (&seen.key, seen)).collect();
+        let mut unmatched: BTreeMap<&Key, &Seen> =
+            old.iter().filter(|seen| !seen.inapplicable).map(|seen| (&seen.key, seen)).collect();
         let indices = self.take_findings(after);
         self.note_old(&indices, before);
         self.note_compose(system, [before, after]);
         for seen in new {
             if seen.inapplicable && !unmatched.get(&seen.key).is_some_and(|old| old.fails_over()) {
                 unmatched.remove(&seen.key);
-                self.remarks.push(format!("{} in {system}: {} was not tested: {}", seen.key.0, seen.key.2, seen.why.join("; ")));
+                self.remarks.push(format!(
+                    "{} in {system}: {} was not tested: {}",
+                    seen.key.0,
+                    seen.key.2,
+                    seen.why.join("; ")
+                ));
             } else if !seen.inapplicable {
                 let old = unmatched.remove(&seen.key);
                 let before = old.map(|old| old.found);
-                let turn = seen.turn(before, seen.errors.iter().any(|id| !is_known(&seen.key.0, id)));
+                let turn =
+                    seen.turn(before, seen.errors.iter().any(|id| !is_known(&seen.key.0, id)));
                 // An isolated master gets writes for seconds, so a new cause of loss there is no accident of timing.
                 let is_looser = |old: &Seen| {
-                    seen.has(|traits| traits.master == Some(Master::Isolated)) && old.observed.is_empty() && !seen.observed.is_empty()
+                    seen.has(|traits| traits.master == Some(Master::Isolated))
+                        && old.observed.is_empty()
+                        && !seen.observed.is_empty()
                 };
-                let turn = if turn == Turn::Same && !seen.may_lose_data && old.is_some_and(is_looser) { Turn::Worse } else { turn };
+                let turn =
+                    if turn == Turn::Same && !seen.may_lose_data && old.is_some_and(is_looser) {
+                        Turn::Worse
+                    } else {
+                        turn
+                    };
                 // A Redis that was killed at a limit never got as far as evicting.
                 let is_cured = seen.has(|traits| traits.fills == Some(Fills::Memory))
                     && seen.errors.is_empty()
                     && old.is_some_and(|old| !old.errors.is_empty());
                 let turn = if turn == Turn::Worse && is_cured { Turn::Better } else { turn };
-                let shows = |seen: &Seen, id: &str| seen.observed.iter().any(|observed| observed == id);
-                let syncs_less =
-                    shows(&seen, rule_ids::APPENDFSYNC_NO) && old.is_some_and(|old| shows(old, rule_ids::APPENDFSYNC_EVERYSEC));
+                let shows =
+                    |seen: &Seen, id: &str| seen.observed.iter().any(|observed| observed == id);
+                let syncs_less = shows(&seen, rule_ids::APPENDFSYNC_NO)
+                    && old.is_some_and(|old| shows(old, rule_ids::APPENDFSYNC_EVERYSEC));
                 let turn = if turn == Turn::AsBad && syncs_less { Turn::Worse } else { turn };
-                let is_broken = |(key, works): (_, &bool)| !works && old.is_some_and(|old| old.connections.get(key) == Some(&true));
-                let turn = if turn != Turn::Accepted && seen.connections.iter().any(is_broken) { Turn::Worse } else { turn };
+                let is_broken = |(key, works): (_, &bool)| {
+                    !works && old.is_some_and(|old| old.connections.get(key) == Some(&true))
+                };
+                let turn = if turn != Turn::Accepted && seen.connections.iter().any(is_broken) {
+                    Turn::Worse
+                } else {
+                    turn
+                };
                 let turn = seen.without_luck(turn, old);
-                let turn = seen.turn_of_workers(old).filter(|_| turn != Turn::Accepted).map_or(turn, |own| own.min(turn));
-                let mut findings: Vec<usize> = seen.findings.iter().map(|index| indices[*index]).collect();
+                let turn = seen
+                    .turn_of_workers(old)
+                    .filter(|_| turn != Turn::Accepted)
+                    .map_or(turn, |own| own.min(turn));
+                let mut findings: Vec<usize> =
+                    seen.findings.iter().map(|index| indices[*index]).collect();
                 let is_untested = seen.unstarted && Turn::BAD.contains(&turn);
                 findings.extend(is_untested.then(|| self.call_untested(system, &seen, &findings)));
-                self.changes.push(seen.into_change(system, before, if is_untested { Turn::Unknown } else { turn }, findings));
+                self.changes.push(seen.into_change(
+                    system,
+                    before,
+                    if is_untested { Turn::Unknown } else { turn },
+                    findings,
+                ));
             }
         }
         for ((redis, _, event), seen) in unmatched {
             let turn = match seen.optional && is.contains(redis) {
                 true if seen.fails_over() => Turn::Worse,
                 true => {
-                    self.remarks.push(format!("{redis} in {system}: the event \"{event}\" no longer applies"));
+                    self.remarks.push(format!(
+                        "{redis} in {system}: the event \"{event}\" no longer applies"
+                    ));
                     continue;
                 }
                 false => Turn::Gone,
             };
-            let (system, subject, what, before) = (system.to_owned(), redis.clone(), event.clone(), Some(seen.found));
+            let (system, subject, what, before) =
+                (system.to_owned(), redis.clone(), event.clone(), Some(seen.found));
             self.changes.push(Change {
                 system,
                 subject,
@@ -278,41 +321,65 @@ impl Changes {
     pub(crate) fn add_upgrade(&mut self, system: &str, before: &Verdict, upgrade: &Verdict) {
         self.note_compose(system, [before, upgrade]);
         let mut upgrade = upgrade.clone();
-        let without_data = upgrade.scenarios.extract_if(.., |scenario| scenario.has_no_data_to_keep());
-        let names = without_data.filter_map(|scenario| scenario.survival).map(|survival| survival.redis);
-        self.remarks.extend(names.map(|redis| format!("{redis} in {system} has no data to keep: {OLD_DO_NOT_RUN}")));
+        let without_data =
+            upgrade.scenarios.extract_if(.., |scenario| scenario.has_no_data_to_keep());
+        let names =
+            without_data.filter_map(|scenario| scenario.survival).map(|survival| survival.redis);
+        self.remarks.extend(
+            names.map(|redis| format!("{redis} in {system} has no data to keep: {OLD_DO_NOT_RUN}")),
+        );
         let (old, indices) = (found(before), self.take_findings(&upgrade));
         self.note_old(&indices, before);
         let (new, of_base) = (found(&upgrade), before.findings());
         for seen in new.iter().cloned() {
             // A finding of another Redis that is still there excuses nothing.
-            let is_other = |subject: &String| *subject != seen.key.0 && new.iter().any(|other| other.key.0 == *subject);
-            let known = of_base.iter().map(|reported| &reported.finding).filter(|finding| !is_other(&finding.subject));
+            let is_other = |subject: &String| {
+                *subject != seen.key.0 && new.iter().any(|other| other.key.0 == *subject)
+            };
+            let known = of_base
+                .iter()
+                .map(|reported| &reported.finding)
+                .filter(|finding| !is_other(&finding.subject));
             let known: Vec<&String> = known.map(|finding| &finding.id).collect();
             let keeps = Found::Fate(survival::Fate::Keeps);
-            let is_rollout = |old: &&Seen| old.has(|traits| traits.replacement == Some(Replacement::ByStrategy)) && old.key.0 == seen.key.0;
+            let is_rollout = |old: &&Seen| {
+                old.has(|traits| traits.replacement == Some(Replacement::ByStrategy))
+                    && old.key.0 == seen.key.0
+            };
             let kept = old.iter().filter(is_rollout).any(|old| old.found == keeps);
             let is_bad = seen.for_use(seen.found).is_bad();
             let turn = match seen.found.rank() {
                 _ if seen.accepted => Turn::Accepted,
-                _ if seen.errors.iter().any(|id| !known.contains(&id) || id == rule_ids::CAUSE_UNKNOWN) || kept && is_bad => Turn::Worse,
+                _ if seen
+                    .errors
+                    .iter()
+                    .any(|id| !known.contains(&id) || id == rule_ids::CAUSE_UNKNOWN)
+                    || kept && is_bad =>
+                {
+                    Turn::Worse
+                }
                 None => Turn::Unknown,
                 _ if seen.untested => Turn::Unknown,
                 _ if is_bad || !seen.errors.is_empty() => Turn::AsBad,
                 _ if seen.has_new_doubt(old.iter().find(is_rollout)) => Turn::Unknown,
                 _ => Turn::Same,
             };
-            if turn == Turn::Same && old.is_empty() && seen.connections.values().any(|works| !works) {
+            if turn == Turn::Same && old.is_empty() && seen.connections.values().any(|works| !works)
+            {
                 self.leave_out(format!("a client in {system} fails; run gate without --event to see whether it worked before"));
             }
-            let before = Some(if matches!(turn, Turn::Worse | Turn::Accepted) { keeps } else { seen.found });
+            let before =
+                Some(if matches!(turn, Turn::Worse | Turn::Accepted) { keeps } else { seen.found });
             let findings = seen.findings.iter().map(|index| indices[*index]).collect();
             self.changes.push(seen.into_change(system, before, turn, findings));
         }
     }
 
     fn note_compose(&mut self, system: &str, verdicts: [&Verdict; 2]) {
-        let is_of_compose = verdicts.iter().flat_map(|verdict| verdict.events()).any(|(_, survival)| survival.details.of_compose);
+        let is_of_compose = verdicts
+            .iter()
+            .flat_map(|verdict| verdict.events())
+            .any(|(_, survival)| survival.details.of_compose);
         self.of_compose.extend(is_of_compose.then(|| system.to_owned()));
     }
 
@@ -325,7 +392,8 @@ impl Changes {
 
     /// Adds the finding that a Redis which does not start was not tested, once. Returns its index.
     fn call_untested(&mut self, system: &str, seen: &Seen, causes: &[usize]) -> usize {
-        let system = causes.first().map_or(system, |index| &self.findings[*index].system).to_owned();
+        let system =
+            causes.first().map_or(system, |index| &self.findings[*index].system).to_owned();
         let text = "Redis does not start, so nothing shows what the change does to its data. Correct the error that stops it".to_owned();
         let finding = Finding::not_tested(seen.key.0.clone(), text, seen.place.clone());
         self.findings.iter().position(|known| known.is(&system, &finding)).unwrap_or_else(|| {
@@ -366,7 +434,8 @@ impl fmt::Display for Found {
             Self::Fate(survival::Fate::NeverStarts) => "NEVER STARTS",
             Self::Standing(Standing::Holds) => "holds",
             Self::Standing(Standing::HoldsInPart) => "holds in part",
-            Self::Fate(survival::Fate::NotTried) | Self::Standing(Standing::NotProven | Standing::Undecided) => "not tested",
+            Self::Fate(survival::Fate::NotTried)
+            | Self::Standing(Standing::NotProven | Standing::Undecided) => "not tested",
             Self::Standing(Standing::Broken) => "no verdict",
             Self::Standing(Standing::Violated) => "VIOLATED",
         })

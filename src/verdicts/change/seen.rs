@@ -69,18 +69,25 @@ impl Seen {
 
     /// What counts of a result for the use of this Redis.
     pub(super) fn for_use(&self, found: Found) -> Found {
-        if self.may_lose_data && found == Found::Fate(survival::Fate::Loses) { Found::Fate(survival::Fate::Keeps) } else { found }
+        if self.may_lose_data && found == Found::Fate(survival::Fate::Loses) {
+            Found::Fate(survival::Fate::Keeps)
+        } else {
+            found
+        }
     }
 
     /// Whether a replica took over and clients followed it.
     pub(super) fn fails_over(&self) -> bool {
-        self.has(|traits| traits.master == Some(Master::Down)) && self.found == Found::Fate(survival::Fate::Keeps) && self.errors.is_empty()
+        self.has(|traits| traits.master == Some(Master::Down))
+            && self.found == Found::Fate(survival::Fate::Keeps)
+            && self.errors.is_empty()
     }
 
     /// Whether its data matters, and is in doubt for a reason that the base does not have.
     pub(super) fn has_new_doubt(&self, old: Option<&Self>) -> bool {
         // A base that did not start could not show its race.
-        let is_old_race = old.is_some_and(|old| old.doubt == Some(Doubt::Race) || old.has_race || old.unstarted);
+        let is_old_race =
+            old.is_some_and(|old| old.doubt == Some(Doubt::Race) || old.has_race || old.unstarted);
         !self.may_lose_data && self.doubt.is_some_and(|doubt| doubt != Doubt::Race || !is_old_race)
     }
 
@@ -102,14 +109,23 @@ impl Seen {
 
     /// Worse if a worker that listened again no longer does; unknown if one was not tested.
     pub(super) fn turn_of_workers(&self, old: Option<&Self>) -> Option<Turn> {
-        let listened = || old.iter().flat_map(|old| &old.workers).filter(|(_, listens)| **listens == Some(true));
+        let listened = || {
+            old.iter().flat_map(|old| &old.workers).filter(|(_, listens)| **listens == Some(true))
+        };
         let is_now = |state| listened().any(|(name, _)| self.workers.get(name) == Some(&state));
-        let has_none_left = listened().next().is_some() && self.workers.values().all(Option::is_none);
+        let has_none_left =
+            listened().next().is_some() && self.workers.values().all(Option::is_none);
         let is_open = is_now(None) || has_none_left || self.untested && !self.workers.is_empty();
         if is_now(Some(false)) { Some(Turn::Worse) } else { is_open.then_some(Turn::Unknown) }
     }
 
-    pub(super) fn into_change(self, system: &str, before: Option<Found>, turn: Turn, findings: Vec<usize>) -> Change {
+    pub(super) fn into_change(
+        self,
+        system: &str,
+        before: Option<Found>,
+        turn: Turn,
+        findings: Vec<usize>,
+    ) -> Change {
         let (subject, _, what) = self.key;
         Change {
             system: system.to_owned(),
@@ -128,10 +144,15 @@ impl Seen {
     pub(super) fn turn(&self, before: Option<Found>, has_new_error: bool) -> Turn {
         let turn = match Turn::of(before, Some(self.found)) {
             Turn::Better => Turn::Better,
-            _ => Turn::of(before.map(|before| self.for_use(before)), Some(self.for_use(self.found))),
+            _ => {
+                Turn::of(before.map(|before| self.for_use(before)), Some(self.for_use(self.found)))
+            }
         };
         // A base that was not tried or did not start could not show the error.
-        let was_hidden = matches!(before, Some(Found::Fate(survival::Fate::NotTried | survival::Fate::NeverStarts)));
+        let was_hidden = matches!(
+            before,
+            Some(Found::Fate(survival::Fate::NotTried | survival::Fate::NeverStarts))
+        );
         match turn {
             _ if self.accepted => Turn::Accepted,
             // Whether the old Redis saves before a force-deleted pod is replaced is a race.
@@ -146,7 +167,9 @@ impl Seen {
             _ if has_new_error && !was_hidden => Turn::Worse,
             // Whether a Redis comes back from the same error at a limit is a matter of timing.
             Turn::Worse if !has_new_error && self.event.is_on_request() => Turn::AsBad,
-            Turn::Better if has_new_error && before.and_then(Found::rank).is_none() => Turn::Unknown,
+            Turn::Better if has_new_error && before.and_then(Found::rank).is_none() => {
+                Turn::Unknown
+            }
             _ if has_new_error => turn,
             _ if before.is_none() => Turn::NewAndBad,
             _ if before == Some(self.found) => Turn::AsBad,
@@ -160,34 +183,52 @@ pub(super) fn found(verdict: &Verdict) -> Vec<Seen> {
     let mut all = Vec::new();
     let reported = verdict.findings();
     for redis in verdict.survivals() {
-        let any_tried = redis.results.values().any(|result| result.fate != survival::Fate::NotTried);
+        let any_tried =
+            redis.results.values().any(|result| result.fate != survival::Fate::NotTried);
         for (event, result) in &redis.results {
             let findings = result.explained_by(&reported);
             let own = || findings.iter().map(|&index| &reported[index].finding);
             let errors = || own().filter(|finding| finding.severity == Severity::Error);
-            let mut causes: Vec<_> = result.causes.iter().map(|&cause| redis.causes[cause].clone()).collect();
+            let mut causes: Vec<_> =
+                result.causes.iter().map(|&cause| redis.causes[cause].clone()).collect();
             if causes.is_empty() {
                 causes.extend(
                     own()
                         .filter(|finding| {
-                            finding.severity > Severity::Warning && result.reason.is_none() || finding.severity == Severity::Error
+                            finding.severity > Severity::Warning && result.reason.is_none()
+                                || finding.severity == Severity::Error
                         })
-                        .map(|error| survival::Cause { text: error.text.clone(), place: error.place.clone() }),
+                        .map(|error| survival::Cause {
+                            text: error.text.clone(),
+                            place: error.place.clone(),
+                        }),
                 );
             }
             // The result of a stalled machine says nothing about the change.
             let is_broken = result.standing == Standing::Broken;
             let reason = result.reason.or(result.details.stalled.as_deref().filter(|_| is_broken));
-            let optional = event.spec().needs.has_several_pods() || event.is_on_request() || event.spec().needs == Needs::Restore;
+            let optional = event.spec().needs.has_several_pods()
+                || event.is_on_request()
+                || event.spec().needs == Needs::Restore;
             let mut connections = BTreeMap::new();
-            for attempt in result.details.connections.iter().filter(|attempt| attempt.result == Reach::Works || attempt.result.fails()) {
+            for attempt in result
+                .details
+                .connections
+                .iter()
+                .filter(|attempt| attempt.result == Reach::Works || attempt.result.fails())
+            {
                 for client in &attempt.clients {
-                    *connections.entry((client.clone(), attempt.setting.clone())).or_insert(true) &= !attempt.result.fails();
+                    *connections
+                        .entry((client.clone(), attempt.setting.clone()))
+                        .or_insert(true) &= !attempt.result.fails();
                 }
             }
             let proven = || own().filter(|finding| finding.basis == Basis::Observed);
-            let is_race_accepted = own().any(|finding| rule_ids::RACES.contains(&finding.id.as_str()) && finding.accepted.is_some());
-            let doubt = result.worst.doubt().filter(|doubt| *doubt != Doubt::Race || !is_race_accepted);
+            let is_race_accepted = own().any(|finding| {
+                rule_ids::RACES.contains(&finding.id.as_str()) && finding.accepted.is_some()
+            });
+            let doubt =
+                result.worst.doubt().filter(|doubt| *doubt != Doubt::Race || !is_race_accepted);
             let reason = reason.map(str::to_owned).or(doubt.map(|doubt| doubt.to_string()));
             all.push(Seen {
                 key: (redis.redis.to_owned(), redis.container.to_owned(), event.words()),
@@ -195,20 +236,37 @@ pub(super) fn found(verdict: &Verdict) -> Vec<Seen> {
                 why: causes.iter().map(ToString::to_string).chain(reason).collect(),
                 place: causes.into_iter().find_map(|cause| cause.place),
                 errors: errors().map(|error| error.id.clone()).collect(),
-                observed: proven().filter(|finding| finding.severity == Severity::Warning).map(|finding| finding.id.clone()).collect(),
+                observed: proven()
+                    .filter(|finding| finding.severity == Severity::Warning)
+                    .map(|finding| finding.id.clone())
+                    .collect(),
                 untested: own().any(|finding| finding.severity == Severity::Untested),
                 unstarted: result.fate == survival::Fate::NeverStarts && result.acknowledged == 0,
-                accepted: proven().next().is_some() && proven().all(|finding| finding.accepted.is_some()) && errors().next().is_none(),
-                may_lose_data: result.details.purpose.as_ref().is_some_and(|its| (its.kind, its.origin) == (Use::Cache, Origin::Stated)),
+                accepted: proven().next().is_some()
+                    && proven().all(|finding| finding.accepted.is_some())
+                    && errors().next().is_none(),
+                may_lose_data: result
+                    .details
+                    .purpose
+                    .as_ref()
+                    .is_some_and(|its| (its.kind, its.origin) == (Use::Cache, Origin::Stated)),
                 doubt,
                 lost_everything: result.lost > 0 && result.lost >= result.acknowledged,
                 has_race: own().any(|finding| rule_ids::RACES.contains(&finding.id.as_str())),
                 connections,
-                workers: result.details.workers.iter().map(|one| (one.workload.clone(), one.listens.verdict())).collect(),
+                workers: result
+                    .details
+                    .workers
+                    .iter()
+                    .map(|one| (one.workload.clone(), one.listens.verdict()))
+                    .collect(),
                 findings,
                 optional,
                 event: *event,
-                inapplicable: optional && any_tried && result.fate == survival::Fate::NotTried && result.standing <= Standing::NotProven,
+                inapplicable: optional
+                    && any_tried
+                    && result.fate == survival::Fate::NotTried
+                    && result.standing <= Standing::NotProven,
             });
         }
     }

@@ -22,22 +22,28 @@ impl Project {
     fn new(mut file: Value) -> Self {
         let mut images = Vec::new();
         for service in file["services"].as_object_mut().expect("services").values_mut() {
-            let image = format!("{}-conformance-test", service["image"].as_str().expect("an image"));
+            let image =
+                format!("{}-conformance-test", service["image"].as_str().expect("an image"));
             service["image"] = json!(image);
             if !images.contains(&image) {
                 load(&image);
                 images.push(image);
             }
         }
-        let project = Self { folder: TempDir::with_prefix("conformance").expect("a folder"), images };
-        fs::write(project.folder.path().join("docker-compose.yml"), format!("{file:#}")).expect("written");
+        let project =
+            Self { folder: TempDir::with_prefix("conformance").expect("a folder"), images };
+        fs::write(project.folder.path().join("docker-compose.yml"), format!("{file:#}"))
+            .expect("written");
         project
     }
 
     fn command(&self, words: &str) -> Command {
         let is_plugin = which::which("docker-compose").is_err();
         let mut command = Command::new(if is_plugin { "docker" } else { "docker-compose" });
-        command.args(is_plugin.then_some("compose")).args(words.split(' ')).current_dir(self.folder.path());
+        command
+            .args(is_plugin.then_some("compose"))
+            .args(words.split(' '))
+            .current_dir(self.folder.path());
         command
     }
 
@@ -47,7 +53,10 @@ impl Project {
 
     /// The answer of Redis, once it has loaded its data.
     fn redis(&self, words: &str) -> String {
-        until("Redis to answer", || self.command("exec -T redis redis-cli ping").output().expect("it starts").stdout == b"PONG\n");
+        until("Redis to answer", || {
+            self.command("exec -T redis redis-cli ping").output().expect("it starts").stdout
+                == b"PONG\n"
+        });
         self.run(&format!("exec -T redis redis-cli {words}"))
     }
 
@@ -56,7 +65,8 @@ impl Project {
         let address = self.run(&format!("port {service} {port}"));
         let port = address.rsplit(':').next().and_then(|port| port.parse().ok()).expect("a port");
         let health = || -> io::Result<String> {
-            let (mut stream, mut answer) = (TcpStream::connect((Ipv4Addr::LOCALHOST, port))?, String::new());
+            let (mut stream, mut answer) =
+                (TcpStream::connect((Ipv4Addr::LOCALHOST, port))?, String::new());
             stream.write_all(b"GET /healthz HTTP/1.0\r\n\r\n")?;
             stream.read_to_string(&mut answer)?;
             Ok(answer)
@@ -80,7 +90,10 @@ fn down_and_up(project: &Project) {
     let volumes = || -> Vec<String> {
         let containers = project.run("ps -q");
         let inspect = ["inspect", "--format", "{{range .Mounts}}{{.Name}} {{end}}"];
-        docker(&inspect.into_iter().chain(containers.lines()).collect::<Vec<_>>()).split_whitespace().map(Into::into).collect()
+        docker(&inspect.into_iter().chain(containers.lines()).collect::<Vec<_>>())
+            .split_whitespace()
+            .map(Into::into)
+            .collect()
     };
     let before = volumes();
     project.run("down");
@@ -102,11 +115,21 @@ fn in_docker_compose_each_command_does_what_the_table_says(#[case] mut redis: Va
     let before = left();
     redis["image"] = json!("redis:7");
     // For data in the container the table has `up --force-recreate`, which loses it, and not `restart`.
-    let is_in_container = redis["command"] == "--appendonly yes --dir /tmp" && redis["tmpfs"].is_null();
-    let project = Project::new(json!({ "services": { "redis": redis }, "volumes": { "data": {} } }));
-    let mut verify = program(&["verify", ".", "--format", "json", "--event", "container-killed,container-terminated,pod-deleted"]);
+    let is_in_container =
+        redis["command"] == "--appendonly yes --dir /tmp" && redis["tmpfs"].is_null();
+    let project =
+        Project::new(json!({ "services": { "redis": redis }, "volumes": { "data": {} } }));
+    let mut verify = program(&[
+        "verify",
+        ".",
+        "--format",
+        "json",
+        "--event",
+        "container-killed,container-terminated,pod-deleted",
+    ]);
     let output = verify.current_dir(project.folder.path()).output().expect("the program starts");
-    let report: Value = serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("{}", told(&output)));
+    let report: Value =
+        serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("{}", told(&output)));
     let rows = report["survival"][0]["results"].as_object().expect("a table");
     project.run("up -d");
     for (key, command) in ["kill", "restart", "up --force-recreate", "down"]
@@ -121,18 +144,25 @@ fn in_docker_compose_each_command_does_what_the_table_says(#[case] mut redis: Va
             _ => drop([command, "up -d"].map(|words| project.run(words))),
         }
         let fate = if project.redis(&format!("get {key}")) == "1" { "keeps" } else { "loses" };
-        let row = rows.values().find(|row| row["compose"].as_str().is_some_and(|commands| commands.contains(command))).expect("a row");
+        let row = rows
+            .values()
+            .find(|row| row["compose"].as_str().is_some_and(|commands| commands.contains(command)))
+            .expect("a row");
         assert_eq!(row["fate"], fate, "{command}: our table (left) and Docker Compose (right)");
     }
     drop(project);
     assert_eq!(left(), before, "something of ours stays in Docker");
 }
 
-const SERVERS: [(&str, u16); 2] = [("mcp-postgres-server-new", 8001), ("mcp-minio-server-new", 8002)];
+const SERVERS: [(&str, u16); 2] =
+    [("mcp-postgres-server-new", 8001), ("mcp-minio-server-new", 8002)];
 
 /// The file of MCP-S8 without fixed names and ports on this machine, and with a database and an object store for a tenant.
 fn file_of_the_document() -> Value {
-    let mut file: Value = serde_saphyr::from_str(include_str!("../../../k8s/mcp/overlays/compose/docker-compose.yml")).expect("YAML");
+    let mut file: Value = serde_saphyr::from_str(include_str!(
+        "../../../k8s/mcp/overlays/compose/docker-compose.yml"
+    ))
+    .expect("YAML");
     for (name, port) in SERVERS.into_iter().chain([("redis", 6379)]) {
         file["services"][name].as_object_mut().expect("a service").shift_remove("container_name");
         file["services"][name]["ports"] = json!([format!("127.0.0.1::{port}")]);
@@ -160,12 +190,15 @@ fn in_docker_compose_tenants_survive_a_restart_and_down_only_with_the_volume() {
         json!({ "tenant_id": "acme", "endpoint": "http://objects:9000", "access_key": "acme", "secret_key": "password" }),
     ];
     let ports = || SERVERS.map(|(name, port)| project.port(name, port));
-    let listed = |port| call(port, "list_tenants", &json!({}))["result"]["structuredContent"]["tenants"].clone();
+    let listed = |port| {
+        call(port, "list_tenants", &json!({}))["result"]["structuredContent"]["tenants"].clone()
+    };
     let register_and_restart = || {
         project.run("up -d");
         for (port, tenant) in ports().into_iter().zip(&tenants) {
             until("the tenant's services to be up", || {
-                call(port, "register_tenant", tenant)["result"]["structuredContent"]["persisted"] == true
+                call(port, "register_tenant", tenant)["result"]["structuredContent"]["persisted"]
+                    == true
             });
         }
         project.run(&format!("restart {} {}", SERVERS[0].0, SERVERS[1].0));
@@ -180,7 +213,8 @@ fn in_docker_compose_tenants_survive_a_restart_and_down_only_with_the_volume() {
 
     project.run("down --volumes");
     let file = project.folder.path().join("docker-compose.yml");
-    fs::write(&file, fs::read_to_string(&file).expect("read").replace("\"redis-data:/data\"", "")).expect("written");
+    fs::write(&file, fs::read_to_string(&file).expect("read").replace("\"redis-data:/data\"", ""))
+        .expect("written");
     register_and_restart();
     down_and_up(&project);
     assert_eq!(
@@ -197,16 +231,26 @@ fn in_docker_compose_tenants_survive_a_restart_and_down_only_with_the_volume() {
 #[ignore = "slow: runs Docker Compose"]
 fn in_docker_compose_hosts_resolve_as_their_clients_say() {
     let _alone = crate::alone();
-    let file = redis_conformance::manifest::embedded(include_str!("../../../fixtures/hosts/compose.yaml")).expect("YAML");
+    let file =
+        redis_conformance::manifest::embedded(include_str!("../../../fixtures/hosts/compose.yaml"))
+            .expect("YAML");
     let names = file["services"].as_object().expect("services").keys().map(String::as_str);
-    let (clients, servers): (Vec<_>, Vec<_>) = names.partition(|name| name.starts_with("reaches-") || name.starts_with("fails-"));
+    let (clients, servers): (Vec<_>, Vec<_>) =
+        names.partition(|name| name.starts_with("reaches-") || name.starts_with("fails-"));
     let project = Project::new(file.clone());
     project.run(&format!("up -d {}", servers.join(" ")));
-    until("every Redis to start", || project.run("logs").matches("Ready to accept connections").count() == servers.len());
+    until("every Redis to start", || {
+        project.run("logs").matches("Ready to accept connections").count() == servers.len()
+    });
     project.run(&format!("up --no-recreate {}", clients.join(" ")));
     let log = project.run("logs --no-color");
-    let has_answer = |client: &str| log.lines().any(|line| line.starts_with(&format!("{client}-1 ")) && line.ends_with("PONG"));
-    let wrong: Vec<_> = clients.iter().filter(|client| has_answer(client) != client.starts_with("reaches-")).collect();
+    let has_answer = |client: &str| {
+        log.lines().any(|line| line.starts_with(&format!("{client}-1 ")) && line.ends_with("PONG"))
+    };
+    let wrong: Vec<_> = clients
+        .iter()
+        .filter(|client| has_answer(client) != client.starts_with("reaches-"))
+        .collect();
     assert!(!clients.is_empty() && wrong.is_empty(), "{wrong:?}\n{log}");
 }
 
@@ -215,14 +259,18 @@ fn in_docker_compose_hosts_resolve_as_their_clients_say() {
 fn in_docker_a_project_of_the_same_name_keeps_its_keys_when_a_runbook_flushes() {
     let _alone = crate::alone();
     let name = format!("conformance-runbook-{}", std::process::id());
-    let project = Project::new(json!({ "name": name, "services": { "redis": { "image": "redis:7" } } }));
+    let project =
+        Project::new(json!({ "name": name, "services": { "redis": { "image": "redis:7" } } }));
     project.run("up -d");
     project.redis("SET order 1");
     let installed = which::which("docker").expect("Docker");
     let by_path = format!("{} exec {name}-redis-1", installed.display());
     let folder = project.folder.path();
-    fs::write(folder.join("redis-conformance.yaml"), "systems: {till: {features: till.feature, manifests: docker-compose.yml}}")
-        .expect("written");
+    fs::write(
+        folder.join("redis-conformance.yaml"),
+        "systems: {till: {features: till.feature, manifests: docker-compose.yml}}",
+    )
+    .expect("written");
     for exec in ["docker compose exec -T redis", "docker-compose exec -T redis", &by_path] {
         let feature = format!(
             r#"Feature: Clean-up
@@ -241,7 +289,8 @@ fn in_docker_a_project_of_the_same_name_keeps_its_keys_when_a_runbook_flushes() 
             "#
         );
         fs::write(folder.join("till.feature"), feature).expect("written");
-        let output = program(&["verify", "till"]).current_dir(folder).output().expect("the program starts");
+        let output =
+            program(&["verify", "till"]).current_dir(folder).output().expect("the program starts");
         assert!(output.status.success(), "{}", told(&output));
         assert_eq!(project.redis("GET order"), "1", "{exec}");
     }
@@ -252,6 +301,9 @@ fn in_docker_a_project_of_the_same_name_keeps_its_keys_when_a_runbook_flushes() 
 fn in_docker_compose_projects_give_the_recorded_answers() {
     let _alone = crate::alone();
     let mut compare = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/ci/compose"));
-    let output = compare.args(["docker", env!("CARGO_BIN_EXE_redis-conformance")]).output().expect("it starts");
+    let output = compare
+        .args(["docker", env!("CARGO_BIN_EXE_redis-conformance")])
+        .output()
+        .expect("it starts");
     assert!(output.status.success(), "{}", told(&output));
 }

@@ -11,7 +11,9 @@ use tokio::{
 
 fn builder(manifests: &str) -> DeploymentBuilder {
     let manifests = Path::new(env!("CARGO_MANIFEST_DIR")).join(manifests);
-    Deployment::builder(manifests).program(env!("CARGO_BIN_EXE_redis-conformance")).args(["--target", "docker"])
+    Deployment::builder(manifests)
+        .program(env!("CARGO_BIN_EXE_redis-conformance"))
+        .args(["--target", "docker"])
 }
 
 fn leaves_nothing(test: impl Future<Output = anyhow::Result<()>>) {
@@ -24,7 +26,11 @@ fn leaves_nothing(test: impl Future<Output = anyhow::Result<()>>) {
 #[test]
 fn in_docker_a_fixture_has_ports_on_this_machine() {
     leaves_nothing(async {
-        let error = builder("ci/bench/redis.yaml").first_step("Redis runs").start().await.expect_err("it has no keyword");
+        let error = builder("ci/bench/redis.yaml")
+            .first_step("Redis runs")
+            .start()
+            .await
+            .expect_err("it has no keyword");
         assert!(error.to_string().contains("the first step is no step"), "{error}");
 
         let shop = builder("ci/bench/redis.yaml").start().await?;
@@ -52,9 +58,13 @@ fn in_docker_a_fixture_follows_the_master() {
         let shop = builder("fixtures/survival/control-sentinel").start().await?;
         shop.step("Given clients have written keys").await?;
         let mut before = shop.connection().await?;
-        shop.step("When the master is frozen\nThen another Redis is master within 120 seconds").await?;
+        shop.step("When the master is frozen\nThen another Redis is master within 120 seconds")
+            .await?;
         shop.step("Then Redis recovers within 120 seconds").await?;
-        assert!(before.ping().await.is_err_and(|error| !error.is_timeout()), "the connection to the frozen master is closed");
+        assert!(
+            before.ping().await.is_err_and(|error| !error.is_timeout()),
+            "the connection to the frozen master is closed"
+        );
         Ok(shop.connection().await?.set("after", "1").await?)
     });
 }

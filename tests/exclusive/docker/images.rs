@@ -16,7 +16,10 @@ use std::{
 /// The program in `folder`, with its cache there.
 fn within(folder: &Path, arguments: &[&str]) -> Command {
     let mut command = program(arguments);
-    command.current_dir(folder).env("XDG_CACHE_HOME", folder).env_remove("REDIS_CONFORMANCE_WITHOUT_REGISTRY");
+    command
+        .current_dir(folder)
+        .env("XDG_CACHE_HOME", folder)
+        .env_remove("REDIS_CONFORMANCE_WITHOUT_REGISTRY");
     command
 }
 
@@ -52,11 +55,13 @@ const VERIFY: [&str; 4] = ["verify", "pod.yaml", "--event", "container-killed"];
 #[case::built_from_a_stand_in("LABEL redis-conformance.io/stands-for=redis:7", true)]
 #[case::a_stand_in("LABEL redis-conformance.io/stands-for=127.0.0.1:1/shop/small:latest", false)]
 fn in_docker_each_build_of_an_image_is_taken_once(#[case] label: &str, #[case] is_taken: bool) {
-    let (_alone, cache, source) = (alone(), tempfile::tempdir().expect("a folder"), tempfile::tempdir().expect("a folder"));
+    let (_alone, cache, source) =
+        (alone(), tempfile::tempdir().expect("a folder"), tempfile::tempdir().expect("a folder"));
     let images = cache.path().join("redis-conformance/images");
     for text in ["one", "two"] {
         fs::write(source.path().join("file"), text).expect("written");
-        let image = Built::new("small", &format!("FROM scratch\nCOPY file /\n{label}\n"), source.path());
+        let image =
+            Built::new("small", &format!("FROM scratch\nCOPY file /\n{label}\n"), source.path());
         let id = docker(&["image", "inspect", "--format", "{{.ID}}", &image.0]);
         let pull = || run(&mut within(cache.path(), &["images", "pull", &image.0]));
         let (code, output) = pull();
@@ -65,10 +70,19 @@ fn in_docker_each_build_of_an_image_is_taken_once(#[case] label: &str, #[case] i
             (is_taken, is_taken),
             "{output}"
         );
-        let trees = fs::read_dir(images.join("trees")).expect("the cache").map(|tree| tree.expect("a tree").path().join("root/file"));
-        assert_eq!(trees.filter(|file| fs::read(file).is_ok_and(|content| content == text.as_bytes())).count(), usize::from(is_taken));
+        let trees = fs::read_dir(images.join("trees"))
+            .expect("the cache")
+            .map(|tree| tree.expect("a tree").path().join("root/file"));
+        assert_eq!(
+            trees
+                .filter(|file| fs::read(file).is_ok_and(|content| content == text.as_bytes()))
+                .count(),
+            usize::from(is_taken)
+        );
         // A second `docker save` would write to this folder.
-        let changed = || fs::metadata(images.join("blobs")).and_then(|blobs| blobs.modified()).expect("a time");
+        let changed = || {
+            fs::metadata(images.join("blobs")).and_then(|blobs| blobs.modified()).expect("a time")
+        };
         let before = changed();
         assert_eq!((pull(), changed()), ((code, output), before));
     }
@@ -79,15 +93,25 @@ fn in_docker_a_build_goes_before_the_cached_image_of_the_registry() {
     let (_alone, folder) = (alone(), tempfile::tempdir().expect("a folder"));
     let _registry = mirror(folder.path());
     assert_eq!(run(&mut within(folder.path(), &["images", "pull", "pod.yaml"])).0, Some(0));
-    let built = Built::redis("redis", r#"CMD ["redis-server", "--appendonly", "yes", "--appendfsync", "always"]"#);
+    let built = Built::redis(
+        "redis",
+        r#"CMD ["redis-server", "--appendonly", "yes", "--appendfsync", "always"]"#,
+    );
     let tagged = Built("redis:7-of-the-registry".to_owned());
     docker(&["tag", &built.0, &tagged.0]);
     let (code, output) = run(within(folder.path(), &VERIFY).arg("-v"));
-    assert!(code == Some(0) && output.contains("keeps all 300") && output.contains(", from Docker"), "{output}");
+    assert!(
+        code == Some(0) && output.contains("keeps all 300") && output.contains(", from Docker"),
+        "{output}"
+    );
 }
 
 #[rstest]
-#[case::with_a_message("500 Internal Server Error", r#"{"message":"the layer store is broken"}"#, "the layer store is broken")]
+#[case::with_a_message(
+    "500 Internal Server Error",
+    r#"{"message":"the layer store is broken"}"#,
+    "the layer store is broken"
+)]
 #[case::without_one("500 Internal Server Error", "", "Internal Server Error")]
 #[case::nonsense("200 OK", "{}", "its description has no id")]
 fn in_docker_an_error_of_the_daemon_is_reported_and_no_other_image_runs(
@@ -100,23 +124,45 @@ fn in_docker_an_error_of_the_daemon_is_reported_and_no_other_image_runs(
     let listener = UnixListener::bind(&socket).expect("a socket");
     thread::spawn(move || {
         for mut stream in listener.incoming().flatten() {
-            let request: String = BufReader::new(&stream).lines().map_while(Result::ok).take_while(|line| !line.is_empty()).collect();
-            let (status, body) = if request.contains("/_ping") { ("200 OK", "") } else { (status, body) };
-            let headers = "Api-Version: 1.44\r\nContent-Type: application/json\r\nConnection: close";
-            write!(stream, "HTTP/1.1 {status}\r\n{headers}\r\nContent-Length: {}\r\n\r\n{body}", body.len()).expect("the client listens");
+            let request: String = BufReader::new(&stream)
+                .lines()
+                .map_while(Result::ok)
+                .take_while(|line| !line.is_empty())
+                .collect();
+            let (status, body) =
+                if request.contains("/_ping") { ("200 OK", "") } else { (status, body) };
+            let headers =
+                "Api-Version: 1.44\r\nContent-Type: application/json\r\nConnection: close";
+            write!(
+                stream,
+                "HTTP/1.1 {status}\r\n{headers}\r\nContent-Length: {}\r\n\r\n{body}",
+                body.len()
+            )
+            .expect("the client listens");
         }
     });
-    let (code, output) = run(within(folder.path(), &VERIFY).env("DOCKER_HOST", format!("unix://{}", socket.display())));
-    assert!(code == Some(4) && output.contains("Docker fails to give docker.io/library/redis:") && output.contains(expected), "{output}");
+    let (code, output) =
+        run(within(folder.path(), &VERIFY)
+            .env("DOCKER_HOST", format!("unix://{}", socket.display())));
+    assert!(
+        code == Some(4)
+            && output.contains("Docker fails to give docker.io/library/redis:")
+            && output.contains(expected),
+        "{output}"
+    );
     assert_eq!(registry.requests(), Vec::<String>::new());
 }
 
 #[test]
 fn in_docker_a_daemon_that_cannot_be_reached_is_named_beside_the_image_that_ran() {
     let (_alone, folder) = (alone(), tempfile::tempdir().expect("a folder"));
-    let (_registry, host) = (mirror(folder.path()), format!("unix://{}/socket", folder.path().display()));
+    let (_registry, host) =
+        (mirror(folder.path()), format!("unix://{}/socket", folder.path().display()));
     let (code, output) = run(within(folder.path(), &VERIFY).env("DOCKER_HOST", &host));
-    assert!(code == Some(0) && output.contains("; Docker was skipped: ") && output.contains(&host), "{output}");
+    assert!(
+        code == Some(0) && output.contains("; Docker was skipped: ") && output.contains(&host),
+        "{output}"
+    );
 }
 
 #[test]
@@ -125,15 +171,28 @@ fn in_docker_an_image_that_was_built_here_decides_the_verdict() {
     let (_alone, folder) = (ready(), tempfile::tempdir().expect("a folder"));
     let base = Built("redis:7-conformance-test".to_owned());
     load(&base.0);
-    for (appendonly, manifests, expected) in [("no", "pod.yaml", "LOSES all 300"), ("yes", "-", "keeps all 300")] {
-        let command = format!("CMD {:?}", ["redis-server", "--appendonly", appendonly, "--appendfsync", "always"]);
+    for (appendonly, manifests, expected) in
+        [("no", "pod.yaml", "LOSES all 300"), ("yes", "-", "keeps all 300")]
+    {
+        let command = format!(
+            "CMD {:?}",
+            ["redis-server", "--appendonly", appendonly, "--appendfsync", "always"]
+        );
         let image = match manifests {
-            "-" => Built::new("redis", &format!("FROM {}\n{command}\n", base.0), tempfile::tempdir().expect("a folder").path()),
+            "-" => Built::new(
+                "redis",
+                &format!("FROM {}\n{command}\n", base.0),
+                tempfile::tempdir().expect("a folder").path(),
+            ),
             _ => Built::redis("redis", &command),
         };
         write_pod(folder.path(), &image.0);
-        let mut verify = within(folder.path(), &["verify", manifests, "--event", "container-killed", "--target", "docker"]);
-        let (code, output) = run(verify.stdin(fs::File::open(folder.path().join("pod.yaml")).expect("a file")));
+        let mut verify = within(
+            folder.path(),
+            &["verify", manifests, "--event", "container-killed", "--target", "docker"],
+        );
+        let (code, output) =
+            run(verify.stdin(fs::File::open(folder.path().join("pod.yaml")).expect("a file")));
         assert!(code == Some(0) && output.contains(expected), "not {expected}: {output}");
     }
 }
@@ -144,41 +203,67 @@ fn in_docker_an_image_that_was_built_here_decides_the_verdict() {
 #[case::by_digest(|_: &Hub, digest: &str| format!("redis@{digest}"), false)]
 #[case::by_docker(|hub: &Hub, _: &str| format!("{}/library/redis:7-of-the-registry", hub.host), true)]
 #[ignore = "slow: runs in Docker"]
-fn in_docker_an_image_is_pulled_once_with_the_trust_of_this_machine(#[case] name: fn(&Hub, &str) -> String, #[case] is_by_docker: bool) {
-    let (_alone, folder, hub) = (alone(), tempfile::tempdir().expect("a folder"), Hub::start(|_, _| false));
+fn in_docker_an_image_is_pulled_once_with_the_trust_of_this_machine(
+    #[case] name: fn(&Hub, &str) -> String,
+    #[case] is_by_docker: bool,
+) {
+    let (_alone, folder, hub) =
+        (alone(), tempfile::tempdir().expect("a folder"), Hub::start(|_, _| false));
     let (config, layer) = official::redis();
-    let digests = ["7-of-the-registry", "latest"].map(|tag| hub.registry.push("library/redis", tag, &config, std::slice::from_ref(&layer)));
+    let digests = ["7-of-the-registry", "latest"]
+        .map(|tag| hub.registry.push("library/redis", tag, &config, std::slice::from_ref(&layer)));
     let image = name(&hub, &digests[0]);
     let _pulled = is_by_docker.then(|| Built(image.clone()));
     hub.mirror_in(folder.path());
     write_pod(folder.path(), &image);
 
     for downloads in [2, 0] {
-        let (code, output) = run(within(folder.path(), &VERIFY).args(["--target=docker", "-v"]).env("SSL_CERT_FILE", "ca.pem"));
-        assert!(code == Some(0) && output.contains(&format!("{image} is ")) && !output.contains("in its place"), "{output}");
+        let (code, output) = run(within(folder.path(), &VERIFY)
+            .args(["--target=docker", "-v"])
+            .env("SSL_CERT_FILE", "ca.pem"));
+        assert!(
+            code == Some(0)
+                && output.contains(&format!("{image} is "))
+                && !output.contains("in its place"),
+            "{output}"
+        );
         assert_eq!(output.contains(", from Docker"), is_by_docker, "{output}");
-        assert_eq!(hub.registry.requests().iter().filter(|line| line.contains("/blobs/")).count(), downloads, "{output}");
+        assert_eq!(
+            hub.registry.requests().iter().filter(|line| line.contains("/blobs/")).count(),
+            downloads,
+            "{output}"
+        );
     }
 }
 
 #[test]
 #[ignore = "slow: runs in Docker"]
 fn in_docker_no_stand_in_replaces_a_tag_that_the_mirror_lacks() {
-    let (_alone, folder, hub) = (alone(), tempfile::tempdir().expect("a folder"), Hub::start(|_, _| false));
+    let (_alone, folder, hub) =
+        (alone(), tempfile::tempdir().expect("a folder"), Hub::start(|_, _| false));
     hub.mirror_in(folder.path());
     write_pod(folder.path(), "redis:7-of-no-registry");
-    let (code, output) = run(within(folder.path(), &VERIFY).arg("--target=docker").env("SSL_CERT_FILE", "ca.pem"));
-    assert!(code == Some(4) && output.contains("has no image docker.io/library/redis:7-of-no-registry"), "{output}");
+    let (code, output) =
+        run(within(folder.path(), &VERIFY).arg("--target=docker").env("SSL_CERT_FILE", "ca.pem"));
+    assert!(
+        code == Some(4) && output.contains("has no image docker.io/library/redis:7-of-no-registry"),
+        "{output}"
+    );
 }
 
 #[rstest]
 #[case::local(alone, "--target=local")]
 #[case::container(ready, "--target=docker")]
 #[ignore = "slow: waits for a worker that is stuck"]
-fn in_docker_an_application_that_was_built_here_runs(#[case] prepare: fn() -> std::sync::MutexGuard<'static, ()>, #[case] target: &str) {
+fn in_docker_an_application_that_was_built_here_runs(
+    #[case] prepare: fn() -> std::sync::MutexGuard<'static, ()>,
+    #[case] target: &str,
+) {
     let (_alone, folder) = (prepare(), tempfile::tempdir().expect("a folder"));
     let _images = Built::workers(&folder.path().join("shop.yaml"));
-    let output = within(folder.path(), &["verify", "shop.yaml", "-v", target]).args(&workers::ARGUMENTS[1..]).output();
+    let output = within(folder.path(), &["verify", "shop.yaml", "-v", target])
+        .args(&workers::ARGUMENTS[1..])
+        .output();
     workers::are_told_apart(&output.expect("the program starts"));
 }
 
@@ -187,7 +272,8 @@ fn in_docker_an_application_that_was_built_here_runs(#[case] prepare: fn() -> st
 fn in_docker_a_built_service_runs_the_image_of_compose_with_its_own_files() {
     let (_alone, folder) = (alone(), tempfile::tempdir().expect("a folder"));
     let base = Built::redis("base", "");
-    let dockerfile = format!("FROM {}\nCOPY code /app/code\nCOPY code /app/node_modules/library\n", base.0);
+    let dockerfile =
+        format!("FROM {}\nCOPY code /app/code\nCOPY code /app/node_modules/library\n", base.0);
     let compose = "name: conformance-shop
 services:
   redis: {image: BASE, command: redis-server}
@@ -210,15 +296,25 @@ services:
         ("code/text", "tea\n"),
         ("compose.yaml", &compose.replace("BASE", &base.0)),
         ("shop.feature", feature),
-        ("redis-conformance.yaml", "systems: {shop: {features: shop.feature, manifests: compose.yaml}}"),
+        (
+            "redis-conformance.yaml",
+            "systems: {shop: {features: shop.feature, manifests: compose.yaml}}",
+        ),
     ] {
         fs::write(folder.path().join(name), text).expect("written");
     }
     let cache = tempfile::tempdir().expect("a folder");
-    let verify = || run(within(folder.path(), &["verify", "shop"]).env("XDG_CACHE_HOME", cache.path()));
+    let verify =
+        || run(within(folder.path(), &["verify", "shop"]).env("XDG_CACHE_HOME", cache.path()));
 
     let (code, output) = verify();
-    assert!(code == Some(4) && output.contains("Docker has no image conformance-shop-web; run `docker compose build web`"), "{output}");
+    assert!(
+        code == Some(4)
+            && output.contains(
+                "Docker has no image conformance-shop-web; run `docker compose build web`"
+            ),
+        "{output}"
+    );
 
     // Its name is the one that `docker compose build` gives.
     let built = Built::new("web", &dockerfile, folder.path());
@@ -226,10 +322,22 @@ services:
     let _named = Built("conformance-shop-web".into());
     let (code, output) = verify();
     assert!(code == Some(0) && output.contains("with the image's own /app"), "{output}");
-    assert!(output.split_whitespace().collect::<Vec<_>>().join(" ").contains("with conformance-shop-web as last built"), "{output}");
+    assert!(
+        output
+            .split_whitespace()
+            .collect::<Vec<_>>()
+            .join(" ")
+            .contains("with conformance-shop-web as last built"),
+        "{output}"
+    );
 
-    let with_image = compose.replace("BASE", &base.0).replace("build: .", &format!("build: .\n    image: '{}'", built.0));
+    let with_image = compose
+        .replace("BASE", &base.0)
+        .replace("build: .", &format!("build: .\n    image: '{}'", built.0));
     fs::write(folder.path().join("compose.yaml"), with_image).expect("written");
     let (code, output) = verify();
-    assert!(code == Some(0) && output.contains(&format!("with {} as last built", built.0)), "{output}");
+    assert!(
+        code == Some(0) && output.contains(&format!("with {} as last built", built.0)),
+        "{output}"
+    );
 }

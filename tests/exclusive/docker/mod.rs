@@ -23,7 +23,12 @@ use std::{
     time::Duration,
 };
 
-const IMAGE: &str = concat!("redis-conformance-node:", env!("CARGO_PKG_VERSION"), "-", env!("REDIS_CONFORMANCE_BUILD"));
+const IMAGE: &str = concat!(
+    "redis-conformance-node:",
+    env!("CARGO_PKG_VERSION"),
+    "-",
+    env!("REDIS_CONFORMANCE_BUILD")
+);
 const LABEL: &str = "redis-conformance.io/node";
 
 /// Takes the machine, since each test counts what is in Docker, and builds the image once.
@@ -49,7 +54,10 @@ fn ready() -> MutexGuard<'static, ()> {
 fn load(image: &str) {
     let folder = tempfile::tempdir().expect("a folder");
     let mut images = Command::new("ci/images");
-    images.arg(folder.path()).arg(image).env("REDIS_CONFORMANCE", env!("CARGO_BIN_EXE_redis-conformance"));
+    images
+        .arg(folder.path())
+        .arg(image)
+        .env("REDIS_CONFORMANCE", env!("CARGO_BIN_EXE_redis-conformance"));
     let archive = succeeds(images.current_dir(env!("CARGO_MANIFEST_DIR")));
     docker(&["load", "--input", archive.trim()]);
 }
@@ -85,13 +93,15 @@ fn until(what: &str, holds: impl Fn() -> bool) {
     let looks = Until::within(Duration::from_secs(60)).every(Duration::from_millis(100));
     let look = || async { if holds() { Look::Ready(()) } else { Look::NotYet("not yet".into()) } };
     let met = looks.met(what, || async { Ok::<_, TimedOut>(look().await) });
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().expect("a runtime");
+    let runtime =
+        tokio::runtime::Builder::new_current_thread().enable_time().build().expect("a runtime");
     runtime.block_on(met).expect("it holds in time");
 }
 
 /// Waits until a Redis runs in our container, and gives the container's id.
 fn container_with_redis() -> String {
-    let container = || docker(&["ps", "--quiet", "--filter", &format!("label={LABEL}")]).trim().to_owned();
+    let container =
+        || docker(&["ps", "--quiet", "--filter", &format!("label={LABEL}")]).trim().to_owned();
     until("a Redis in the container", || {
         let id = container();
         !id.is_empty() && docker(&["top", &id]).contains("redis-server")
@@ -100,7 +110,12 @@ fn container_with_redis() -> String {
 }
 
 fn told(output: &Output) -> String {
-    format!("{:?}\n{}{}", output.status, String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr))
+    format!(
+        "{:?}\n{}{}",
+        output.status,
+        String::from_utf8_lossy(&output.stdout),
+        String::from_utf8_lossy(&output.stderr)
+    )
 }
 
 #[test]
@@ -120,18 +135,34 @@ fn in_docker_the_verdicts_are_those_of_this_machine() {
     for words in [&["k8s/mcp"][..], &["aikernel", "--tags", "@HA-4 and @killed"]] {
         let [here, there] = ["local", "docker"].map(|target| {
             let folder = tempfile::tempdir().expect("a folder");
-            let (file, evidence) = (folder.path().join("report.json"), folder.path().join("evidence"));
+            let (file, evidence) =
+                (folder.path().join("report.json"), folder.path().join("evidence"));
             let mut run = program(&["verify"]);
-            run.args(words).args(["--target", target, "--report", &format!("json={}", file.display()), "--evidence"]).arg(&evidence);
+            run.args(words)
+                .args([
+                    "--target",
+                    target,
+                    "--report",
+                    &format!("json={}", file.display()),
+                    "--evidence",
+                ])
+                .arg(&evidence);
             let output = run.output().expect("the program starts");
             let owner = |path: &Path| fs::metadata(path).expect("it came back").uid();
             assert_eq!(owner(&file), owner(folder.path()), "the report belongs to the user");
-            let runs: Vec<_> = fs::read_dir(&evidence).expect("evidence came back").map(|entry| entry.expect("an entry").path()).collect();
+            let runs: Vec<_> = fs::read_dir(&evidence)
+                .expect("evidence came back")
+                .map(|entry| entry.expect("an entry").path())
+                .collect();
             assert!(!runs.is_empty(), "no evidence came back: {}", told(&output));
-            let report = serde_json::from_str(&fs::read_to_string(&file).expect("a report")).expect("JSON");
+            let report =
+                serde_json::from_str(&fs::read_to_string(&file).expect("a report")).expect("JSON");
             let outcomes = report::outcomes(&report).into_iter();
-            let outcomes: Vec<_> =
-                outcomes.map(|(id, all)| (id, all.into_iter().map(|(outcome, _)| outcome).collect::<Vec<_>>())).collect();
+            let outcomes: Vec<_> = outcomes
+                .map(|(id, all)| {
+                    (id, all.into_iter().map(|(outcome, _)| outcome).collect::<Vec<_>>())
+                })
+                .collect();
             (output.status.code(), outcomes)
         });
         assert!(!here.1.is_empty(), "{words:?} ran nothing");
@@ -148,7 +179,12 @@ fn in_docker_a_killed_or_interrupted_run_leaves_nothing() {
     for (signal, code) in [("KILL", None), ("INT", Some(130))] {
         let folder = tempfile::tempdir().expect("a folder");
         let mut run = program(&["verify", "aikernel", "--target", "docker", "--evidence"]);
-        let mut run = run.arg(folder.path()).stdout(Stdio::null()).stderr(Stdio::null()).spawn().expect("the program starts");
+        let mut run = run
+            .arg(folder.path())
+            .stdout(Stdio::null())
+            .stderr(Stdio::null())
+            .spawn()
+            .expect("the program starts");
         container_with_redis();
         succeeds(Command::new("kill").args(["-s", signal, &run.id().to_string()]));
         assert_eq!(run.wait().expect("it ends").code(), code);
@@ -164,8 +200,20 @@ fn in_docker_manifests_come_by_standard_input() {
     let pod = "apiVersion: v1\nkind: Pod\nmetadata: {name: redis}\nspec:\n  containers:\n  - {name: redis, image: 'redis:7-alpine'}\n";
     let file = folder.path().join("pod.yaml");
     fs::write(&file, pod).expect("written");
-    let mut run = program(&["verify", "-", "--event", "container-killed", "--target", "docker", "--evidence"]);
-    let output = run.arg(folder.path()).stdin(fs::File::open(&file).expect("a file")).output().expect("the program starts");
+    let mut run = program(&[
+        "verify",
+        "-",
+        "--event",
+        "container-killed",
+        "--target",
+        "docker",
+        "--evidence",
+    ]);
+    let output = run
+        .arg(folder.path())
+        .stdin(fs::File::open(&file).expect("a file"))
+        .output()
+        .expect("the program starts");
     assert_eq!(output.status.code(), Some(0), "{}", told(&output));
     assert!(told(&output).contains("container killed"), "{}", told(&output));
 }
@@ -177,7 +225,12 @@ fn in_docker_a_container_that_ends_during_the_run_gives_no_verdict() {
     let before = left();
     let folder = tempfile::tempdir().expect("a folder");
     let mut run = program(&["verify", "aikernel", "--target", "docker", "--evidence"]);
-    let run = run.arg(folder.path()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("the program starts");
+    let run = run
+        .arg(folder.path())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn()
+        .expect("the program starts");
     docker(&["kill", &container_with_redis()]);
     let output = run.wait_with_output().expect("it ends");
     assert_eq!(output.status.code(), Some(3), "{}", told(&output));
@@ -196,13 +249,21 @@ fn in_docker_clean_removes_a_container_that_no_run_holds() {
 
 #[test]
 fn a_docker_that_is_not_there_is_named_with_the_remedy() {
-    for (host, remedy) in [("unix:///nowhere/docker.sock", "unset it"), ("tcp://127.0.0.1:1", "unset it"), ("nonsense", "unset it")] {
+    for (host, remedy) in [
+        ("unix:///nowhere/docker.sock", "unset it"),
+        ("tcp://127.0.0.1:1", "unset it"),
+        ("nonsense", "unset it"),
+    ] {
         let folder = tempfile::tempdir().expect("a folder");
         let mut run = program(&["verify", "k8s/mcp", "--target", "docker", "--evidence"]);
-        let output = run.arg(folder.path()).env("DOCKER_HOST", host).output().expect("the program starts");
+        let output =
+            run.arg(folder.path()).env("DOCKER_HOST", host).output().expect("the program starts");
         assert_eq!(output.status.code(), Some(3), "{}", told(&output));
         let words = String::from_utf8_lossy(&output.stderr);
-        assert!(words.contains(&format!("Docker does not answer at {host}")) && words.contains(remedy), "{words}");
+        assert!(
+            words.contains(&format!("Docker does not answer at {host}")) && words.contains(remedy),
+            "{words}"
+        );
     }
 }
 
@@ -210,7 +271,10 @@ fn a_docker_that_is_not_there_is_named_with_the_remedy() {
 #[ignore = "slow: needs Docker"]
 fn in_docker_a_stuck_worker_is_found() {
     let (_alone, evidence) = (ready(), tempfile::tempdir().expect("a folder"));
-    let output = program(&["verify", "--target=docker", "--evidence"]).arg(evidence.path()).args(workers::ARGUMENTS).output();
+    let output = program(&["verify", "--target=docker", "--evidence"])
+        .arg(evidence.path())
+        .args(workers::ARGUMENTS)
+        .output();
     workers::are_told_apart(&output.expect("the program"));
 }
 

@@ -22,34 +22,54 @@ fn repository(cluster: &Cluster, from: &str, to: &str) -> PathBuf {
 }
 
 pub(crate) fn write_repository(folder: &Path, from: &str, to: &str) {
-    let config = json!({ "images": { "pair-operator:1": env::current_exe().expect("this program") } }).to_string();
+    let config =
+        json!({ "images": { "pair-operator:1": env::current_exe().expect("this program") } })
+            .to_string();
     for (path, text) in [
         ("shop/redis.yaml", REDIS.replace(from, to)),
         ("operators/pair.yaml", OPERATOR.replace(from, to)),
         ("redis-conformance.yaml", config),
     ] {
-        fs::create_dir_all(folder.join(path).with_file_name("")).and_then(|()| fs::write(folder.join(path), text)).expect("written");
+        fs::create_dir_all(folder.join(path).with_file_name(""))
+            .and_then(|()| fs::write(folder.join(path), text))
+            .expect("written");
     }
 }
 
 fn verify(cluster: &Cluster, (from, to): (&str, &str), arguments: &str) -> Command {
-    let mut command = cluster.run(&arguments.split(' ').chain(["--format", "json"]).collect::<Vec<_>>());
+    let mut command =
+        cluster.run(&arguments.split(' ').chain(["--format", "json"]).collect::<Vec<_>>());
     command.current_dir(repository(cluster, from, to));
     command
 }
 
 fn nothing_is_left(cluster: &Cluster) {
-    let installed =
-        || cluster.kubectl(["get", "crd,clusterroles,clusterrolebindings", "--selector", "redis-conformance.io/run", "--output", "name"]);
-    until("the operator and the namespaces to be gone", || installed().is_empty() && cluster.left().is_empty());
+    let installed = || {
+        cluster.kubectl([
+            "get",
+            "crd,clusterroles,clusterrolebindings",
+            "--selector",
+            "redis-conformance.io/run",
+            "--output",
+            "name",
+        ])
+    };
+    until("the operator and the namespaces to be gone", || {
+        installed().is_empty() && cluster.left().is_empty()
+    });
 }
 
 /// The report, if it has exactly these errors, each at the resource's line.
 fn finds(cluster: &Cluster, fault: &str, arguments: &str, ids: &[&str]) -> Value {
     let output = verify(cluster, ("none", fault), arguments).output().expect("the program");
     let report = report(&output);
-    let errors = report["findings"].as_array().into_iter().flatten().filter(|finding| finding["severity"] != "warning");
-    let errors: Vec<Value> = errors.map(|finding| json!([finding["id"], finding["file"], finding["line"]])).collect();
+    let errors = report["findings"]
+        .as_array()
+        .into_iter()
+        .flatten()
+        .filter(|finding| finding["severity"] != "warning");
+    let errors: Vec<Value> =
+        errors.map(|finding| json!([finding["id"], finding["file"], finding["line"]])).collect();
     let expected: Vec<Value> = ids.iter().map(|id| json!([id, "shop/redis.yaml", 2])).collect();
     assert_eq!(
         (errors, output.status.code()),
@@ -65,7 +85,12 @@ fn finds(cluster: &Cluster, fault: &str, arguments: &str, ids: &[&str]) -> Value
 pub(crate) fn fails_over(cluster: &Cluster) {
     let report = finds(cluster, "none", ". --event failover", &[]);
     let result = &report["survival"][0]["results"]["failover"];
-    let masters: Vec<&Value> = result["failovers"].as_array().into_iter().flatten().map(|failover| &failover["new_master"]).collect();
+    let masters: Vec<&Value> = result["failovers"]
+        .as_array()
+        .into_iter()
+        .flatten()
+        .map(|failover| &failover["new_master"])
+        .collect();
     assert_eq!(
         json!([result["fate"], result["clients"], masters]),
         json!(["keeps", "Service baskets", ["baskets-1", "baskets-0", "baskets-1"]])
@@ -73,18 +98,34 @@ pub(crate) fn fails_over(cluster: &Cluster) {
 }
 
 pub(crate) fn leaves_a_stale_label(cluster: &Cluster) {
-    finds(cluster, "stale-label", &format!("{WITH} --event pod-deleted"), &["operator-master-label-stale"]);
+    finds(
+        cluster,
+        "stale-label",
+        &format!("{WITH} --event pod-deleted"),
+        &["operator-master-label-stale"],
+    );
 }
 
 pub(crate) fn labels_no_master(cluster: &Cluster) {
-    let output = verify(cluster, ("none", "no-label"), &format!("{WITH} --event pod-deleted")).output().expect("the program");
+    let output = verify(cluster, ("none", "no-label"), &format!("{WITH} --event pod-deleted"))
+        .output()
+        .expect("the program");
     let report = report(&output);
-    assert!(output.status.code() == Some(1) && report["findings"].to_string().contains("Service baskets"), "{report:#}");
+    assert!(
+        output.status.code() == Some(1)
+            && report["findings"].to_string().contains("Service baskets"),
+        "{report:#}"
+    );
     nothing_is_left(cluster);
 }
 
 pub(crate) fn restores_an_empty_master(cluster: &Cluster) {
-    finds(cluster, "first-pod-is-master", &format!("{WITH} --event failover"), &["operator-restores-empty-master"]);
+    finds(
+        cluster,
+        "first-pod-is-master",
+        &format!("{WITH} --event failover"),
+        &["operator-restores-empty-master"],
+    );
 }
 
 pub(crate) fn does_not_work(cluster: &Cluster) {
@@ -93,16 +134,27 @@ pub(crate) fn does_not_work(cluster: &Cluster) {
         (("value: runs", "value: crashes"), WITH, "unknown mode crashes"),
         (("none", "refuses"), WITH, "baskets: this resource is refused"),
     ] {
-        let output = verify(cluster, change, &format!("{paths} --event pod-deleted")).output().expect("the program");
+        let output = verify(cluster, change, &format!("{paths} --event pod-deleted"))
+            .output()
+            .expect("the program");
         let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
-        assert!(matches!(output.status.code(), Some(3 | 4)) && text.contains(words), "{words}: {text}");
+        assert!(
+            matches!(output.status.code(), Some(3 | 4)) && text.contains(words),
+            "{words}: {text}"
+        );
         nothing_is_left(cluster);
     }
 }
 
 pub(crate) fn is_cleaned_up(cluster: &Cluster) {
-    let mut run = verify(cluster, ("none", "none"), WITH).stdout(Stdio::null()).stderr(Stdio::null()).spawn().expect("the program");
-    until("the operator's pods", || !cluster.objects(&["pods", "--all-namespaces", "--selector", "app=baskets"]).is_empty());
+    let mut run = verify(cluster, ("none", "none"), WITH)
+        .stdout(Stdio::null())
+        .stderr(Stdio::null())
+        .spawn()
+        .expect("the program");
+    until("the operator's pods", || {
+        !cluster.objects(&["pods", "--all-namespaces", "--selector", "app=baskets"]).is_empty()
+    });
     run.kill().and_then(|()| run.wait()).expect("killed");
     succeeds(&mut cluster.program(&["clean"]));
     nothing_is_left(cluster);
@@ -123,8 +175,17 @@ pub(crate) fn is_gated(cluster: &Cluster) {
     }
     fs::write(folder.join("shop/redis.yaml"), REDIS.replace("64mb", "128mb")).expect("written");
     git("commit --quiet --all --message after");
-    let mut gate =
-        cluster.program(&["gate", "--base", "HEAD~1", "--event", "upgrade", "--target", "kind", "--cluster-name", &cluster.name]);
+    let mut gate = cluster.program(&[
+        "gate",
+        "--base",
+        "HEAD~1",
+        "--event",
+        "upgrade",
+        "--target",
+        "kind",
+        "--cluster-name",
+        &cluster.name,
+    ]);
     let output = gate
         .args(WITH.split(' '))
         .args(["--format", "json"])
@@ -133,6 +194,9 @@ pub(crate) fn is_gated(cluster: &Cluster) {
         .output()
         .expect("the program");
     let report = report(&output);
-    assert!(output.status.success() && report["changes"].to_string().contains("upgrade"), "{report:#}");
+    assert!(
+        output.status.success() && report["changes"].to_string().contains("upgrade"),
+        "{report:#}"
+    );
     nothing_is_left(cluster);
 }

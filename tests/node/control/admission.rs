@@ -37,7 +37,10 @@ async fn an_object_of_a_missing_namespace_is_refused() -> Result<()> {
 async fn an_unknown_field_is_refused() -> Result<()> {
     let scene = Scene::new().await?;
     let reason = refusal(&scene, workload("Deployment", "redis", json!({ "comand": ["x"] }))).await;
-    ensure!(reason == ".spec.template.spec.containers[0].comand: field not declared in schema", "{reason}");
+    ensure!(
+        reason == ".spec.template.spec.containers[0].comand: field not declared in schema",
+        "{reason}"
+    );
     scene.end().await
 }
 
@@ -50,11 +53,15 @@ async fn an_immutable_field_is_refused() -> Result<()> {
     }
     let reason = refusal(&scene, changed).await;
     ensure!(
-        reason.starts_with("Deployment.apps \"redis\" is invalid: spec.selector: Invalid value:") && reason.ends_with("field is immutable"),
+        reason.starts_with("Deployment.apps \"redis\" is invalid: spec.selector: Invalid value:")
+            && reason.ends_with("field is immutable"),
         "{reason}"
     );
     let reason = refusal(&scene, claim("data", json!({ "accessModes": ["ReadOnlyMany"] }))).await;
-    ensure!(reason.contains("spec is immutable after creation except resources.requests"), "{reason}");
+    ensure!(
+        reason.contains("spec is immutable after creation except resources.requests"),
+        "{reason}"
+    );
     scene.end().await
 }
 
@@ -63,8 +70,17 @@ async fn a_switch_to_recreate_over_defaulted_limits_is_refused() -> Result<()> {
     scene.put(&[workload("Deployment", "redis", json!({}))]).await?;
     let mut changed = workload("Deployment", "redis", json!({}));
     changed["spec"]["strategy"] = json!({ "type": "Recreate" });
-    ensure!(refusal(&scene, changed.clone()).await.contains("may not be specified when strategy `type` is 'Recreate'"));
-    scene.patch(&key("Deployment", "redis"), &json!({ "spec": { "strategy": { "type": "Recreate", "rollingUpdate": null } } })).await?;
+    ensure!(
+        refusal(&scene, changed.clone())
+            .await
+            .contains("may not be specified when strategy `type` is 'Recreate'")
+    );
+    scene
+        .patch(
+            &key("Deployment", "redis"),
+            &json!({ "spec": { "strategy": { "type": "Recreate", "rollingUpdate": null } } }),
+        )
+        .await?;
     scene.end().await
 }
 
@@ -85,15 +101,22 @@ async fn what_is_not_carried_out_is_refused_by_name() -> Result<()> {
     host["spec"]["template"]["spec"]["hostNetwork"] = json!(true);
     let scaler = json!({ "apiVersion": "autoscaling/v2", "kind": "HorizontalPodAutoscaler", "metadata": { "name": "load" },
         "spec": { "scaleTargetRef": { "kind": "Deployment", "name": "redis" } } });
-    let other = json!({ "apiVersion": "apps/v1", "kind": "Deploymant", "metadata": { "name": "redis" } });
+    let other =
+        json!({ "apiVersion": "apps/v1", "kind": "Deploymant", "metadata": { "name": "redis" } });
     for (objects, named) in [
         (vec![host], "spec.template.spec.hostNetwork"),
-        (vec![scaler, workload("Deployment", "redis", json!({}))], "HorizontalPodAutoscaler shop.load"),
+        (
+            vec![scaler, workload("Deployment", "redis", json!({}))],
+            "HorizontalPodAutoscaler shop.load",
+        ),
         (vec![other], "Deploymant shop.redis"),
     ] {
         match scene.put(&objects).await {
             Err(TargetError::Unsupported(unsupported)) => {
-                ensure!(matches!(&unsupported.capability, Capability::Field(field) if field.contains(named)), "{unsupported}");
+                ensure!(
+                    matches!(&unsupported.capability, Capability::Field(field) if field.contains(named)),
+                    "{unsupported}"
+                );
             }
             other => anyhow::bail!("{named}: {other:?}"),
         }
@@ -104,15 +127,30 @@ async fn what_is_not_carried_out_is_refused_by_name() -> Result<()> {
 
 async fn what_cannot_matter_is_kept_with_a_remark() -> Result<()> {
     let scene = Scene::new().await?;
-    let monitor =
-        json!({ "apiVersion": "monitoring.coreos.com/v1", "kind": "ServiceMonitor", "metadata": { "name": "redis" }, "spec": {} });
+    let monitor = json!({ "apiVersion": "monitoring.coreos.com/v1", "kind": "ServiceMonitor", "metadata": { "name": "redis" }, "spec": {} });
     let scaler = json!({ "apiVersion": "autoscaling/v2", "kind": "HorizontalPodAutoscaler", "metadata": { "name": "load" },
         "spec": { "scaleTargetRef": { "kind": "Deployment", "name": "other" } } });
     let custom = json!({ "apiVersion": "configuration.konghq.com/v1", "kind": "KongPlugin", "metadata": { "name": "cors" } });
-    let applied = scene.put(&[monitor, scaler, custom, workload("Deployment", "redis", json!({}))]).await?;
-    ensure!(applied.remarks.iter().any(|remark| remark.starts_with("ServiceMonitor shop/redis")), "{:?}", applied.remarks);
-    ensure!(applied.remarks.iter().any(|remark| remark.starts_with("HorizontalPodAutoscaler shop/load")), "{:?}", applied.remarks);
-    ensure!(applied.remarks.iter().any(|remark| remark.starts_with("KongPlugin shop/cors")), "{:?}", applied.remarks);
+    let applied =
+        scene.put(&[monitor, scaler, custom, workload("Deployment", "redis", json!({}))]).await?;
+    ensure!(
+        applied.remarks.iter().any(|remark| remark.starts_with("ServiceMonitor shop/redis")),
+        "{:?}",
+        applied.remarks
+    );
+    ensure!(
+        applied
+            .remarks
+            .iter()
+            .any(|remark| remark.starts_with("HorizontalPodAutoscaler shop/load")),
+        "{:?}",
+        applied.remarks
+    );
+    ensure!(
+        applied.remarks.iter().any(|remark| remark.starts_with("KongPlugin shop/cors")),
+        "{:?}",
+        applied.remarks
+    );
     scene.ready_pod("redis").await?;
     scene.end().await
 }
@@ -130,12 +168,29 @@ async fn a_deleted_namespace_takes_all_along() -> Result<()> {
 async fn services_get_addresses_and_defaults() -> Result<()> {
     let scene = Scene::new().await?;
     scene
-        .put(&[service("a", json!({})), service("b", json!({ "type": "NodePort" })), service("c", json!({ "clusterIP": "None" }))])
+        .put(&[
+            service("a", json!({})),
+            service("b", json!({ "type": "NodePort" })),
+            service("c", json!({ "clusterIP": "None" })),
+        ])
         .await?;
-    let (a, b, c) = (scene.object("Service", "a").await?, scene.object("Service", "b").await?, scene.object("Service", "c").await?);
+    let (a, b, c) = (
+        scene.object("Service", "a").await?,
+        scene.object("Service", "b").await?,
+        scene.object("Service", "c").await?,
+    );
     ensure!(a["spec"]["clusterIP"] != b["spec"]["clusterIP"] && c["spec"]["clusterIP"] == "None");
-    ensure!(a["spec"]["type"] == "ClusterIP" && a["spec"]["ports"][0]["targetPort"] == 6379 && a["spec"]["ports"][0]["nodePort"].is_null());
-    ensure!(b["spec"]["ports"][0]["nodePort"].as_i64().is_some_and(|port| (30_000..=32_767).contains(&port)), "{b}");
+    ensure!(
+        a["spec"]["type"] == "ClusterIP"
+            && a["spec"]["ports"][0]["targetPort"] == 6379
+            && a["spec"]["ports"][0]["nodePort"].is_null()
+    );
+    ensure!(
+        b["spec"]["ports"][0]["nodePort"]
+            .as_i64()
+            .is_some_and(|port| (30_000..=32_767).contains(&port)),
+        "{b}"
+    );
     scene.end().await
 }
 
@@ -146,7 +201,13 @@ async fn a_pod_security_level_stops_the_next_pod_and_never_the_client() -> Resul
     let labels = json!({ "pod-security.kubernetes.io/enforce": "restricted" });
     scene.patch(&key("Namespace", NAMESPACE), &json!({ "metadata": { "labels": labels } })).await?;
     scene.delete(&key("Pod", "redis-0"), None).await?;
-    scene.told("redis", "FailedCreate", "violates PodSecurity \"restricted:latest\": allowPrivilegeEscalation != false").await?;
+    scene
+        .told(
+            "redis",
+            "FailedCreate",
+            "violates PodSecurity \"restricted:latest\": allowPrivilegeEscalation != false",
+        )
+        .await?;
     scene.client(NAMESPACE).await?;
     scene.end().await
 }
@@ -155,7 +216,13 @@ async fn a_pod_waits_until_its_quota_has_room() -> Result<()> {
     let scene = Scene::new().await?;
     let quota = |pods: u8| json!({ "apiVersion": "v1", "kind": "ResourceQuota", "metadata": { "name": "few" }, "spec": { "hard": { "pods": pods } } });
     scene.put(&[workload("StatefulSet", "redis", json!({})), quota(0)]).await?;
-    scene.told("redis", "FailedCreate", "exceeded quota: few, requested: pods=1, used: pods=0, limited: pods=0").await?;
+    scene
+        .told(
+            "redis",
+            "FailedCreate",
+            "exceeded quota: few, requested: pods=1, used: pods=0, limited: pods=0",
+        )
+        .await?;
     scene.client(NAMESPACE).await?;
     scene.put(&[quota(1)]).await?;
     scene.ready_pod("redis").await?;

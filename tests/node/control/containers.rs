@@ -67,7 +67,10 @@ async fn a_command_replaces_the_entry_point_and_stays_root() -> Result<()> {
     scene.ready_pod("redis").await?;
     let status = scene.run("redis", "redis", &["grep", "^Uid", "/proc/1/status"]).await?;
     ensure!(status.split_whitespace().nth(1) == Some("0"), "{status}");
-    ensure!(scene.run("redis", "redis", &["redis-cli", "-p", "6380", "config", "get", "port"]).await? == "port\n6380");
+    ensure!(
+        scene.run("redis", "redis", &["redis-cli", "-p", "6380", "config", "get", "port"]).await?
+            == "port\n6380"
+    );
     scene.end().await
 }
 
@@ -75,7 +78,10 @@ async fn protected_mode_is_off_unless_the_file_says_otherwise() -> Result<()> {
     let scene = Scene::new().await?;
     let config = json!({ "apiVersion": "v1", "kind": "ConfigMap", "metadata": { "name": "config" }, "data": { "redis.conf": "protected-mode yes\n", "plain.conf": "maxmemory 1mb\n" } });
     let with = |app: &str, arguments: Value| {
-        let mut pod = bare(app, json!({ "args": arguments, "volumeMounts": [{ "name": "config", "mountPath": "/etc/redis" }] }));
+        let mut pod = bare(
+            app,
+            json!({ "args": arguments, "volumeMounts": [{ "name": "config", "mountPath": "/etc/redis" }] }),
+        );
         pod["spec"]["volumes"] = json!([{ "name": "config", "configMap": { "name": "config" } }]);
         pod
     };
@@ -90,7 +96,8 @@ async fn protected_mode_is_off_unless_the_file_says_otherwise() -> Result<()> {
         .await?;
     for (app, expected) in [("off", "no"), ("file", "yes"), ("plain", "no"), ("said", "yes")] {
         scene.ready_pod(app).await?;
-        let found = scene.run(app, "redis", &["redis-cli", "config", "get", "protected-mode"]).await?;
+        let found =
+            scene.run(app, "redis", &["redis-cli", "config", "get", "protected-mode"]).await?;
         ensure!(found.ends_with(expected), "{app}: {found}");
     }
     scene.end().await
@@ -106,7 +113,10 @@ async fn what_is_written_outside_volumes_goes_with_the_container() -> Result<()>
     ensure!(scene.run("redis", "redis", &["redis-cli", "dbsize"]).await? == "0");
     let pod = scene.object("Pod", "redis").await?;
     let status = &pod["status"]["containerStatuses"][0];
-    ensure!(status["restartCount"] == 1 && status["lastState"]["terminated"]["reason"] == "Completed", "{status}");
+    ensure!(
+        status["restartCount"] == 1 && status["lastState"]["terminated"]["reason"] == "Completed",
+        "{status}"
+    );
     scene.end().await
 }
 
@@ -128,20 +138,42 @@ async fn the_environment_has_services_maps_secrets_and_fields() -> Result<()> {
         .await?;
     let pod = scene.ready_pod("redis").await?;
     let printed = scene.run("redis", "redis", &["env"]).await?;
-    let value = |name: &str| printed.lines().find_map(|line| line.strip_prefix(&format!("{name}="))).unwrap_or_default().to_owned();
-    let address = scene.object("Service", "redis").await?["spec"]["clusterIP"].as_str().unwrap_or_default().to_owned();
+    let value = |name: &str| {
+        printed
+            .lines()
+            .find_map(|line| line.strip_prefix(&format!("{name}=")))
+            .unwrap_or_default()
+            .to_owned()
+    };
+    let address = scene.object("Service", "redis").await?["spec"]["clusterIP"]
+        .as_str()
+        .unwrap_or_default()
+        .to_owned();
     ensure!(value("REDIS_PORT") == format!("tcp://{address}:6379"), "{printed}");
     ensure!(value("URL") == format!("redis://{address}:6379") && value("PASSWORD") == "s/+=");
-    ensure!(value("IP") == pod["status"]["podIP"].as_str().unwrap_or_default() && value("HOSTNAME") == "redis");
+    ensure!(
+        value("IP") == pod["status"]["podIP"].as_str().unwrap_or_default()
+            && value("HOSTNAME") == "redis"
+    );
     ensure!(value("KUBERNETES_SERVICE_HOST") == "10.96.0.1");
-    ensure!(scene.run("redis", "redis", &["redis-cli", "config", "get", "maxmemory"]).await?.ends_with("3145728"));
+    ensure!(
+        scene
+            .run("redis", "redis", &["redis-cli", "config", "get", "maxmemory"])
+            .await?
+            .ends_with("3145728")
+    );
     scene.end().await
 }
 
 async fn a_missing_map_holds_the_container_up_until_it_is_there() -> Result<()> {
     let scene = Scene::new().await?;
-    scene.put(&[bare("redis", json!({ "envFrom": [{ "configMapRef": { "name": "later" } }] }))]).await?;
-    let waiting = |pod: &Value| pod["status"]["containerStatuses"][0]["state"]["waiting"]["reason"] == "CreateContainerConfigError";
+    scene
+        .put(&[bare("redis", json!({ "envFrom": [{ "configMapRef": { "name": "later" } }] }))])
+        .await?;
+    let waiting = |pod: &Value| {
+        pod["status"]["containerStatuses"][0]["state"]["waiting"]["reason"]
+            == "CreateContainerConfigError"
+    };
     let pod = scene.until("Pod", "redis", 10, waiting).await?;
     ensure!(pod["status"]["phase"] == "Pending");
     scene.told("redis", "Failed", "configmap \"later\" not found").await?;
@@ -152,10 +184,19 @@ async fn a_missing_map_holds_the_container_up_until_it_is_there() -> Result<()> 
 
 async fn a_missing_volume_source_is_told_until_it_is_there() -> Result<()> {
     let scene = Scene::new().await?;
-    let mut pod = bare("redis", json!({ "volumeMounts": [{ "name": "v", "mountPath": "/v", "readOnly": true }] }));
+    let mut pod = bare(
+        "redis",
+        json!({ "volumeMounts": [{ "name": "v", "mountPath": "/v", "readOnly": true }] }),
+    );
     pod["spec"]["volumes"] = json!([{ "name": "v", "secret": { "secretName": "later" } }]);
     scene.put(&[pod]).await?;
-    scene.told("redis", "FailedMount", "MountVolume.SetUp failed for volume \"v\" : secret \"later\" not found").await?;
+    scene
+        .told(
+            "redis",
+            "FailedMount",
+            "MountVolume.SetUp failed for volume \"v\" : secret \"later\" not found",
+        )
+        .await?;
     scene.put(&[json!({ "apiVersion": "v1", "kind": "Secret", "metadata": { "name": "later" }, "stringData": { "a": "1" } })]).await?;
     scene.ready_pod("redis").await?;
     ensure!(scene.run("redis", "redis", &["cat", "/v/a"]).await? == "1");
@@ -167,16 +208,30 @@ async fn a_security_context_is_carried_out() -> Result<()> {
     needs(&facts().run_as_user)?;
     let scene = Scene::new().await?;
     let context = json!({ "runAsUser": 999, "runAsNonRoot": true, "allowPrivilegeEscalation": false, "readOnlyRootFilesystem": true, "capabilities": { "drop": ["ALL"] } });
-    let mut pod = bare("redis", json!({ "securityContext": context, "volumeMounts": [{ "name": "v", "mountPath": "/data" }] }));
+    let mut pod = bare(
+        "redis",
+        json!({ "securityContext": context, "volumeMounts": [{ "name": "v", "mountPath": "/data" }] }),
+    );
     pod["spec"]["volumes"] = json!([{ "name": "v", "emptyDir": {} }]);
     pod["spec"]["securityContext"] = json!({ "fsGroup": 2000, "supplementalGroups": [7] });
     scene.put(&[pod]).await?;
     scene.ready_pod("redis").await?;
     let status = scene.run("redis", "redis", &["cat", "/proc/1/status"]).await?;
     let field = |name: &str| {
-        status.lines().find_map(|line| line.strip_prefix(name)).unwrap_or_default().split_whitespace().collect::<Vec<_>>().join(" ")
+        status
+            .lines()
+            .find_map(|line| line.strip_prefix(name))
+            .unwrap_or_default()
+            .split_whitespace()
+            .collect::<Vec<_>>()
+            .join(" ")
     };
-    ensure!(field("Uid:").starts_with("999 999") && field("Gid:").starts_with("1000") && field("Groups:") == "7 2000", "{status}");
+    ensure!(
+        field("Uid:").starts_with("999 999")
+            && field("Gid:").starts_with("1000")
+            && field("Groups:") == "7 2000",
+        "{status}"
+    );
     ensure!(field("NoNewPrivs:") == "1" && field("CapBnd:") == "0000000000000000");
     ensure!(scene.run("redis", "redis", &["stat", "-c", "%g %a", "/data"]).await? == "2000 2777");
     ensure!(scene.run("redis", "redis", &["touch", "/x"]).await.is_err());
@@ -188,7 +243,10 @@ async fn an_image_of_root_may_not_run_as_non_root() -> Result<()> {
     let scene = Scene::new().await?;
     scene.put(&[bare("redis", json!({ "securityContext": { "runAsNonRoot": true } }))]).await?;
     scene.told("redis", "Failed", "container has runAsNonRoot and image will run as root").await?;
-    let is_refused = |pod: &Value| pod["status"]["containerStatuses"][0]["state"]["waiting"]["reason"] == "CreateContainerConfigError";
+    let is_refused = |pod: &Value| {
+        pod["status"]["containerStatuses"][0]["state"]["waiting"]["reason"]
+            == "CreateContainerConfigError"
+    };
     scene.until("Pod", "redis", 10, is_refused).await?;
     scene.end().await
 }
@@ -199,14 +257,18 @@ async fn secret_files_have_their_modes_and_the_pods_group() -> Result<()> {
     let secret = json!({ "apiVersion": "v1", "kind": "Secret", "metadata": { "name": "secret" }, "stringData": { "password": "pw" } });
     let make = |app: &str, group: Value| {
         let mut pod = bare(app, json!({ "volumeMounts": [{ "name": "s", "mountPath": "/s" }] }));
-        pod["spec"]["volumes"] = json!([{ "name": "s", "secret": { "secretName": "secret", "defaultMode": 0o400 } }]);
+        pod["spec"]["volumes"] =
+            json!([{ "name": "s", "secret": { "secretName": "secret", "defaultMode": 0o400 } }]);
         pod["spec"]["securityContext"] = group;
         pod
     };
-    scene.put(&[secret, make("without", json!({})), make("with", json!({ "fsGroup": 999 }))]).await?;
+    scene
+        .put(&[secret, make("without", json!({})), make("with", json!({ "fsGroup": 999 }))])
+        .await?;
     for (app, expected) in [("without", "0:0 400"), ("with", "0:999 440")] {
         scene.ready_pod(app).await?;
-        let found = scene.run(app, "redis", &["stat", "-L", "-c", "%u:%g %a", "/s/password"]).await?;
+        let found =
+            scene.run(app, "redis", &["stat", "-L", "-c", "%u:%g %a", "/s/password"]).await?;
         ensure!(found == expected, "{app}: {found}");
     }
     scene.end().await
@@ -214,8 +276,7 @@ async fn secret_files_have_their_modes_and_the_pods_group() -> Result<()> {
 
 async fn a_sub_path_mounts_one_file() -> Result<()> {
     let scene = Scene::new().await?;
-    let config =
-        json!({ "apiVersion": "v1", "kind": "ConfigMap", "metadata": { "name": "config" }, "data": { "redis.conf": "maxmemory 2mb\n" } });
+    let config = json!({ "apiVersion": "v1", "kind": "ConfigMap", "metadata": { "name": "config" }, "data": { "redis.conf": "maxmemory 2mb\n" } });
     let mut pod = bare(
         "redis",
         json!({ "env": [{ "name": "POD", "valueFrom": { "fieldRef": { "fieldPath": "metadata.name" } } }],
@@ -226,7 +287,12 @@ async fn a_sub_path_mounts_one_file() -> Result<()> {
     scene.put(&[config, pod]).await?;
     scene.ready_pod("redis").await?;
     ensure!(scene.run("redis", "redis", &["ls", "/etc/redis"]).await? == "redis.conf");
-    ensure!(scene.run("redis", "redis", &["redis-cli", "config", "get", "maxmemory"]).await?.ends_with("2097152"));
+    ensure!(
+        scene
+            .run("redis", "redis", &["redis-cli", "config", "get", "maxmemory"])
+            .await?
+            .ends_with("2097152")
+    );
     scene.end().await
 }
 
@@ -241,7 +307,10 @@ async fn init_containers_run_in_order_before_the_others() -> Result<()> {
     scene.put(&[pod("redis", spec)]).await?;
     let pod = scene.ready_pod("redis").await?;
     ensure!(scene.run("redis", "redis", &["cat", "/v/log"]).await? == "first\nsecond\nmain");
-    ensure!(pod["status"]["initContainerStatuses"][1]["state"]["terminated"]["reason"] == "Completed", "{pod}");
+    ensure!(
+        pod["status"]["initContainerStatuses"][1]["state"]["terminated"]["reason"] == "Completed",
+        "{pod}"
+    );
     scene.end().await
 }
 
@@ -262,7 +331,8 @@ async fn a_sidecar_runs_from_before_to_after_the_others() -> Result<()> {
         "trap 'test -e /v/main-ended && echo last >> /v/order; exit 0' TERM; touch /v/sidecar; while true; do sleep 0.05; done",
     );
     sidecar["restartPolicy"] = "Always".into();
-    sidecar["startupProbe"] = json!({ "exec": { "command": ["test", "-e", "/v/sidecar"] }, "periodSeconds": 1 });
+    sidecar["startupProbe"] =
+        json!({ "exec": { "command": ["test", "-e", "/v/sidecar"] }, "periodSeconds": 1 });
     let main = shell("redis", "test -e /v/sidecar && echo after >> /v/order; touch /v/main-ended");
     let spec = json!({ "restartPolicy": "Never", "volumes": [{ "name": "v", "persistentVolumeClaim": { "claimName": "c" } }], "containers": [main], "initContainers": [sidecar] });
     scene.put(&[super::scene::claim("c", json!({})), pod("first", spec)]).await?;
@@ -275,14 +345,25 @@ async fn a_sidecar_runs_from_before_to_after_the_others() -> Result<()> {
 
 async fn hooks_run_after_the_start_and_before_the_end() -> Result<()> {
     let scene = Scene::new().await?;
-    let mut main = shell("redis", "trap 'echo term >> /v/log; exit 0' TERM; while true; do sleep 0.05; done");
+    let mut main =
+        shell("redis", "trap 'echo term >> /v/log; exit 0' TERM; while true; do sleep 0.05; done");
     main["lifecycle"] = json!({ "postStart": { "exec": { "command": ["sh", "-c", "echo started >> /v/log"] } }, "preStop": { "exec": { "command": ["sh", "-c", "echo stopping >> /v/log"] } } });
     let volumes = json!([{ "name": "v", "persistentVolumeClaim": { "claimName": "c" } }]);
-    scene.put(&[super::scene::claim("c", json!({})), pod("first", json!({ "volumes": volumes, "containers": [main] }))]).await?;
+    scene
+        .put(&[
+            super::scene::claim("c", json!({})),
+            pod("first", json!({ "volumes": volumes, "containers": [main] })),
+        ])
+        .await?;
     scene.ready_pod("first").await?;
     scene.delete(&key("Pod", "first"), None).await?;
     scene.until_gone("Pod", "first", 10).await?;
-    scene.put(&[pod("second", json!({ "volumes": volumes, "containers": [shell("redis", "exec sleep 100")] }))]).await?;
+    scene
+        .put(&[pod(
+            "second",
+            json!({ "volumes": volumes, "containers": [shell("redis", "exec sleep 100")] }),
+        )])
+        .await?;
     scene.ready_pod("second").await?;
     ensure!(scene.run("second", "redis", &["cat", "/v/log"]).await? == "started\nstopping\nterm");
     scene.end().await
@@ -294,13 +375,23 @@ async fn a_frozen_container_runs_no_hook_after_a_forced_deletion() -> Result<()>
     let mut main = shell("redis", "exec sleep 100");
     main["lifecycle"] = json!({ "postStart": hook("/v/started"), "preStop": hook("/v/stopping") });
     let volumes = json!([{ "name": "v", "persistentVolumeClaim": { "claimName": "c" } }]);
-    scene.put(&[super::scene::claim("c", json!({})), pod("first", json!({ "volumes": volumes, "containers": [main] }))]).await?;
+    scene
+        .put(&[
+            super::scene::claim("c", json!({})),
+            pod("first", json!({ "volumes": volumes, "containers": [main] })),
+        ])
+        .await?;
     scene.ready_pod("first").await?;
     let mut log = scene.follow_logs(&of("first", "redis")).await?;
     scene.freeze(&of("first", "redis")).await?;
     scene.delete(&key("Pod", "first"), Some(Duration::ZERO)).await?;
     log.read_to_end(&mut Vec::new()).await?;
-    scene.put(&[pod("second", json!({ "volumes": volumes, "containers": [shell("redis", "exec sleep 100")] }))]).await?;
+    scene
+        .put(&[pod(
+            "second",
+            json!({ "volumes": volumes, "containers": [shell("redis", "exec sleep 100")] }),
+        )])
+        .await?;
     scene.ready_pod("second").await?;
     let files = scene.run("second", "redis", &["ls", "/v"]).await?;
     ensure!(files.contains("started") && !files.contains("stopping"), "{files}");
@@ -319,13 +410,19 @@ async fn logs_are_of_the_running_and_of_the_previous_instance() -> Result<()> {
     ensure!(scene.logs(&of("redis", "redis"), true).await.is_err());
     let begun = Until::within(Duration::from_secs(60)).met("the first words", || async {
         let log = scene.logs(&of("redis", "redis"), false).await?;
-        Ok::<_, anyhow::Error>(if log.is_empty() { Look::NotYet("nothing".into()) } else { Look::Ready(log) })
+        Ok::<_, anyhow::Error>(if log.is_empty() {
+            Look::NotYet("nothing".into())
+        } else {
+            Look::Ready(log)
+        })
     });
     ensure!(begun.await? == b"begun\n");
     scene.kill_and_wait("redis", "redis", Kill::Term).await?;
     ensure!(String::from_utf8(scene.logs(&of("redis", "redis"), true).await?)? == "begun\nended\n");
-    let last_state = |pod: &Value| pod["status"]["containerStatuses"][0]["lastState"]["terminated"].clone();
-    let state = last_state(&scene.until("Pod", "redis", 10, |pod| !last_state(pod).is_null()).await?);
+    let last_state =
+        |pod: &Value| pod["status"]["containerStatuses"][0]["lastState"]["terminated"].clone();
+    let state =
+        last_state(&scene.until("Pod", "redis", 10, |pod| !last_state(pod).is_null()).await?);
     ensure!(state["exitCode"] == 1 && state["reason"] == "Error", "{state}");
     scene.end().await
 }
@@ -344,7 +441,8 @@ async fn a_followed_log_is_complete_after_a_forced_deletion() -> Result<()> {
     scene.end().await
 }
 
-async fn a_frozen_container_that_failed_its_probe_dies_soon_after_a_forced_deletion() -> Result<()> {
+async fn a_frozen_container_that_failed_its_probe_dies_soon_after_a_forced_deletion() -> Result<()>
+{
     let scene = Scene::new().await?;
     let probe = json!({ "exec": { "command": ["redis-cli", "ping"] }, "periodSeconds": 1, "terminationGracePeriodSeconds": 100 });
     scene.put(&[bare("redis", json!({ "livenessProbe": probe }))]).await?;
@@ -360,10 +458,17 @@ async fn a_frozen_container_that_failed_its_probe_dies_soon_after_a_forced_delet
 async fn a_program_that_is_missing_is_a_start_error() -> Result<()> {
     let scene = Scene::new().await?;
     scene.put(&[bare("redis", json!({ "command": ["no-such-program"] }))]).await?;
-    scene.told("redis", "Failed", "exec: \"no-such-program\": executable file not found in $PATH").await?;
-    let backs_off = |pod: &Value| pod["status"]["containerStatuses"][0]["state"]["waiting"]["reason"] == "CrashLoopBackOff";
+    scene
+        .told("redis", "Failed", "exec: \"no-such-program\": executable file not found in $PATH")
+        .await?;
+    let backs_off = |pod: &Value| {
+        pod["status"]["containerStatuses"][0]["state"]["waiting"]["reason"] == "CrashLoopBackOff"
+    };
     let pod = scene.until("Pod", "redis", 10, backs_off).await?;
-    ensure!(pod["status"]["containerStatuses"][0]["lastState"]["terminated"]["reason"] == "StartError", "{pod}");
+    ensure!(
+        pod["status"]["containerStatuses"][0]["lastState"]["terminated"]["reason"] == "StartError",
+        "{pod}"
+    );
     let output = scene.exec(&of("redis", "redis"), &["true"], &[]).await;
     ensure!(matches!(output, Err(TargetError::Missing(_))), "{output:?}");
     scene.end().await
@@ -375,7 +480,10 @@ async fn a_client_pod_that_cannot_start_is_not_waited_for() -> Result<()> {
     scene.put(&[bare(&client.pod, json!({ "command": ["no-such-program"] }))]).await?;
     let begun = Instant::now();
     let Err(error) = scene.client(super::scene::NAMESPACE).await else { bail!("it started") };
-    ensure!(format!("{:#}", anyhow::Error::from(error)).contains("\"no-such-program\": executable file not found"));
+    ensure!(
+        format!("{:#}", anyhow::Error::from(error))
+            .contains("\"no-such-program\": executable file not found")
+    );
     ensure!(begun.elapsed() < Duration::from_secs(10), "{:?}", begun.elapsed());
     scene.end().await
 }
@@ -383,15 +491,22 @@ async fn a_client_pod_that_cannot_start_is_not_waited_for() -> Result<()> {
 async fn a_container_without_a_program_is_listed_and_left_out() -> Result<()> {
     let scene = Scene::new().await?;
     let mut deployment = workload("Deployment", "redis", json!({}));
-    let containers = deployment.pointer_mut("/spec/template/spec/containers").and_then(Value::as_array_mut).expect("containers");
+    let containers = deployment
+        .pointer_mut("/spec/template/spec/containers")
+        .and_then(Value::as_array_mut)
+        .expect("containers");
     containers.push(json!({ "name": "exporter", "image": "example.org/exporter:v1", "livenessProbe": { "grpc": { "port": 1 } } }));
     let mut other = workload("Deployment", "shop", json!({ "image": "example.org/shop:1" }));
     other["spec"]["template"]["spec"]["containers"][0]["name"] = "shop".into();
     let applied = scene.put(&[deployment, other]).await?;
-    let listed: Vec<&str> = applied.without_program.iter().map(|without| without.image.as_str()).collect();
+    let listed: Vec<&str> =
+        applied.without_program.iter().map(|without| without.image.as_str()).collect();
     ensure!(listed == ["example.org/exporter:v1", "example.org/shop:1"], "{listed:?}");
     scene.ready_pod("redis").await?;
-    let pod = scene.until_pods("shop", 1, 10, |pod| !pod["status"]["containerStatuses"].is_null()).await?.remove(0);
+    let pod = scene
+        .until_pods("shop", 1, 10, |pod| !pod["status"]["containerStatuses"].is_null())
+        .await?
+        .remove(0);
     ensure!(pod["status"]["phase"] == "Pending" && !is_ready(&pod), "{pod}");
     ensure!(scene.capability(Capability::Program("example.org/shop:1".into())).await.is_err());
     scene.end().await
@@ -405,7 +520,8 @@ async fn a_container_over_its_memory_limit_is_killed_for_it() -> Result<()> {
     // Without a probe the pod is ready before Redis listens. The command itself gets no answer: Redis is killed over it.
     let fill = "until redis-cli ping | grep -q PONG; do :; done; redis-cli setrange k 100000000 x";
     drop(scene.exec(&of("redis", "redis"), &["sh", "-c", fill], &[]).await);
-    let killed = |pod: &Value| pod["status"]["containerStatuses"][0].to_string().contains("OOMKilled");
+    let killed =
+        |pod: &Value| pod["status"]["containerStatuses"][0].to_string().contains("OOMKilled");
     scene.until("Pod", "redis", 20, killed).await?;
     scene.end().await
 }
@@ -414,7 +530,9 @@ async fn the_client_pod_has_this_program() -> Result<()> {
     let scene = Scene::new().await?;
     let client = scene.client(super::scene::NAMESPACE).await?;
     ensure!(scene.client(super::scene::NAMESPACE).await? == client);
-    scene.run(&client.pod, &client.container, &["test", "-x", "/usr/local/bin/redis-conformance"]).await?;
+    scene
+        .run(&client.pod, &client.container, &["test", "-x", "/usr/local/bin/redis-conformance"])
+        .await?;
     scene.delete(&key("Pod", &client.pod), None).await?;
     scene.until_gone("Pod", &client.pod, 5).await?;
     scene.end().await

@@ -29,9 +29,15 @@ impl Mirror {
 
     /// A cluster that takes images from there, as a new run does.
     fn scene(&self) -> impl Future<Output = Result<Scene>> + use<> {
-        let mirrors = [("registry.example".to_owned(), format!("http://{}", self.registry.host))].into();
+        let mirrors =
+            [("registry.example".to_owned(), format!("http://{}", self.registry.host))].into();
         let registries = Registries { mirrors, ..Registries::default() };
-        let programs = Programs::find().with_registries(self.cache.path(), registries, u64::MAX, Box::new(|_, _| ()));
+        let programs = Programs::find().with_registries(
+            self.cache.path(),
+            registries,
+            u64::MAX,
+            Box::new(|_, _| ()),
+        );
         async move {
             let programs = programs?;
             Scene::with(|options| options.programs = programs).await
@@ -48,17 +54,23 @@ fn container(more: Value) -> Value {
 async fn a_container_has_the_files_of_its_image_and_none_of_this_machine() -> Result<()> {
     let mirror = Mirror::new()?;
     let scene = mirror.scene().await?;
-    let applied = scene.put(&[pod("redis", json!({ "containers": [container(json!({}))] }))]).await?;
-    let told =
-        applied.remarks.iter().any(|remark| remark.starts_with("registry.example/team/redis:1 is registry.example/team/redis:1@sha256:"));
+    let applied =
+        scene.put(&[pod("redis", json!({ "containers": [container(json!({}))] }))]).await?;
+    let told = applied.remarks.iter().any(|remark| {
+        remark.starts_with("registry.example/team/redis:1 is registry.example/team/redis:1@sha256:")
+    });
     ensure!(told, "{:?}", applied.remarks);
     ensure!(scene.redis("redis", &["config", "get", "dir"]).await?.ends_with("/data"));
     ensure!(scene.redis("redis", &["save"]).await? == "OK", "its user may write to its volume");
     // The image links /var/run to ../run.
     let read = ["redis-cli", "--eval", "/var/run/secrets/kubernetes.io/serviceaccount/namespace"];
     let behind_a_link = scene.exec(&super::scene::of("redis", "redis"), &read, &[]).await?;
-    ensure!(behind_a_link.stderr.is_empty(), "the file is not mounted in the container: {behind_a_link:?}");
-    let of_the_machine = scene.exec(&super::scene::of("redis", "redis"), &["/usr/bin/env"], &[]).await?;
+    ensure!(
+        behind_a_link.stderr.is_empty(),
+        "the file is not mounted in the container: {behind_a_link:?}"
+    );
+    let of_the_machine =
+        scene.exec(&super::scene::of("redis", "redis"), &["/usr/bin/env"], &[]).await?;
     ensure!(of_the_machine.code == 127, "{of_the_machine:?}");
     scene.end().await
 }
@@ -69,9 +81,13 @@ async fn a_volume_of_the_image_stays_writable_below_a_read_only_root() -> Result
     let read_only = container(json!({ "securityContext": { "readOnlyRootFilesystem": true } }));
     scene.put(&[pod("redis", json!({ "containers": [read_only] }))]).await?;
     ensure!(scene.redis("redis", &["save"]).await? == "OK");
-    let outside = scene.exec(&super::scene::of("redis", "redis"), &["redis-cli", "--rdb", "/copy.rdb"], &[]).await?;
+    let outside = scene
+        .exec(&super::scene::of("redis", "redis"), &["redis-cli", "--rdb", "/copy.rdb"], &[])
+        .await?;
     ensure!(outside.code != 0, "{outside:?}");
-    let inside = scene.exec(&super::scene::of("redis", "redis"), &["redis-cli", "--rdb", "/data/copy.rdb"], &[]).await?;
+    let inside = scene
+        .exec(&super::scene::of("redis", "redis"), &["redis-cli", "--rdb", "/data/copy.rdb"], &[])
+        .await?;
     ensure!(inside.code == 0, "{inside:?}");
     scene.end().await
 }
@@ -95,7 +111,11 @@ async fn an_image_that_the_registry_does_not_have_is_refused_with_the_reason() -
     let other = container(json!({ "image": "registry.example/team/redis:2" }));
     let applied = scene.put(&[pod("redis", json!({ "containers": [other] }))]).await?;
     ensure!(applied.without_program.len() == 1);
-    let reason = scene.capability(redis_conformance::target::Capability::Program("registry.example/team/redis:2".into())).await;
+    let reason = scene
+        .capability(redis_conformance::target::Capability::Program(
+            "registry.example/team/redis:2".into(),
+        ))
+        .await;
     let reason = reason.err().context("it is refused")?.to_string();
     ensure!(reason.contains("has no image registry.example/team/redis:2"), "{reason}");
     scene.end().await

@@ -27,6 +27,8 @@ pub(crate) const TESTS: &[&[crate::Test]] = &[
     truth::TESTS,
 ];
 
-async fn start(test: impl Future<Output = anyhow::Result<()>> + Send + 'static) -> anyhow::Result<()> {
+async fn start(
+    test: impl Future<Output = anyhow::Result<()>> + Send + 'static,
+) -> anyhow::Result<()> {
     tokio::spawn(test).await?
 }

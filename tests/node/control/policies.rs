@@ -33,7 +33,8 @@ const SILENCE: &str = "3";
 /// A pod of Redis, labelled `app` by its name; `shop/a`, or `a` in the namespace of tests.
 fn redis(place: &str) -> Value {
     let (namespace, name) = split(place);
-    let mut pod = pod(name, json!({ "containers": [{ "name": "redis", "image": "redis:7-alpine" }] }));
+    let mut pod =
+        pod(name, json!({ "containers": [{ "name": "redis", "image": "redis:7-alpine" }] }));
     pod["metadata"]["namespace"] = namespace.into();
     pod
 }
@@ -43,7 +44,8 @@ fn split(place: &str) -> (&str, &str) {
 }
 
 fn policy(name: &str, app: &str, spec: Value) -> Value {
-    let selector = if app.is_empty() { json!({}) } else { json!({ "matchLabels": { "app": app } }) };
+    let selector =
+        if app.is_empty() { json!({}) } else { json!({ "matchLabels": { "app": app } }) };
     let mut policy = json!({ "apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy", "metadata": { "name": name }, "spec": { "podSelector": selector } });
     merge(&mut policy["spec"], spec);
     policy
@@ -72,7 +74,10 @@ async fn answers(scene: &Scene, place: &str) -> Result<()> {
 }
 
 async fn address(scene: &Scene, pod: &str) -> Result<String> {
-    Ok(scene.object("Pod", pod).await?["status"]["podIP"].as_str().context("an address")?.to_owned())
+    Ok(scene.object("Pod", pod).await?["status"]["podIP"]
+        .as_str()
+        .context("an address")?
+        .to_owned())
 }
 
 fn container(place: &str) -> ContainerRef {
@@ -91,12 +96,16 @@ async fn heard(scene: &Scene, asked: &[&str]) -> Result<BTreeSet<String>> {
             Some(pod) => pod["status"]["podIP"].as_str().context("an address")?.to_owned(),
             None => to.to_owned(),
         };
-        let command = ["/usr/bin/timeout", SILENCE, "redis-cli", "-h", &address, "-p", port, "ping"];
+        let command =
+            ["/usr/bin/timeout", SILENCE, "redis-cli", "-h", &address, "-p", port, "ping"];
         let output = scene.exec(&container(from), &command, &[]).await?;
         match output.code {
             0 => Ok(Some((*ask).to_owned())),
             124 => Ok(None),
-            code => bail!("{ask}: redis-cli ended with {code}: {}", String::from_utf8_lossy(&output.stderr)),
+            code => bail!(
+                "{ask}: redis-cli ended with {code}: {}",
+                String::from_utf8_lossy(&output.stderr)
+            ),
         }
     });
     Ok(try_join_all(tries).await?.into_iter().flatten().collect())
@@ -105,11 +114,15 @@ async fn heard(scene: &Scene, asked: &[&str]) -> Result<BTreeSet<String>> {
 /// Exactly these of all that are tried get an answer.
 async fn only(scene: &Scene, asked: &[&str], answered: &[&str]) -> Result<()> {
     let heard = heard(scene, asked).await?;
-    ensure!(heard == answered.iter().map(|ask| (*ask).to_owned()).collect(), "{answered:?} should be answered, and are: {heard:?}");
+    ensure!(
+        heard == answered.iter().map(|ask| (*ask).to_owned()).collect(),
+        "{answered:?} should be answered, and are: {heard:?}"
+    );
     Ok(())
 }
 
-async fn a_pod_is_open_until_a_policy_selects_it_and_then_hears_whom_any_of_them_names() -> Result<()> {
+async fn a_pod_is_open_until_a_policy_selects_it_and_then_hears_whom_any_of_them_names()
+-> Result<()> {
     let scene = Scene::new().await?;
     scene.capability(Capability::NetworkPolicies).await?;
     running(&scene, &["a", "b", "c", "redis"]).await?;
@@ -134,7 +147,9 @@ async fn both_ends_must_allow_a_connection() -> Result<()> {
     scene.put(&[policy("out", "a", out)]).await?;
     let all = ["a > redis", "a > b", "b > a", "b > redis"];
     only(&scene, &all, &["a > redis", "b > a", "b > redis"]).await?;
-    scene.put(&[policy("in", "redis", json!({ "ingress": [{ "from": [from_app("b")] }] }))]).await?;
+    scene
+        .put(&[policy("in", "redis", json!({ "ingress": [{ "from": [from_app("b")] }] }))])
+        .await?;
     only(&scene, &all, &["b > a", "b > redis"]).await?;
     scene.end().await
 }
@@ -166,12 +181,15 @@ async fn a_block_of_addresses_is_allowed_without_its_exceptions() -> Result<()> 
     let scene = Scene::new().await?;
     running(&scene, &["a", "b", "redis"]).await?;
     let address = address(&scene, "b").await?;
-    let block = json!({ "ipBlock": { "cidr": "10.244.0.0/16", "except": [format!("{address}/32")] } });
+    let block =
+        json!({ "ipBlock": { "cidr": "10.244.0.0/16", "except": [format!("{address}/32")] } });
     scene.put(&[policy("policy", "redis", json!({ "ingress": [{ "from": [block] }] }))]).await?;
     let all = ["a > redis", "b > redis"];
     only(&scene, &all, &["a > redis"]).await?;
     let elsewhere = json!({ "ipBlock": { "cidr": "192.0.2.0/24" } });
-    scene.put(&[policy("policy", "redis", json!({ "ingress": [{ "from": [elsewhere] }] }))]).await?;
+    scene
+        .put(&[policy("policy", "redis", json!({ "ingress": [{ "from": [elsewhere] }] }))])
+        .await?;
     only(&scene, &all, &[]).await?;
     scene.end().await
 }
@@ -211,7 +229,10 @@ async fn a_service_is_judged_by_the_pod_behind_it() -> Result<()> {
     running(&scene, &["a", "b", "redis"]).await?;
     scene.put(&[service("cache", json!({ "selector": { "app": "redis" }, "ports": [{ "port": 80, "targetPort": 6379 }] }))]).await?;
     scene.run("a", "redis", &["redis-cli", "-h", "cache", "-p", "80", "ping"]).await?;
-    let address = scene.object("Service", "cache").await?["spec"]["clusterIP"].as_str().context("an address")?.to_owned();
+    let address = scene.object("Service", "cache").await?["spec"]["clusterIP"]
+        .as_str()
+        .context("an address")?
+        .to_owned();
     let (a, b) = (format!("a > {address}:80"), format!("b > {address}:80"));
     let both = [a.as_str(), b.as_str()];
     only(&scene, &both, &both).await?;
@@ -236,7 +257,11 @@ async fn the_name_server_is_a_peer_by_udp_and_by_tcp() -> Result<()> {
     };
     let wait = Until::within(Duration::from_secs(60)).every(Duration::from_millis(100));
     wait.met::<_, anyhow::Error, _>("the new name to be known", || async {
-        Ok(if resolved().await? == [true, true] { Look::Ready(()) } else { Look::NotYet("unknown".into()) })
+        Ok(if resolved().await? == [true, true] {
+            Look::Ready(())
+        } else {
+            Look::NotYet("unknown".into())
+        })
     })
     .await?;
     let server = json!({ "namespaceSelector": { "matchLabels": { "kubernetes.io/metadata.name": "kube-system" } },
@@ -267,7 +292,10 @@ async fn who_lets_nobody_in_is_probed_and_reaches_itself() -> Result<()> {
         ])
         .await?;
     scene.ready_pod("redis").await?;
-    let through_service = scene.object("Service", "redis").await?["spec"]["clusterIP"].as_str().context("an address")?.to_owned();
+    let through_service = scene.object("Service", "redis").await?["spec"]["clusterIP"]
+        .as_str()
+        .context("an address")?
+        .to_owned();
     scene.run("redis", "redis", &["redis-cli", "-h", &through_service, "ping"]).await?;
     only(&scene, &["a > redis", "redis > a", "redis > redis"], &["redis > redis"]).await?;
     scene.end().await
@@ -275,22 +303,29 @@ async fn who_lets_nobody_in_is_probed_and_reaches_itself() -> Result<()> {
 
 async fn new_pods_and_new_labels_count_at_once() -> Result<()> {
     let scene = Scene::new().await?;
-    let selector =
-        json!({ "namespaceSelector": { "matchLabels": { "team": "cache" } }, "podSelector": { "matchLabels": { "role": "client" } } });
+    let selector = json!({ "namespaceSelector": { "matchLabels": { "team": "cache" } }, "podSelector": { "matchLabels": { "role": "client" } } });
     scene.put(&[policy("policy", "redis", json!({ "ingress": [{ "from": [selector] }] }))]).await?;
     running(&scene, &["redis", "a"]).await?;
     let ask = ["a > redis"];
     only(&scene, &ask, &[]).await?;
-    scene.patch(&key("Pod", "a"), &json!({ "metadata": { "labels": { "role": "client" } } })).await?;
+    scene
+        .patch(&key("Pod", "a"), &json!({ "metadata": { "labels": { "role": "client" } } }))
+        .await?;
     only(&scene, &ask, &[]).await?;
-    scene.patch(&key("Namespace", NAMESPACE), &json!({ "metadata": { "labels": { "team": "cache" } } })).await?;
+    scene
+        .patch(
+            &key("Namespace", NAMESPACE),
+            &json!({ "metadata": { "labels": { "team": "cache" } } }),
+        )
+        .await?;
     only(&scene, &ask, &ask).await?;
     // One that comes later is a peer from its first packet on, and one that is isolated is so as well.
     let mut later = redis("later");
     later["metadata"]["labels"] = json!({ "app": "redis", "role": "client" });
     scene.put(&[later]).await?;
     answers(&scene, "later").await?;
-    only(&scene, &["later > redis", "a > later", "redis > later"], &["later > redis", "a > later"]).await?;
+    only(&scene, &["later > redis", "a > later", "redis > later"], &["later > redis", "a > later"])
+        .await?;
     scene.patch(&key("Pod", "a"), &json!({ "metadata": { "labels": { "role": null } } })).await?;
     only(&scene, &ask, &[]).await?;
     scene.end().await
@@ -301,21 +336,31 @@ async fn a_pod_is_isolated_before_it_can_send_anything() -> Result<()> {
     running(&scene, &["a"]).await?;
     let address = address(&scene, "a").await?;
     let ask = format!("/usr/bin/timeout {SILENCE} redis-cli -h {address} ping || echo silence");
-    let hasty =
-        json!({ "restartPolicy": "Never", "containers": [{ "name": "redis", "image": "redis:7-alpine", "command": ["sh", "-c", ask] }] });
+    let hasty = json!({ "restartPolicy": "Never", "containers": [{ "name": "redis", "image": "redis:7-alpine", "command": ["sh", "-c", ask] }] });
     // So many at once that rules which came beside them would come too late for some.
     let closed: Vec<String> = (0..16).map(|number| format!("closed-{number}")).collect();
     let pods = closed.iter().map(String::as_str).chain(["open"]).map(|name| {
         let mut pod = pod(name, hasty.clone());
-        pod["metadata"]["labels"]["app"] = name.trim_end_matches(|c: char| c == '-' || c.is_ascii_digit()).into();
+        pod["metadata"]["labels"]["app"] =
+            name.trim_end_matches(|c: char| c == '-' || c.is_ascii_digit()).into();
         pod
     });
-    scene.put(&pods.chain([policy("closed", "closed", json!({ "policyTypes": ["Egress"] }))]).collect::<Vec<_>>()).await?;
+    scene
+        .put(
+            &pods
+                .chain([policy("closed", "closed", json!({ "policyTypes": ["Egress"] }))])
+                .collect::<Vec<_>>(),
+        )
+        .await?;
     for asks in closed.iter().map(String::as_str).chain(["open"]) {
         scene.until("Pod", asks, 20, |pod| pod["status"]["phase"] == "Succeeded").await?;
         let said = scene.logs(&container(asks), false).await?;
         let heard = if asks == "open" { "PONG" } else { "silence" };
-        ensure!(String::from_utf8_lossy(&said).trim() == heard, "{asks}: {}", String::from_utf8_lossy(&said));
+        ensure!(
+            String::from_utf8_lossy(&said).trim() == heard,
+            "{asks}: {}",
+            String::from_utf8_lossy(&said)
+        );
     }
     scene.end().await
 }
@@ -323,9 +368,13 @@ async fn a_pod_is_isolated_before_it_can_send_anything() -> Result<()> {
 async fn a_connection_that_stands_outlives_a_policy_against_it() -> Result<()> {
     let scene = Scene::new().await?;
     running(&scene, &["a", "redis"]).await?;
-    let Attached { mut stdin, stdout } = scene.attach(&container("a"), &["redis-cli", "-h", &address(&scene, "redis").await?]).await?;
+    let Attached { mut stdin, stdout } = scene
+        .attach(&container("a"), &["redis-cli", "-h", &address(&scene, "redis").await?])
+        .await?;
     let mut lines = BufReader::new(stdout).lines();
-    for policies in [vec![], vec![policy("closed", "", json!({ "policyTypes": ["Ingress", "Egress"] }))]] {
+    for policies in
+        [vec![], vec![policy("closed", "", json!({ "policyTypes": ["Ingress", "Egress"] }))]]
+    {
         scene.put(&policies).await?;
         stdin.write_all(b"ping\n").await?;
         stdin.flush().await?;
@@ -339,8 +388,14 @@ async fn what_an_api_server_refuses_is_refused() -> Result<()> {
     let scene = Scene::new().await?;
     for (rule, words) in [
         (json!({ "from": [{}] }), "spec.ingress[0].from[0]: Required value: must specify a peer"),
-        (json!({ "from": [{ "ipBlock": { "cidr": "10.0.0.0" } }] }), "spec.ingress[0].from[0].ipBlock.cidr: Invalid value: \"10.0.0.0\""),
-        (json!({ "ports": [{ "port": 7, "endPort": 6 }] }), "spec.ingress[0].ports[0].endPort: Invalid value: 6"),
+        (
+            json!({ "from": [{ "ipBlock": { "cidr": "10.0.0.0" } }] }),
+            "spec.ingress[0].from[0].ipBlock.cidr: Invalid value: \"10.0.0.0\"",
+        ),
+        (
+            json!({ "ports": [{ "port": 7, "endPort": 6 }] }),
+            "spec.ingress[0].ports[0].endPort: Invalid value: 6",
+        ),
     ] {
         let refused = scene.put(&[policy("policy", "redis", json!({ "ingress": [rule] }))]).await;
         let told = refused.err().context("it was taken")?.to_string();

@@ -45,7 +45,10 @@ impl Scene {
 
     /// With other options.
     pub(crate) async fn with(change: impl FnOnce(&mut LocalOptions)) -> Result<Self> {
-        let mut options = LocalOptions::named(format!("test-{}", CLUSTERS.fetch_add(1, Ordering::Relaxed)), PROGRAMS.clone());
+        let mut options = LocalOptions::named(
+            format!("test-{}", CLUSTERS.fetch_add(1, Ordering::Relaxed)),
+            PROGRAMS.clone(),
+        );
         change(&mut options);
         let scene = Self(LocalTarget::start(options).await?);
         scene.put(&[json!({ "apiVersion": "v1", "kind": "Namespace", "metadata": { "name": NAMESPACE } })]).await?;
@@ -58,8 +61,10 @@ impl Scene {
             .iter()
             .map(|json| {
                 let mut json = json.clone();
-                if !matches!(json["kind"].as_str(), Some("Namespace" | "StorageClass" | "PersistentVolume"))
-                    && json["metadata"]["namespace"].is_null()
+                if !matches!(
+                    json["kind"].as_str(),
+                    Some("Namespace" | "StorageClass" | "PersistentVolume")
+                ) && json["metadata"]["namespace"].is_null()
                 {
                     json["metadata"]["namespace"] = NAMESPACE.into();
                 }
@@ -75,7 +80,13 @@ impl Scene {
     }
 
     /// Waits until an object is as asked.
-    pub(crate) async fn until(&self, kind: &str, name: &str, limit: u64, fits: impl Fn(&Value) -> bool) -> Result<Value> {
+    pub(crate) async fn until(
+        &self,
+        kind: &str,
+        name: &str,
+        limit: u64,
+        fits: impl Fn(&Value) -> bool,
+    ) -> Result<Value> {
         let wait = Until::within(Duration::from_secs(limit)).on(self.0.changes());
         wait.met(format!("{kind} {name} as asked for"), || async {
             Ok::<_, anyhow::Error>(match self.0.get(&key(kind, name)).await? {
@@ -101,18 +112,33 @@ impl Scene {
 
     /// The pods with this label `app`.
     pub(crate) async fn pods(&self, app: &str) -> Result<Vec<Value>> {
-        Ok(self.0.list("Pod", Some(NAMESPACE)).await?.into_iter().filter(|pod| pod["metadata"]["labels"]["app"] == app).collect())
+        Ok(self
+            .0
+            .list("Pod", Some(NAMESPACE))
+            .await?
+            .into_iter()
+            .filter(|pod| pod["metadata"]["labels"]["app"] == app)
+            .collect())
     }
 
     /// Waits until so many pods of the app are there and fit.
-    pub(crate) async fn until_pods(&self, app: &str, count: usize, limit: u64, fits: impl Fn(&Value) -> bool) -> Result<Vec<Value>> {
+    pub(crate) async fn until_pods(
+        &self,
+        app: &str,
+        count: usize,
+        limit: u64,
+        fits: impl Fn(&Value) -> bool,
+    ) -> Result<Vec<Value>> {
         let wait = Until::within(Duration::from_secs(limit)).on(self.0.changes());
         wait.met(format!("{count} pods of {app} as asked for"), || async {
             let pods = self.pods(app).await?;
             Ok::<_, anyhow::Error>(if pods.len() == count && pods.iter().all(&fits) {
                 Look::Ready(pods)
             } else {
-                let seen: Vec<String> = pods.iter().map(|pod| format!("{} {}", pod["metadata"]["name"], pod["status"])).collect();
+                let seen: Vec<String> = pods
+                    .iter()
+                    .map(|pod| format!("{} {}", pod["metadata"]["name"], pod["status"]))
+                    .collect();
                 Look::NotYet(seen.join("\n"))
             })
         })
@@ -131,12 +157,18 @@ impl Scene {
             let events = self.0.list("Event", None).await?;
             let found = events.iter().find(|event| {
                 let name = event["involvedObject"]["name"].as_str().unwrap_or_default();
-                name.starts_with(object) && event["reason"] == reason && event["message"].as_str().unwrap_or_default().contains(words)
+                name.starts_with(object)
+                    && event["reason"] == reason
+                    && event["message"].as_str().unwrap_or_default().contains(words)
             });
             Ok::<_, anyhow::Error>(match found {
                 Some(event) => Look::Ready(event.clone()),
                 None => Look::NotYet(
-                    events.iter().map(|event| format!("{} {}", event["reason"], event["message"])).collect::<Vec<_>>().join("\n"),
+                    events
+                        .iter()
+                        .map(|event| format!("{} {}", event["reason"], event["message"]))
+                        .collect::<Vec<_>>()
+                        .join("\n"),
                 ),
             })
         })
@@ -149,7 +181,8 @@ impl Scene {
         let wait = Until::within(Duration::from_secs(60));
         wait.met(format!("{command:?} to find its Redis"), || async {
             let output = self.0.exec(&of(pod, container), command, &[]).await?;
-            let (stdout, stderr) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
+            let (stdout, stderr) =
+                (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
             if stderr.contains("Could not connect to Redis") {
                 return Ok(Look::NotYet(stderr.into_owned()));
             }
@@ -166,7 +199,12 @@ impl Scene {
     }
 
     /// Kills the container's process and waits for the next instance.
-    pub(crate) async fn kill_and_wait(&self, pod: &str, container: &str, how: redis_conformance::target::Kill) -> Result<()> {
+    pub(crate) async fn kill_and_wait(
+        &self,
+        pod: &str,
+        container: &str,
+        how: redis_conformance::target::Kill,
+    ) -> Result<()> {
         let container = of(pod, container);
         let before = self.0.process(&container).await?;
         self.0.kill(&container, how).await?;
@@ -190,7 +228,11 @@ impl Scene {
 
 pub(crate) fn key(kind: &str, name: &str) -> ObjectKey {
     let namespaced = !matches!(kind, "Node" | "Namespace" | "PersistentVolume" | "StorageClass");
-    ObjectKey { kind: kind.into(), namespace: if namespaced { NAMESPACE.into() } else { String::new() }, name: name.into() }
+    ObjectKey {
+        kind: kind.into(),
+        namespace: if namespaced { NAMESPACE.into() } else { String::new() },
+        name: name.into(),
+    }
 }
 
 pub(crate) fn of(pod: &str, container: &str) -> ContainerRef {
@@ -204,7 +246,9 @@ pub(crate) fn name(object: &Value) -> &str {
 pub(crate) fn is_ready(pod: &Value) -> bool {
     let conditions = pod["status"]["conditions"].as_array().into_iter().flatten();
     pod["metadata"]["deletionTimestamp"].is_null()
-        && conditions.into_iter().any(|condition| condition["type"] == "Ready" && condition["status"] == "True")
+        && conditions
+            .into_iter()
+            .any(|condition| condition["type"] == "Ready" && condition["status"] == "True")
 }
 
 /// A workload of one container `redis`.

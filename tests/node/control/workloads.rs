@@ -39,10 +39,13 @@ async fn redis_of_a_deployment_answers_through_its_service_and_keeps_its_claim()
             "volumeMounts": [{ "name": "data", "mountPath": "/data" }, { "name": "scratch", "mountPath": "/scratch" }] }),
     );
     deployment["spec"]["strategy"] = json!({ "type": "Recreate" });
-    deployment["spec"]["template"]["spec"]["volumes"] =
-        json!([{ "name": "data", "persistentVolumeClaim": { "claimName": "data" } }, { "name": "scratch", "emptyDir": {} }]);
+    deployment["spec"]["template"]["spec"]["volumes"] = json!([{ "name": "data", "persistentVolumeClaim": { "claimName": "data" } }, { "name": "scratch", "emptyDir": {} }]);
     scene
-        .put(&[claim("data", json!({})), service("redis", json!({ "ports": [{ "port": 6379, "targetPort": "redis" }] })), deployment])
+        .put(&[
+            claim("data", json!({})),
+            service("redis", json!({ "ports": [{ "port": 6379, "targetPort": "redis" }] })),
+            deployment,
+        ])
         .await?;
     let pod = scene.ready_pod("redis").await?;
     ensure!(scene.redis("redis", &["-h", "redis", "set", "k", "v"]).await? == "OK");
@@ -54,7 +57,9 @@ async fn redis_of_a_deployment_answers_through_its_service_and_keeps_its_claim()
     scene.until_gone("Pod", name(&pod), 10).await?;
     let next = scene.ready_pod("redis").await?;
     ensure!(next["metadata"]["uid"] != pod["metadata"]["uid"]);
-    ensure!(scene.redis("redis", &["-h", "redis.shop.svc.cluster.local", "get", "k"]).await? == "v");
+    ensure!(
+        scene.redis("redis", &["-h", "redis.shop.svc.cluster.local", "get", "k"]).await? == "v"
+    );
     ensure!(scene.run(name(&next), "redis", &["test", "-e", "/scratch/mark"]).await.is_err());
     scene.end().await
 }
@@ -76,26 +81,37 @@ async fn a_rolling_update_runs_two_pods_at_once() -> Result<()> {
     scene.patch(&key("Deployment", "redis"), &restarted("now")).await?;
     scene.until_pods("redis", 2, 10, |pod| pod["status"]["phase"] == "Running").await?;
     let new = scene.ready_pod("redis").await?;
-    ensure!(new["metadata"]["labels"]["pod-template-hash"] != old["metadata"]["labels"]["pod-template-hash"]);
+    ensure!(
+        new["metadata"]["labels"]["pod-template-hash"]
+            != old["metadata"]["labels"]["pod-template-hash"]
+    );
     let deployment = scene
         .until("Deployment", "redis", 10, |deployment| {
             deployment["status"]["updatedReplicas"] == 1 && deployment["status"]["replicas"] == 1
         })
         .await?;
-    ensure!(deployment["metadata"]["annotations"]["deployment.kubernetes.io/revision"] == "2", "{deployment}");
+    ensure!(
+        deployment["metadata"]["annotations"]["deployment.kubernetes.io/revision"] == "2",
+        "{deployment}"
+    );
     scene.told("redis", "ScalingReplicaSet", "from 0 to 1").await?;
     scene.end().await
 }
 
 async fn a_recreated_pod_starts_only_when_the_old_one_is_gone() -> Result<()> {
     let scene = Scene::new().await?;
-    let mut deployment =
-        workload("Deployment", "redis", json!({ "command": ["sh", "-c", "trap 'sleep 1; exit 0' TERM; while true; do sleep 0.1; done"] }));
+    let mut deployment = workload(
+        "Deployment",
+        "redis",
+        json!({ "command": ["sh", "-c", "trap 'sleep 1; exit 0' TERM; while true; do sleep 0.1; done"] }),
+    );
     deployment["spec"]["strategy"] = json!({ "type": "Recreate" });
     scene.put(&[deployment]).await?;
     let old = scene.ready_pod("redis").await?;
     scene.patch(&key("Deployment", "redis"), &restarted("now")).await?;
-    scene.until("Pod", name(&old), 5, |pod| !pod["metadata"]["deletionTimestamp"].is_null()).await?;
+    scene
+        .until("Pod", name(&old), 5, |pod| !pod["metadata"]["deletionTimestamp"].is_null())
+        .await?;
     // Subscribed to before each look, so that nothing happens between the two.
     let (mut most, mut changes) = (0, scene.changes());
     while scene.get(&key("Pod", name(&old))).await?.is_some() {
@@ -113,9 +129,12 @@ async fn a_rollout_that_never_gets_ready_keeps_the_old_pod() -> Result<()> {
     deployment["spec"]["progressDeadlineSeconds"] = json!(3);
     scene.put(&[deployment.clone()]).await?;
     let old = scene.ready_pod("redis").await?;
-    deployment["spec"]["template"]["spec"]["containers"][0]["readinessProbe"]["exec"]["command"] = json!(["false"]);
+    deployment["spec"]["template"]["spec"]["containers"][0]["readinessProbe"]["exec"]["command"] =
+        json!(["false"]);
     scene.put(&[deployment]).await?;
-    let exceeded = |deployment: &Value| deployment["status"]["conditions"].to_string().contains("ProgressDeadlineExceeded");
+    let exceeded = |deployment: &Value| {
+        deployment["status"]["conditions"].to_string().contains("ProgressDeadlineExceeded")
+    };
     scene.until("Deployment", "redis", 20, exceeded).await?;
     ensure!(super::scene::is_ready(&scene.object("Pod", name(&old)).await?));
     ensure!(scene.pods("redis").await?.len() == 2);
@@ -128,7 +147,11 @@ async fn a_deployment_is_scaled_and_restarted_by_patches() -> Result<()> {
     scene.ready_pod("redis").await?;
     scene.patch(&key("Deployment", "redis"), &json!({ "spec": { "replicas": 3 } })).await?;
     scene.until_pods("redis", 3, 10, super::scene::is_ready).await?;
-    scene.until("Deployment", "redis", 5, |deployment| deployment["status"]["availableReplicas"] == 3).await?;
+    scene
+        .until("Deployment", "redis", 5, |deployment| {
+            deployment["status"]["availableReplicas"] == 3
+        })
+        .await?;
     scene.patch(&key("Deployment", "redis"), &json!({ "spec": { "replicas": 0 } })).await?;
     scene.until_pods("redis", 0, 10, |_| true).await?;
     scene.end().await
@@ -152,7 +175,8 @@ fn set(app: &str, replicas: u32) -> Value {
             "volumeMounts": [{ "name": "data", "mountPath": "/data" }] }),
     );
     set["spec"]["replicas"] = replicas.into();
-    let template = json!({ "metadata": { "name": "data" }, "spec": claim("data", json!({}))["spec"] });
+    let template =
+        json!({ "metadata": { "name": "data" }, "spec": claim("data", json!({}))["spec"] });
     set["spec"]["volumeClaimTemplates"] = json!([template]);
     set
 }
@@ -162,18 +186,31 @@ async fn a_stateful_set_starts_in_order_and_keeps_each_claim() -> Result<()> {
     scene.put(&[service("redis", json!({ "clusterIP": "None" })), set("redis", 3)]).await?;
     let pods = scene.until_pods("redis", 3, 30, super::scene::is_ready).await?;
     let made = |index: usize| pods[index]["metadata"]["resourceVersion"].clone();
-    ensure!(pods.iter().map(name).collect::<Vec<_>>() == ["redis-0", "redis-1", "redis-2"], "{:?}", made(0));
+    ensure!(
+        pods.iter().map(name).collect::<Vec<_>>() == ["redis-0", "redis-1", "redis-2"],
+        "{:?}",
+        made(0)
+    );
     for pod in &pods {
         scene.run(name(pod), "redis", &["redis-cli", "set", "who", name(pod)]).await?;
         let full = format!("{}.redis.shop.svc.cluster.local", name(pod));
-        ensure!(scene.run("redis-0", "redis", &["redis-cli", "-h", &full, "get", "who"]).await? == name(pod));
+        ensure!(
+            scene.run("redis-0", "redis", &["redis-cli", "-h", &full, "get", "who"]).await?
+                == name(pod)
+        );
         ensure!(scene.run(name(pod), "redis", &["hostname"]).await? == name(pod));
     }
     scene.delete(&key("Pod", "redis-1"), None).await?;
     let gone = pods[1]["metadata"]["uid"].clone();
-    scene.until("Pod", "redis-1", 20, |pod| pod["metadata"]["uid"] != gone && super::scene::is_ready(pod)).await?;
+    scene
+        .until("Pod", "redis-1", 20, |pod| {
+            pod["metadata"]["uid"] != gone && super::scene::is_ready(pod)
+        })
+        .await?;
     ensure!(scene.run("redis-1", "redis", &["redis-cli", "get", "who"]).await? == "redis-1");
-    ensure!(scene.object("PersistentVolumeClaim", "data-redis-2").await?["status"]["phase"] == "Bound");
+    ensure!(
+        scene.object("PersistentVolumeClaim", "data-redis-2").await?["status"]["phase"] == "Bound"
+    );
     scene.end().await
 }
 
@@ -181,7 +218,8 @@ async fn a_parallel_stateful_set_does_not_wait() -> Result<()> {
     let scene = Scene::new().await?;
     let mut parallel = set("redis", 3);
     parallel["spec"]["podManagementPolicy"] = "Parallel".into();
-    parallel["spec"]["template"]["spec"]["containers"][0]["readinessProbe"]["exec"]["command"] = json!(["false"]);
+    parallel["spec"]["template"]["spec"]["containers"][0]["readinessProbe"]["exec"]["command"] =
+        json!(["false"]);
     let mut ordered = parallel.clone();
     ordered["metadata"]["name"] = "ordered".into();
     for pointer in ["/spec/selector/matchLabels/app", "/spec/template/metadata/labels/app"] {
@@ -197,17 +235,30 @@ async fn a_parallel_stateful_set_does_not_wait() -> Result<()> {
 async fn a_stateful_set_is_updated_from_its_last_pod_down_to_its_partition() -> Result<()> {
     let scene = Scene::new().await?;
     let mut updated = set("redis", 3);
-    updated["spec"]["updateStrategy"] = json!({ "type": "RollingUpdate", "rollingUpdate": { "partition": 1 } });
+    updated["spec"]["updateStrategy"] =
+        json!({ "type": "RollingUpdate", "rollingUpdate": { "partition": 1 } });
     scene.put(&[updated.clone()]).await?;
     scene.until_pods("redis", 3, 30, super::scene::is_ready).await?;
     updated["spec"]["template"]["metadata"]["annotations"] = json!({ "changed": "yes" });
     scene.put(&[updated]).await?;
-    scene.until("StatefulSet", "redis", 30, |set| set["status"]["updatedReplicas"] == 2 && set["status"]["readyReplicas"] == 3).await?;
-    let changed: Vec<bool> = scene.pods("redis").await?.iter().map(|pod| pod["metadata"]["annotations"]["changed"] == "yes").collect();
+    scene
+        .until("StatefulSet", "redis", 30, |set| {
+            set["status"]["updatedReplicas"] == 2 && set["status"]["readyReplicas"] == 3
+        })
+        .await?;
+    let changed: Vec<bool> = scene
+        .pods("redis")
+        .await?
+        .iter()
+        .map(|pod| pod["metadata"]["annotations"]["changed"] == "yes")
+        .collect();
     ensure!(changed == [false, true, true], "{changed:?}");
     let events = scene.list("Event", None).await?;
-    let deleted: Vec<&str> =
-        events.iter().filter(|event| event["reason"] == "SuccessfulDelete").filter_map(|event| event["message"].as_str()).collect();
+    let deleted: Vec<&str> = events
+        .iter()
+        .filter(|event| event["reason"] == "SuccessfulDelete")
+        .filter_map(|event| event["message"].as_str())
+        .collect();
     ensure!(deleted.len() == 2, "{deleted:?}");
     scene.end().await
 }
@@ -218,7 +269,9 @@ async fn a_stateful_set_scales_down_from_the_last_and_keeps_the_claims() -> Resu
     scene.until_pods("redis", 2, 30, super::scene::is_ready).await?;
     scene.patch(&key("StatefulSet", "redis"), &json!({ "spec": { "replicas": 1 } })).await?;
     scene.until_gone("Pod", "redis-1", 10).await?;
-    ensure!(scene.object("PersistentVolumeClaim", "data-redis-1").await?["status"]["phase"] == "Bound");
+    ensure!(
+        scene.object("PersistentVolumeClaim", "data-redis-1").await?["status"]["phase"] == "Bound"
+    );
     ensure!(scene.pods("redis").await?.len() == 1);
     scene.end().await
 }
@@ -229,7 +282,8 @@ async fn a_daemon_set_runs_on_each_node() -> Result<()> {
     set["spec"].as_object_mut().expect("a spec").remove("replicas");
     scene.put(&[set]).await?;
     let pods = scene.until_pods("redis", 3, 10, super::scene::is_ready).await?;
-    let mut nodes: Vec<_> = pods.iter().filter_map(|pod| pod["spec"]["nodeName"].as_str()).collect();
+    let mut nodes: Vec<_> =
+        pods.iter().filter_map(|pod| pod["spec"]["nodeName"].as_str()).collect();
     nodes.sort_unstable();
     ensure!(nodes == ["node-1", "node-2", "node-3"]);
     scene.until("DaemonSet", "redis", 5, |set| set["status"]["numberReady"] == 3).await?;
@@ -246,7 +300,11 @@ async fn a_job_runs_until_it_succeeded() -> Result<()> {
     let job = scene.until("Job", "job", 20, |job| job["status"]["succeeded"] == 1).await?;
     ensure!(job["status"]["conditions"][0]["type"] == "Complete", "{job}");
     let pod = scene.pods("job").await?.remove(0);
-    ensure!(pod["status"]["phase"] == "Succeeded" && pod["status"]["containerStatuses"][0]["restartCount"] == 1, "{pod}");
+    ensure!(
+        pod["status"]["phase"] == "Succeeded"
+            && pod["status"]["containerStatuses"][0]["restartCount"] == 1,
+        "{pod}"
+    );
     scene.end().await
 }
 
@@ -257,7 +315,10 @@ async fn a_bare_pod_is_not_made_again() -> Result<()> {
     ensure!(scene.redis("redis", &["ping"]).await? == "PONG");
     scene.kill(&super::scene::of("redis", "redis"), Kill::Term).await?;
     let pod = scene.until("Pod", "redis", 10, |pod| pod["status"]["phase"] == "Succeeded").await?;
-    ensure!(pod["status"]["containerStatuses"][0]["state"]["terminated"]["reason"] == "Completed", "{pod}");
+    ensure!(
+        pod["status"]["containerStatuses"][0]["state"]["terminated"]["reason"] == "Completed",
+        "{pod}"
+    );
     scene.delete(&key("Pod", "redis"), None).await?;
     scene.until_gone("Pod", "redis", 5).await?;
     scene.end().await
@@ -307,10 +368,16 @@ async fn nothing_is_left_of_a_cluster_that_was_taken_down() -> Result<()> {
     scene.until_pods("leftover", 2, 20, super::scene::is_ready).await?;
     let run = redis_conformance::target::local::node::run_directory();
     let left = || -> Result<Vec<String>> {
-        let entries =
-            std::fs::read_dir(run.join("containers"))?.filter_map(Result::ok).map(|entry| entry.file_name().to_string_lossy().into_owned());
+        let entries = std::fs::read_dir(run.join("containers"))?
+            .filter_map(Result::ok)
+            .map(|entry| entry.file_name().to_string_lossy().into_owned());
         let mut left: Vec<String> = entries.filter(|entry| entry.contains("leftover")).collect();
-        left.extend(["volumes", "logs"].into_iter().filter(|place| run.join(place).join(&cluster).exists()).map(str::to_owned));
+        left.extend(
+            ["volumes", "logs"]
+                .into_iter()
+                .filter(|place| run.join(place).join(&cluster).exists())
+                .map(str::to_owned),
+        );
         Ok(left)
     };
     ensure!(left()?.len() == 4, "{:?}", left()?);

@@ -9,8 +9,14 @@ mod roots;
 mod runs;
 mod scene;
 
-pub(crate) const TESTS: &[&[crate::Test]] =
-    &[network::TESTS, containers::TESTS, roots::TESTS, commands::TESTS, runs::TESTS, measures::TESTS];
+pub(crate) const TESTS: &[&[crate::Test]] = &[
+    network::TESTS,
+    containers::TESTS,
+    roots::TESTS,
+    commands::TESTS,
+    runs::TESTS,
+    measures::TESTS,
+];
 
 async fn start(test: impl Future<Output = anyhow::Result<()>>) -> anyhow::Result<()> {
     tokio::task::LocalSet::new().run_until(test).await

@@ -3,7 +3,9 @@
 use super::scene::{SERVICE, exec, log, ping, pong, redis, script, service};
 use anyhow::{Context, Result, ensure};
 use nix::sys::signal::Signal;
-use redis_conformance::target::local::runtime::{ContainerSpec, Names, Network, Sandbox, ServiceRule};
+use redis_conformance::target::local::runtime::{
+    ContainerSpec, Names, Network, Sandbox, ServiceRule,
+};
 use std::{
     net::{Ipv4Addr, SocketAddr},
     time::{Duration, Instant},
@@ -43,7 +45,10 @@ async fn a_pod_answers_another_pod() -> Result<()> {
 
 async fn a_cluster_ip_is_balanced_and_refuses_without_endpoints() -> Result<()> {
     let network = Network::new("balance").await?;
-    let (one, two) = (Sandbox::create(&network, "one", None).await?, Sandbox::create(&network, "two", None).await?);
+    let (one, two) = (
+        Sandbox::create(&network, "one", None).await?,
+        Sandbox::create(&network, "two", None).await?,
+    );
     let client = Sandbox::create(&network, "client", None).await?;
     let (first, second) = (redis(&one, "one").await?, redis(&two, "two").await?);
     for sandbox in [&one, &two] {
@@ -80,7 +85,10 @@ async fn a_cluster_ip_is_balanced_and_refuses_without_endpoints() -> Result<()> 
 async fn an_established_connection_outlives_its_endpoint_leaving() -> Result<()> {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     let network = Network::new("leave").await?;
-    let (server, client) = (Sandbox::create(&network, "server", None).await?, Sandbox::create(&network, "client", None).await?);
+    let (server, client) = (
+        Sandbox::create(&network, "server", None).await?,
+        Sandbox::create(&network, "client", None).await?,
+    );
     let running = redis(&server, "leaving").await?;
     pong(None, &network, (server.address(), 6379).into()).await?;
     network.set_services(&[service(&[&server])]).await?;
@@ -106,20 +114,28 @@ async fn a_pod_reaches_itself_through_its_service() -> Result<()> {
 
 async fn a_client_may_stay_with_one_endpoint() -> Result<()> {
     let network = Network::new("affinity").await?;
-    let (one, two) = (Sandbox::create(&network, "one", None).await?, Sandbox::create(&network, "two", None).await?);
+    let (one, two) = (
+        Sandbox::create(&network, "one", None).await?,
+        Sandbox::create(&network, "two", None).await?,
+    );
     let client = Sandbox::create(&network, "client", None).await?;
     let servers = [redis(&one, "one").await?, redis(&two, "two").await?];
     for sandbox in [&one, &two] {
         pong(None, &network, (sandbox.address(), 6379).into()).await?;
     }
-    network.set_services(&[ServiceRule { client_affinity: true, ..service(&[&one, &two]) }]).await?;
+    network
+        .set_services(&[ServiceRule { client_affinity: true, ..service(&[&one, &two]) }])
+        .await?;
     for _ in 0..20 {
         ping(client.dial((SERVICE, 80).into()).await?).await?;
     }
     let mut counts = Vec::new();
     for server in &servers {
         let stats = exec(server, &["redis-cli", "info", "stats"]).await?;
-        let count = stats.lines().find_map(|line| line.strip_prefix("total_connections_received:")).context("redis counts")?;
+        let count = stats
+            .lines()
+            .find_map(|line| line.strip_prefix("total_connections_received:"))
+            .context("redis counts")?;
         counts.push(count.trim().parse::<u32>()?);
     }
     counts.sort_unstable();
@@ -136,18 +152,32 @@ async fn a_service_may_be_of_datagrams() -> Result<()> {
     let mut names = Names::default();
     names.addresses.insert("known.example".into(), vec![SERVICE]);
     network.set_names(names);
-    let rule =
-        ServiceRule { address: Some(SERVICE), port: 53, udp: true, endpoints: vec![(Network::NAME_SERVER, 53)], ..ServiceRule::default() };
+    let rule = ServiceRule {
+        address: Some(SERVICE),
+        port: 53,
+        udp: true,
+        endpoints: vec![(Network::NAME_SERVER, 53)],
+        ..ServiceRule::default()
+    };
     network.set_services(&[rule]).await?;
     let through = |spec: &mut ContainerSpec| {
-        spec.root.files.insert("/etc/resolv.conf".into(), (format!("nameserver {SERVICE}\n").into_bytes(), 0o644, 0, 0));
+        spec.root.files.insert(
+            "/etc/resolv.conf".into(),
+            (format!("nameserver {SERVICE}\n").into_bytes(), 0o644, 0, 0),
+        );
     };
-    let said = script(&pod, "datagrams", "getent ahostsv4 known.example | head -1", through).await?;
+    let said =
+        script(&pod, "datagrams", "getent ahostsv4 known.example | head -1", through).await?;
     ensure!(said.starts_with("10.96.7.7"), "{said}");
     network.set_services(&[]).await?;
     let begun = Instant::now();
-    let said = script(&pod, "refused", "getent hosts known.example || echo refused", through).await?;
-    ensure!(said == "refused\n" && begun.elapsed() < Duration::from_secs(2), "{said} after {:?}", begun.elapsed());
+    let said =
+        script(&pod, "refused", "getent hosts known.example || echo refused", through).await?;
+    ensure!(
+        said == "refused\n" && begun.elapsed() < Duration::from_secs(2),
+        "{said} after {:?}",
+        begun.elapsed()
+    );
     Ok(())
 }
 
@@ -161,8 +191,13 @@ async fn a_removed_udp_service_refuses_a_client_that_it_answered_before() -> Res
     );
     let network = Network::new("forgotten").await?;
     let pod = Sandbox::create(&network, "asker", None).await?;
-    let rule =
-        ServiceRule { address: Some(SERVICE), port: 53, udp: true, endpoints: vec![(Network::NAME_SERVER, 53)], ..ServiceRule::default() };
+    let rule = ServiceRule {
+        address: Some(SERVICE),
+        port: 53,
+        udp: true,
+        endpoints: vec![(Network::NAME_SERVER, 53)],
+        ..ServiceRule::default()
+    };
     network.set_services(&[rule]).await?;
     let said = script(&pod, "udp-before", &ask, |_| ()).await?;
     ensure!(said == "answered\n", "{said}");
@@ -177,11 +212,14 @@ async fn names_are_resolved_with_search_domains() -> Result<()> {
     let pod = Sandbox::create(&network, "asker", None).await?;
     let mut names = Names::default();
     names.addresses.insert("redis.shop.svc.cluster.local".into(), vec![SERVICE]);
-    names.addresses.insert("redis.other.svc.cluster.local".into(), vec![Ipv4Addr::new(10, 96, 7, 8)]);
+    names
+        .addresses
+        .insert("redis.other.svc.cluster.local".into(), vec![Ipv4Addr::new(10, 96, 7, 8)]);
     network.set_names(names);
     let ask = "getent ahostsv4 redis | head -1; getent ahostsv4 redis.other | head -1; getent ahosts redis.other.svc.cluster.local | head -1; getent hosts nobody || echo unknown";
     let said = script(&pod, "asker", ask, |_| ()).await?;
-    let addresses: Vec<_> = said.lines().filter_map(|line| line.split_whitespace().next()).collect();
+    let addresses: Vec<_> =
+        said.lines().filter_map(|line| line.split_whitespace().next()).collect();
     ensure!(addresses == ["10.96.7.7", "10.96.7.8", "10.96.7.8", "unknown"], "{said}");
     Ok(())
 }
@@ -191,7 +229,10 @@ async fn addresses_are_given_once() -> Result<()> {
     let wanted = Ipv4Addr::new(10, 244, 3, 9);
     let first = Sandbox::create(&network, "first", Some(wanted)).await?;
     ensure!(first.address() == wanted);
-    ensure!(Sandbox::create(&network, "second", Some(wanted)).await.is_err(), "an address has one pod");
+    ensure!(
+        Sandbox::create(&network, "second", Some(wanted)).await.is_err(),
+        "an address has one pod"
+    );
     first.remove().await?;
     first.remove().await?;
     let again = Sandbox::create(&network, "again", Some(wanted)).await?;
@@ -205,7 +246,10 @@ async fn addresses_are_given_once() -> Result<()> {
 async fn an_unplugged_pod_is_silent() -> Result<()> {
     use tokio::io::AsyncReadExt;
     let network = Network::new("unplug").await?;
-    let (server, client) = (Sandbox::create(&network, "server", None).await?, Sandbox::create(&network, "client", None).await?);
+    let (server, client) = (
+        Sandbox::create(&network, "server", None).await?,
+        Sandbox::create(&network, "client", None).await?,
+    );
     let running = redis(&server, "unplugged").await?;
     let to = SocketAddr::from((server.address(), 6379));
     pong(None, &network, to).await?;
@@ -220,10 +264,16 @@ async fn an_unplugged_pod_is_silent() -> Result<()> {
 
 async fn an_address_without_a_pod_is_unreachable() -> Result<()> {
     let network = Network::new("absent").await?;
-    let (client, gone) = (Sandbox::create(&network, "client", None).await?, Sandbox::create(&network, "gone", None).await?);
+    let (client, gone) = (
+        Sandbox::create(&network, "client", None).await?,
+        Sandbox::create(&network, "gone", None).await?,
+    );
     let to = SocketAddr::from((gone.address(), 6379));
     gone.remove().await?;
     let refused = client.dial(to).await.map(|_| ());
-    ensure!(refused.as_ref().is_err_and(|error| error.kind() == std::io::ErrorKind::HostUnreachable), "{refused:?}");
+    ensure!(
+        refused.as_ref().is_err_and(|error| error.kind() == std::io::ErrorKind::HostUnreachable),
+        "{refused:?}"
+    );
     Ok(())
 }

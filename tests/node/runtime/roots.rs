@@ -3,7 +3,9 @@
 use super::scene::{container, script};
 use crate::needs;
 use anyhow::{Result, ensure};
-use redis_conformance::target::local::runtime::{ContainerSpec, Mount, Network, Sandbox, StartError, facts, storage};
+use redis_conformance::target::local::runtime::{
+    ContainerSpec, Mount, Network, Sandbox, StartError, facts, storage,
+};
 use std::{
     fs::{self, Permissions},
     os::unix::fs::PermissionsExt,
@@ -26,7 +28,9 @@ async fn the_root_is_an_image_of_its_own() -> Result<()> {
                touch /usr/bin/x 2>/dev/null || echo kept; touch /new /usr/local/new /etc/new && echo written; command -v tool && tool; \
                cat /usr/local/etc/mine; head -c 4 /dev/zero | wc -c; ls -d /dev/pts/ptmx /dev/shm; test -e /work -o -e /boot || echo hidden";
     let said = script(&pod, "root", ask, |spec| {
-        spec.root.files.insert("/etc/redis/extra.conf".into(), (b"maxclients 7\n".to_vec(), 0o640, 0, 0));
+        spec.root
+            .files
+            .insert("/etc/redis/extra.conf".into(), (b"maxclients 7\n".to_vec(), 0o640, 0, 0));
         spec.root.files.insert("/usr/local/etc/mine".into(), (b"mine\n".to_vec(), 0o644, 0, 0));
         spec.root.programs.insert("tool".into(), which::which("hostname").unwrap_or_default());
     })
@@ -68,14 +72,33 @@ async fn volumes_outlive_containers_and_need_no_mount_point() -> Result<()> {
     let mounts = |spec: &mut ContainerSpec| {
         spec.mounts = vec![
             Mount { source: volume.clone(), target: "/deep/down/volume".into(), read_only: false },
-            Mount { source: volume.join("file"), target: "/etc/some/file.conf".into(), read_only: true },
+            Mount {
+                source: volume.join("file"),
+                target: "/etc/some/file.conf".into(),
+                read_only: true,
+            },
         ];
     };
-    script(&pod, "writer", "echo kept > /deep/down/volume/written; echo gone > /data/written", mounts).await?;
-    let said = script(&pod, "reader", "cat /deep/down/volume/written /etc/some/file.conf; ls /data", mounts).await?;
+    script(
+        &pod,
+        "writer",
+        "echo kept > /deep/down/volume/written; echo gone > /data/written",
+        mounts,
+    )
+    .await?;
+    let said = script(
+        &pod,
+        "reader",
+        "cat /deep/down/volume/written /etc/some/file.conf; ls /data",
+        mounts,
+    )
+    .await?;
     ensure!(said == "kept\none file\n", "{said}");
     storage::remove("kept")?;
-    ensure!(storage::directory("../elsewhere", 0o755).is_err() && storage::remove("").is_err(), "names stay within");
+    ensure!(
+        storage::directory("../elsewhere", 0o755).is_err() && storage::remove("").is_err(),
+        "names stay within"
+    );
     Ok(())
 }
 
@@ -132,7 +155,9 @@ async fn a_program_is_for_every_user_wherever_it_lies() -> Result<()> {
     let pod = Sandbox::create(&network, "pod", None).await?;
     // Root's home is closed in every image; a build under `umask 077` makes programs that are closed themselves.
     let machine = tempfile::tempdir_in("/root").or_else(|_| tempfile::tempdir())?;
-    for (name, directory, program) in [("open", 0o755, 0o755), ("in-closed", 0o700, 0o755), ("closed", 0o755, 0o700)] {
+    for (name, directory, program) in
+        [("open", 0o755, 0o755), ("in-closed", 0o700, 0o755), ("closed", 0o755, 0o700)]
+    {
         let at = machine.path().join(name);
         fs::create_dir(&at)?;
         fs::write(at.join(name), "#!/bin/sh\nid -u\n")?;

@@ -47,7 +47,8 @@ impl Nested {
             .stdout(std::process::Stdio::piped())
             .stderr(std::process::Stdio::piped())
             .spawn()?;
-        let mut lines = tokio::io::BufReader::new(child.stdout.take().context("it has an output")?).lines();
+        let mut lines =
+            tokio::io::BufReader::new(child.stdout.take().context("it has an output")?).lines();
         let first = lines.next_line().await?.context("it says where it is")?;
         let directory = first.strip_prefix("waiting in ").context("it says where it is")?.into();
         Ok(Self { child, lines, directory })
@@ -71,7 +72,11 @@ impl Nested {
     async fn is_gone(&self) -> Result<()> {
         Until::within(Duration::from_secs(30))
             .met("the run directory to be removed", || async {
-                Ok::<_, TimedOut>(if self.directory.exists() { Look::NotYet("it is there".into()) } else { Look::Ready(()) })
+                Ok::<_, TimedOut>(if self.directory.exists() {
+                    Look::NotYet("it is there".into())
+                } else {
+                    Look::Ready(())
+                })
             })
             .await?;
         Ok(())
@@ -122,8 +127,9 @@ async fn temporary_files_go_with_the_run() -> Result<()> {
 async fn pods_and_networks_leave_no_descriptors_and_no_processes() -> Result<()> {
     let count = |what: &str| -> Result<usize> { Ok(fs::read_dir(what)?.count()) };
     let all = || -> Result<(usize, usize)> {
-        let processes =
-            fs::read_dir("/proc")?.filter_map(Result::ok).filter(|entry| entry.file_name().to_string_lossy().parse::<i32>().is_ok());
+        let processes = fs::read_dir("/proc")?
+            .filter_map(Result::ok)
+            .filter(|entry| entry.file_name().to_string_lossy().parse::<i32>().is_ok());
         Ok((count("/proc/self/fd")?, processes.count()))
     };
     let once = async || -> Result<()> {
@@ -144,7 +150,11 @@ async fn pods_and_networks_leave_no_descriptors_and_no_processes() -> Result<()>
     Until::within(Duration::from_secs(30))
         .met(format!("descriptors and processes to be {before:?}"), || async {
             let now = all().unwrap_or_default();
-            Ok::<_, TimedOut>(if now.0 <= before.0 && now.1 <= before.1 { Look::Ready(()) } else { Look::NotYet(format!("{now:?}")) })
+            Ok::<_, TimedOut>(if now.0 <= before.0 && now.1 <= before.1 {
+                Look::Ready(())
+            } else {
+                Look::NotYet(format!("{now:?}"))
+            })
         })
         .await?;
     Ok(())
@@ -152,7 +162,8 @@ async fn pods_and_networks_leave_no_descriptors_and_no_processes() -> Result<()>
 
 async fn the_exit_code_and_arguments_come_through() -> Result<()> {
     for code in ["0", "7"] {
-        let status = tokio::process::Command::new("/proc/self/exe").args(["--exit", code]).status().await?;
+        let status =
+            tokio::process::Command::new("/proc/self/exe").args(["--exit", code]).status().await?;
         ensure!(status.code() == code.parse().ok(), "{status}");
     }
     Ok(())

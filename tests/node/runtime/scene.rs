@@ -21,8 +21,10 @@ pub(crate) const SERVICE: Ipv4Addr = Ipv4Addr::new(10, 96, 7, 7);
 
 /// A container of this command as root in an image with `/data`.
 pub(crate) fn container(name: &str, command: &[&str]) -> ContainerSpec {
-    let resolver =
-        format!("search shop.svc.cluster.local svc.cluster.local cluster.local\nnameserver {}\noptions ndots:5\n", Network::RESOLVER);
+    let resolver = format!(
+        "search shop.svc.cluster.local svc.cluster.local cluster.local\nnameserver {}\noptions ndots:5\n",
+        Network::RESOLVER
+    );
     let mut programs = BTreeMap::new();
     if let Ok(redis) = which::which("redis-server") {
         programs.insert("redis-server".to_owned(), redis);
@@ -30,14 +32,18 @@ pub(crate) fn container(name: &str, command: &[&str]) -> ContainerSpec {
     ContainerSpec {
         name: name.into(),
         command: command.iter().map(|word| (*word).to_owned()).collect(),
-        environment: vec![("PATH".into(), "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin".into())],
+        environment: vec![(
+            "PATH".into(),
+            "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin".into(),
+        )],
         directory: "/data".into(),
         user: (0, 0, Vec::new()),
         capabilities: (Vec::new(), Vec::new()),
         no_new_privileges: false,
         root: Root {
             programs,
-            files: [(PathBuf::from("/etc/resolv.conf"), (resolver.into_bytes(), 0o644, 0, 0))].into(),
+            files: [(PathBuf::from("/etc/resolv.conf"), (resolver.into_bytes(), 0o644, 0, 0))]
+                .into(),
             directories: [(PathBuf::from("/data"), (0o777, 0, 0))].into(),
             read_only: false,
             ..Root::default()
@@ -49,11 +55,17 @@ pub(crate) fn container(name: &str, command: &[&str]) -> ContainerSpec {
 }
 
 pub(crate) fn log(name: &str) -> String {
-    fs::read_to_string(node::run_directory().join("logs").join(format!("{name}.log"))).unwrap_or_default()
+    fs::read_to_string(node::run_directory().join("logs").join(format!("{name}.log")))
+        .unwrap_or_default()
 }
 
 /// Runs a shell script in a new container and gives its log.
-pub(crate) async fn script(sandbox: &Sandbox, name: &str, text: &str, change: impl FnOnce(&mut ContainerSpec)) -> Result<String> {
+pub(crate) async fn script(
+    sandbox: &Sandbox,
+    name: &str,
+    text: &str,
+    change: impl FnOnce(&mut ContainerSpec),
+) -> Result<String> {
     let mut spec = container(name, &["sh", "-c", text]);
     change(&mut spec);
     let running = sandbox.start(spec).await?;
@@ -67,7 +79,12 @@ pub(crate) async fn script(sandbox: &Sandbox, name: &str, text: &str, change: im
 pub(crate) async fn exec(running: &Running, command: &[&str]) -> Result<String> {
     let command: Vec<String> = command.iter().map(|word| (*word).to_owned()).collect();
     let output = running.exec(&command, &[], &[], None).await?;
-    ensure!(output.code == 0, "{command:?} ended with {}: {}", output.code, String::from_utf8_lossy(&output.stderr));
+    ensure!(
+        output.code == 0,
+        "{command:?} ended with {}: {}",
+        output.code,
+        String::from_utf8_lossy(&output.stderr)
+    );
     Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
@@ -97,11 +114,17 @@ pub(crate) async fn ping(mut stream: tokio::net::TcpStream) -> std::io::Result<(
     stream.write_all(b"PING\r\n").await?;
     let mut answer = [0; 7];
     stream.read_exact(&mut answer).await?;
-    if &answer == b"+PONG\r\n" { Ok(()) } else { Err(std::io::Error::other(String::from_utf8_lossy(&answer).into_owned())) }
+    if &answer == b"+PONG\r\n" {
+        Ok(())
+    } else {
+        Err(std::io::Error::other(String::from_utf8_lossy(&answer).into_owned()))
+    }
 }
 
 pub(crate) async fn redis(sandbox: &Sandbox, name: &str) -> Result<Running> {
-    Ok(sandbox.start(container(name, &["redis-server", "--protected-mode", "no", "--save", ""])).await?)
+    Ok(sandbox
+        .start(container(name, &["redis-server", "--protected-mode", "no", "--save", ""]))
+        .await?)
 }
 
 pub(crate) fn service(endpoints: &[&Sandbox]) -> ServiceRule {

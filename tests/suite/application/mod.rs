@@ -6,9 +6,16 @@ use std::{path::Path, process::Command};
 /// The report on a system whose config file is in this folder, below that of this file.
 fn verify(folder: &str, system: &str, evidence: &Path) -> Value {
     let mut program = Command::new(env!("CARGO_BIN_EXE_redis-conformance"));
-    program.current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/suite/application").join(folder));
-    let output = program.args(["verify", system, "--format", "json", "--evidence"]).arg(evidence).output().expect("the program");
-    serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("{}", String::from_utf8_lossy(&output.stderr)))
+    program.current_dir(
+        Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/suite/application").join(folder),
+    );
+    let output = program
+        .args(["verify", system, "--format", "json", "--evidence"])
+        .arg(evidence)
+        .output()
+        .expect("the program");
+    serde_json::from_slice(&output.stdout)
+        .unwrap_or_else(|_| panic!("{}", String::from_utf8_lossy(&output.stderr)))
 }
 
 #[test]
@@ -20,9 +27,17 @@ fn a_request_uses_the_cookies_and_values_of_earlier_answers() {
     for scenario in scenarios {
         let mut result = scenario.clone();
         let name = result["scenario"].take();
-        let (outcome, part) = name.as_str().and_then(|name| name.split_once(':')).expect("an outcome and a text");
-        assert!(result["outcome"] == outcome && result.to_string().contains(part.trim()), "{scenario:#}");
-        assert_eq!(result["qualifiers"].to_string().contains("cookie"), part.contains("although"), "{scenario:#}");
+        let (outcome, part) =
+            name.as_str().and_then(|name| name.split_once(':')).expect("an outcome and a text");
+        assert!(
+            result["outcome"] == outcome && result.to_string().contains(part.trim()),
+            "{scenario:#}"
+        );
+        assert_eq!(
+            result["qualifiers"].to_string().contains("cookie"),
+            part.contains("although"),
+            "{scenario:#}"
+        );
     }
 }
 
@@ -34,12 +49,25 @@ fn each_scenario_has_the_outcome_in_its_name() {
     let scenarios = report["guarantees"][0]["scenarios"].as_array().expect("scenarios");
     assert_eq!(scenarios.len(), 14);
     for scenario in scenarios {
-        let (outcome, part) = scenario["scenario"].as_str().and_then(|name| name.split_once(':')).expect("an outcome and a message");
+        let (outcome, part) = scenario["scenario"]
+            .as_str()
+            .and_then(|name| name.split_once(':'))
+            .expect("an outcome and a message");
         let message = scenario["message"].as_str().unwrap_or_default();
         assert!(scenario["outcome"] == outcome && message.contains(part.trim()), "{scenario:#}");
     }
     let notes = scenarios[0]["notes"].to_string();
-    assert!(notes.contains("notes was scaled") && !notes.contains("calculator was scaled"), "{notes}");
-    let is_written = |text| Command::new("grep").args(["-rqF", text]).arg(evidence.path()).status().expect("grep").success();
+    assert!(
+        notes.contains("notes was scaled") && !notes.contains("calculator was scaled"),
+        "{notes}"
+    );
+    let is_written = |text| {
+        Command::new("grep")
+            .args(["-rqF", text])
+            .arg(evidence.path())
+            .status()
+            .expect("grep")
+            .success()
+    };
     assert!(is_written("stored for [redacted]") && !is_written("planted-4711"));
 }

@@ -45,11 +45,14 @@ fn sources(folder: &str) -> Vec<PathBuf> {
 
 /// The first line of each folder's `mod.rs`.
 fn modules() -> BTreeMap<String, String> {
-    let files = sources("src").into_iter().filter(|path| path.ends_with("mod.rs") && !path.ends_with("tests/mod.rs"));
+    let files = sources("src")
+        .into_iter()
+        .filter(|path| path.ends_with("mod.rs") && !path.ends_with("tests/mod.rs"));
     let first_line = |path: PathBuf| {
         let (name, text) = (path.to_string_lossy(), read(&path));
         let sentence = text.lines().next().and_then(|line| line.strip_prefix("//! "));
-        let sentence = sentence.unwrap_or_else(|| panic!("{name} must begin with its responsibility: //! …"));
+        let sentence =
+            sentence.unwrap_or_else(|| panic!("{name} must begin with its responsibility: //! …"));
         (name.trim_end_matches("mod.rs").to_owned(), sentence.to_owned())
     };
     files.map(first_line).collect()
@@ -58,7 +61,11 @@ fn modules() -> BTreeMap<String, String> {
 #[test]
 fn a_folder_s_module_is_its_mod_rs() {
     for path in sources("src") {
-        assert!(!root().join(path.with_extension("")).is_dir(), "move {} into its folder, as mod.rs", path.display());
+        assert!(
+            !root().join(path.with_extension("")).is_dir(),
+            "move {} into its folder, as mod.rs",
+            path.display()
+        );
     }
 }
 
@@ -68,7 +75,9 @@ fn the_map_is_made_from_the_modules_own_first_sentences() {
         "<!-- Generated from the first line of each mod.rs; run UPDATE=1 cargo test --test suite architecture to update it. -->\n\
          # Modules\n\n| module | responsibility |\n|---|---|\n",
     );
-    for (module, sentence) in modules().into_iter().filter(|(folder, _)| folder.matches('/').count() <= 3) {
+    for (module, sentence) in
+        modules().into_iter().filter(|(folder, _)| folder.matches('/').count() <= 3)
+    {
         map.push_str(&format!("| `{module}` | {sentence} |\n"));
     }
     support::same_as_file("docs/contributing/modules.md", &map);
@@ -92,11 +101,16 @@ fn every_path_that_the_pages_name_exists() {
     for entry in fs::read_dir(root().join("docs/decisions")).expect("the decisions") {
         let page = entry.expect("an entry").path();
         for span in code_spans(&read(&page)).filter(|span| span.starts_with("src/")) {
-            assert!(root().join(span).exists(), "{} names `{span}`, which does not exist", page.display());
+            assert!(
+                root().join(span).exists(),
+                "{} names `{span}`, which does not exist",
+                page.display()
+            );
         }
     }
     let mut pages = ["ARCHITECTURE.md", "CONTRIBUTING.md", "README.md"].map(PathBuf::from).to_vec();
-    for entry in fs::read_dir(root().join("docs/contributing")).expect("the pages for contributors") {
+    for entry in fs::read_dir(root().join("docs/contributing")).expect("the pages for contributors")
+    {
         pages.push(entry.expect("an entry").path());
     }
     for page in pages {
@@ -104,11 +118,13 @@ fn every_path_that_the_pages_name_exists() {
         let text = read(&page);
         let prose: String = text.split("```").step_by(2).collect();
         for span in code_spans(&prose) {
-            let looks_like_a_path = (span.contains('/') || span.ends_with(".rs") || span.ends_with(".md"))
-                && !span.contains([' ', '<', '*', '{', '$', '@', '…', '='])
-                && !span.starts_with(['/', '-', '.', '~']);
+            let looks_like_a_path =
+                (span.contains('/') || span.ends_with(".rs") || span.ends_with(".md"))
+                    && !span.contains([' ', '<', '*', '{', '$', '@', '…', '='])
+                    && !span.starts_with(['/', '-', '.', '~']);
             if looks_like_a_path {
-                let here = ["", "src/"].iter().any(|folder| root().join(folder).join(span).exists());
+                let here =
+                    ["", "src/"].iter().any(|folder| root().join(folder).join(span).exists());
                 assert!(here, "{} names `{span}`, which does not exist", page.display());
             }
         }
@@ -118,7 +134,8 @@ fn every_path_that_the_pages_name_exists() {
 /// Dependencies that the package names, and the modules that own each.
 fn owners() -> BTreeMap<String, Vec<String>> {
     let page = read("ARCHITECTURE.md");
-    let (_, section) = page.split_once("## Dependencies").expect("ARCHITECTURE.md has a section on dependencies");
+    let (_, section) =
+        page.split_once("## Dependencies").expect("ARCHITECTURE.md has a section on dependencies");
     let section = section.split("\n## ").next().unwrap_or_default();
     let rows = section.lines().filter(|line| line.starts_with("| `"));
     rows.flat_map(|row| {
@@ -134,29 +151,44 @@ fn owners() -> BTreeMap<String, Vec<String>> {
 fn dependencies() -> BTreeSet<String> {
     let manifest = read("Cargo.toml");
     let sections = manifest.split("\n[").filter_map(|section| section.split_once("]\n"));
-    let ours = sections.filter(|(name, _)| *name == "dependencies" || (name.starts_with("target.") && name.ends_with(".dependencies")));
-    ours.flat_map(|(_, lines)| lines.lines()).filter_map(|line| line.split_once('=')).map(|(name, _)| name.trim().to_owned()).collect()
+    let ours = sections.filter(|(name, _)| {
+        *name == "dependencies" || (name.starts_with("target.") && name.ends_with(".dependencies"))
+    });
+    ours.flat_map(|(_, lines)| lines.lines())
+        .filter_map(|line| line.split_once('='))
+        .map(|(name, _)| name.trim().to_owned())
+        .collect()
 }
 
 #[test]
 fn every_dependency_has_its_row() {
     let named: BTreeSet<String> = owners().into_keys().collect();
-    assert_eq!(named, dependencies(), "ARCHITECTURE.md, section Dependencies (left), and Cargo.toml (right) name different dependencies");
+    assert_eq!(
+        named,
+        dependencies(),
+        "ARCHITECTURE.md, section Dependencies (left), and Cargo.toml (right) name different dependencies"
+    );
 }
 
 /// Whether a line of code names something of this crate: `nix::…`, not `super::nix::…` or `my_nix::…`.
 fn names(line: &str, dependency: &str) -> bool {
     let path = format!("{dependency}::");
-    line.match_indices(&path)
-        .any(|(at, _)| !line[..at].ends_with(|letter: char| letter.is_alphanumeric() || letter == '_' || letter == ':'))
+    line.match_indices(&path).any(|(at, _)| {
+        !line[..at]
+            .ends_with(|letter: char| letter.is_alphanumeric() || letter == '_' || letter == ':')
+    })
 }
 
 /// Whether a module of ours goes by the dependency's name in this file: `mod base64;`, `use super::{base64, …}`.
 fn is_our_own(text: &str, dependency: &str) -> bool {
     let code: String = text.lines().filter(|line| !line.trim_start().starts_with("//")).collect();
     code.split(';').any(|statement| {
-        let ours = ["use crate::", "use super::", "use self::"].iter().find_map(|start| statement.split_once(start));
-        let mut names = ours.into_iter().flat_map(|(_, names)| names.split(|letter: char| !letter.is_alphanumeric() && letter != '_'));
+        let ours = ["use crate::", "use super::", "use self::"]
+            .iter()
+            .find_map(|start| statement.split_once(start));
+        let mut names = ours.into_iter().flat_map(|(_, names)| {
+            names.split(|letter: char| !letter.is_alphanumeric() && letter != '_')
+        });
         statement.ends_with(&format!("mod {dependency}")) || names.any(|name| name == dependency)
     })
 }
@@ -170,44 +202,77 @@ fn only_its_owners_import_a_dependency() {
         let text = read(&path);
         for (dependency, owners) in owners.iter().filter(|(_, owners)| !owners.is_empty()) {
             let krate = dependency.replace('-', "_");
-            let allowed = owners.iter().any(|owner| name == *owner || name.starts_with(&format!("{}/", owner.trim_end_matches('/'))));
+            let allowed = owners.iter().any(|owner| {
+                name == *owner || name.starts_with(&format!("{}/", owner.trim_end_matches('/')))
+            });
             if allowed || !text.contains(&krate) || is_our_own(&text, &krate) {
                 continue;
             }
-            let code = text.lines().enumerate().filter(|(_, line)| !line.trim_start().starts_with("//"));
+            let code =
+                text.lines().enumerate().filter(|(_, line)| !line.trim_start().starts_with("//"));
             strays.extend(code.filter(|(_, line)| names(line, &krate)).map(|(number, _)| {
                 let number = number + 1;
-                format!("{name}:{number}: {dependency} may be imported by {} only", owners.join(", "))
+                format!(
+                    "{name}:{number}: {dependency} may be imported by {} only",
+                    owners.join(", ")
+                )
             }));
         }
     }
-    assert!(strays.is_empty(), "call its owner, or add an owner to ARCHITECTURE.md:\n{}", strays.join("\n"));
+    assert!(
+        strays.is_empty(),
+        "call its owner, or add an owner to ARCHITECTURE.md:\n{}",
+        strays.join("\n")
+    );
 }
 
 #[test]
 fn only_wait_sleeps() {
     for path in sources("src").into_iter().chain(sources("tests")).chain(sources("fixtures")) {
-        if path == Path::new("src/base/wait/mod.rs") || path == Path::new("tests/suite/architecture/mod.rs") {
+        if path == Path::new("src/base/wait/mod.rs")
+            || path == Path::new("tests/suite/architecture/mod.rs")
+        {
             continue;
         }
         for (number, line) in read(&path).lines().enumerate() {
-            let sleeps = ["thread::sleep", "time::sleep", "sleep_until"].iter().any(|call| line.contains(call));
-            assert!(!sleeps, "{}:{}: wait for a condition: wait::Until", path.display(), number + 1);
+            let sleeps = ["thread::sleep", "time::sleep", "sleep_until"]
+                .iter()
+                .any(|call| line.contains(call));
+            assert!(
+                !sleeps,
+                "{}:{}: wait for a condition: wait::Until",
+                path.display(),
+                number + 1
+            );
         }
     }
 }
 
 #[test]
 fn only_one_module_lists_the_words_for_secrets() {
-    const WORDS: [&str; 9] = ["auth", "credential", "pass", "passwd", "password", "pw", "pwd", "secret", "token"];
-    let is_test = |path: &PathBuf| path.ends_with("tests.rs") || path.iter().any(|part| part == "tests");
-    for path in sources("src").into_iter().filter(|path| !is_test(path) && !path.ends_with("redact/names.rs")) {
+    const WORDS: [&str; 9] =
+        ["auth", "credential", "pass", "passwd", "password", "pw", "pwd", "secret", "token"];
+    let is_test =
+        |path: &PathBuf| path.ends_with("tests.rs") || path.iter().any(|part| part == "tests");
+    for path in sources("src")
+        .into_iter()
+        .filter(|path| !is_test(path) && !path.ends_with("redact/names.rs"))
+    {
         let text = read(&path).to_lowercase();
         // A long list has one item on each line.
-        let code = text.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default().replace("\",\n", "\",");
+        let code = text
+            .split("#[cfg(test)]\nmod tests {")
+            .next()
+            .unwrap_or_default()
+            .replace("\",\n", "\",");
         for line in code.lines() {
-            let listed: Vec<_> = WORDS.iter().filter(|word| line.contains(&format!("\"{word}\""))).collect();
-            assert!(listed.len() < 2, "{} lists {listed:?}: ask src/base/redact/names.rs", path.display());
+            let listed: Vec<_> =
+                WORDS.iter().filter(|word| line.contains(&format!("\"{word}\""))).collect();
+            assert!(
+                listed.len() < 2,
+                "{} lists {listed:?}: ask src/base/redact/names.rs",
+                path.display()
+            );
         }
     }
 }
@@ -216,7 +281,11 @@ fn only_one_module_lists_the_words_for_secrets() {
 fn no_file_is_too_long_to_read() {
     for path in sources("src").into_iter().chain(sources("fixtures")) {
         let lines = read(&path).lines().count();
-        assert!(lines <= LONGEST, "{} has {lines} lines; what are its two responsibilities?", path.display());
+        assert!(
+            lines <= LONGEST,
+            "{} has {lines} lines; what are its two responsibilities?",
+            path.display()
+        );
     }
 }
 
@@ -229,7 +298,12 @@ fn what_is_left_to_do_stands_in_an_issue() {
         for (number, line) in read(&path).lines().enumerate() {
             for word in ["TODO", "FIXME", "XXX", "HACK"] {
                 let with_issue = line.contains(&format!("{word}(#"));
-                assert!(!line.contains(word) || with_issue, "{}:{}: {word} needs an issue: {word}(#12)", path.display(), number + 1);
+                assert!(
+                    !line.contains(word) || with_issue,
+                    "{}:{}: {word} needs an issue: {word}(#12)",
+                    path.display(),
+                    number + 1
+                );
             }
         }
     }
@@ -255,13 +329,20 @@ fn only_commands_and_released_functions_choose_their_own_trust() {
         ("Runbook::new(", &[]),
         ("Front::open(", &[]),
     ];
-    let is_test = |path: &PathBuf| path.ends_with("tests.rs") || path.iter().any(|part| part == "tests");
-    for path in sources("src").into_iter().filter(|path| !is_test(path) && !path.starts_with("src/compat")) {
+    let is_test =
+        |path: &PathBuf| path.ends_with("tests.rs") || path.iter().any(|part| part == "tests");
+    for path in
+        sources("src").into_iter().filter(|path| !is_test(path) && !path.starts_with("src/compat"))
+    {
         let text = read(&path);
         let code = text.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default();
         for (call, callers) in DEFAULTS {
             let may_call = callers.iter().any(|caller| path.starts_with(caller));
-            assert!(may_call || !code.contains(call), "{} calls {call}): pass the LoadOptions of the run", path.display());
+            assert!(
+                may_call || !code.contains(call),
+                "{} calls {call}): pass the LoadOptions of the run",
+                path.display()
+            );
         }
     }
 }

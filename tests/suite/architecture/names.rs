@@ -9,16 +9,27 @@ const SETTING: &str = "protected-mode";
 fn lines() -> Vec<(String, String)> {
     let mut lines = Vec::new();
     for path in sources("src") {
-        let is_test = path.with_extension("").iter().any(|part| part == "tests" || part == "recorded" || part == "mutants");
+        let is_test = path
+            .with_extension("")
+            .iter()
+            .any(|part| part == "tests" || part == "recorded" || part == "mutants");
         if !is_test {
-            lines.extend(code(&read(&path)).map(|(number, line)| (format!("{}:{number}", path.display()), line.to_owned())));
+            lines.extend(
+                code(&read(&path)).map(|(number, line)| {
+                    (format!("{}:{number}", path.display()), line.to_owned())
+                }),
+            );
         }
     }
     lines
 }
 
 fn locations<'a>(lines: &'a [(String, String)], text: &str) -> Vec<&'a str> {
-    lines.iter().filter(|(_, line)| line.contains(text)).map(|(location, _)| location.as_str()).collect()
+    lines
+        .iter()
+        .filter(|(_, line)| line.contains(text))
+        .map(|(location, _)| location.as_str())
+        .collect()
 }
 
 #[test]
@@ -27,7 +38,11 @@ fn the_id_of_a_rule_is_written_once() {
     lines.retain(|(_, line)| line.contains('"'));
     for id in read("tests/released/rules.txt").lines().filter(|id| *id != SETTING) {
         let found = locations(&lines, &format!("{id:?}"));
-        assert_eq!(found.len(), 1, "{id} is written at {found:?}: use the rule's constant, or ask for its category");
+        assert_eq!(
+            found.len(),
+            1,
+            "{id} is written at {found:?}: use the rule's constant, or ask for its category"
+        );
     }
 }
 
@@ -42,9 +57,13 @@ fn no_code_tests_a_part_of_an_id() {
 
 #[test]
 fn only_one_module_lists_the_products() {
-    let lines: Vec<_> = lines().into_iter().map(|(location, line)| (location, line.to_lowercase())).collect();
+    let lines: Vec<_> =
+        lines().into_iter().map(|(location, line)| (location, line.to_lowercase())).collect();
     for name in ["\"keydb", "\"redict", "\"dragonfly", "\"kvrocks"] {
         let found = locations(&lines, name);
-        assert!(matches!(found[..], [only] if only.starts_with("src/base/products.rs:")), "{found:?}: ask src/base/products.rs");
+        assert!(
+            matches!(found[..], [only] if only.starts_with("src/base/products.rs:")),
+            "{found:?}: ask src/base/products.rs"
+        );
     }
 }

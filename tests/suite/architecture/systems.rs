@@ -4,17 +4,24 @@ use super::{imports::imports, read, root, sources};
 use std::{collections::BTreeSet, fs};
 
 /// In these files `mcp` is the protocol or the released key of the config file.
-const OF_THE_PROTOCOL: [&str; 3] = ["src/config_file/mod.rs", "src/survival/traffic/mcp.rs", "src/survival/traffic/mod.rs"];
+const OF_THE_PROTOCOL: [&str; 3] =
+    ["src/config_file/mod.rs", "src/survival/traffic/mcp.rs", "src/survival/traffic/mod.rs"];
 
 fn folders(parent: &str) -> BTreeSet<String> {
-    let entries = fs::read_dir(root().join(parent)).expect("a folder").map(|entry| entry.expect("an entry"));
-    entries.filter(|entry| entry.path().is_dir()).map(|entry| entry.file_name().to_string_lossy().into_owned()).collect()
+    let entries =
+        fs::read_dir(root().join(parent)).expect("a folder").map(|entry| entry.expect("an entry"));
+    entries
+        .filter(|entry| entry.path().is_dir())
+        .map(|entry| entry.file_name().to_string_lossy().into_owned())
+        .collect()
 }
 
 /// What the ids of a system's guarantees begin with.
 fn id_prefix(system: &str) -> String {
     let text = read(format!("src/systems/{system}/mod.rs"));
-    let (_, rest) = text.split_once(&format!("BuiltIn::new({system:?}, \"")).expect("a system has the name of its folder");
+    let (_, rest) = text
+        .split_once(&format!("BuiltIn::new({system:?}, \""))
+        .expect("a system has the name of its folder");
     rest.split('"').next().unwrap_or_default().to_owned()
 }
 
@@ -24,7 +31,9 @@ pub(super) fn code(text: &str) -> impl Iterator<Item = (usize, &str)> {
     (1..).zip(text.lines().take_while(|line| *line != "mod tests {")).filter(move |(_, line)| {
         let is_test = is_in_test || *line == "#[cfg(test)]";
         is_in_test = is_test && (line.starts_with(' ') || !line.ends_with(['}', ';']));
-        !is_test && !line.trim_start().starts_with("//") && !line.starts_with("  redis-conformance ")
+        !is_test
+            && !line.trim_start().starts_with("//")
+            && !line.starts_with("  redis-conformance ")
     })
 }
 
@@ -34,22 +43,29 @@ fn has_word(line: &str, word: &str) -> bool {
 
 #[test]
 fn each_folder_is_in_the_register_and_has_features_and_manifests() {
-    let registered: BTreeSet<String> = redis_conformance::spec::BUILT_IN.iter().map(|(name, _)| (*name).to_owned()).collect();
+    let registered: BTreeSet<String> =
+        redis_conformance::spec::BUILT_IN.iter().map(|(name, _)| (*name).to_owned()).collect();
     assert_eq!(folders("src/systems"), registered);
-    assert!(registered.is_subset(&folders("features")) && registered.is_subset(&folders("k8s")), "{registered:?}");
+    assert!(
+        registered.is_subset(&folders("features")) && registered.is_subset(&folders("k8s")),
+        "{registered:?}"
+    );
 }
 
 #[test]
 fn only_the_command_line_and_the_released_paths_import_a_system() {
     let graph = imports("src");
-    let importers = |module: &str| graph.keys().filter(|other| graph[*other].contains(module)).collect::<Vec<_>>();
+    let importers = |module: &str| {
+        graph.keys().filter(|other| graph[*other].contains(module)).collect::<Vec<_>>()
+    };
     assert_eq!(importers("systems"), ["cli", "compat"], "take the list as a `BuiltIns` instead");
 }
 
 /// The type of an `impl` line without a trait.
 fn inherent_type(line: &str) -> Option<&str> {
     let rest = line.strip_prefix("impl").filter(|rest| !rest.contains(" for "))?;
-    let rest = if rest.starts_with('<') { rest.split_once("> ")?.1 } else { rest.strip_prefix(' ')? };
+    let rest =
+        if rest.starts_with('<') { rest.split_once("> ")?.1 } else { rest.strip_prefix(' ')? };
     rest.split(['<', ' ']).next()?.rsplit("::").next()
 }
 
@@ -57,7 +73,8 @@ fn inherent_type(line: &str) -> Option<&str> {
 #[test]
 fn no_system_offers_an_item_on_a_type_of_the_engine() {
     let mut strays = Vec::new();
-    let texts: Vec<_> = sources("src/systems").into_iter().map(|path| (read(&path), path)).collect();
+    let texts: Vec<_> =
+        sources("src/systems").into_iter().map(|path| (read(&path), path)).collect();
     let declared = texts.iter().flat_map(|(text, _)| code(text)).filter_map(|(_, line)| {
         let (_, rest) = line.split_once("struct ").or_else(|| line.split_once("enum "))?;
         rest.split(|letter: char| !letter.is_alphanumeric()).next()
@@ -66,9 +83,13 @@ fn no_system_offers_an_item_on_a_type_of_the_engine() {
     for (text, path) in &texts {
         let mut is_foreign = false;
         for (number, line) in code(text) {
-            is_foreign = inherent_type(line).map_or(is_foreign && line != "}", |name| !own.contains(name));
-            let Some(visibility) = line.strip_prefix("    pub").filter(|_| is_foreign) else { continue };
-            let is_for_parent = visibility.starts_with("(super)") && !path.ends_with("systems/mod.rs");
+            is_foreign =
+                inherent_type(line).map_or(is_foreign && line != "}", |name| !own.contains(name));
+            let Some(visibility) = line.strip_prefix("    pub").filter(|_| is_foreign) else {
+                continue;
+            };
+            let is_for_parent =
+                visibility.starts_with("(super)") && !path.ends_with("systems/mod.rs");
             if !is_for_parent && !visibility.starts_with("(in crate::systems") {
                 strays.push(format!("{}:{number}", path.display()));
             }
@@ -87,9 +108,16 @@ fn the_engine_calls_no_released_method_that_knows_the_systems() {
         calls.extend(method.map(|method| format!("{owner}::{method}(")));
     }
     assert!(calls.contains(&"System::find(".to_owned()), "the methods were not read: {calls:?}");
-    for path in sources("src").iter().filter(|path| !path.starts_with("src/compat") && !path.ends_with("tests.rs")) {
+    for path in sources("src")
+        .iter()
+        .filter(|path| !path.starts_with("src/compat") && !path.ends_with("tests.rs"))
+    {
         for (number, line) in code(&read(path)) {
-            assert!(!calls.iter().any(|call| has_word(line, call)), "{}:{number}: call the method that takes a `BuiltIns`", path.display());
+            assert!(
+                !calls.iter().any(|call| has_word(line, call)),
+                "{}:{number}: call the method that takes a `BuiltIns`",
+                path.display()
+            );
         }
     }
 }
@@ -101,20 +129,32 @@ fn a_system_is_named_only_in_its_folder() {
         let (prefix, own) = (id_prefix(&system), format!("src/systems/{system}"));
         let allowed = [own.as_str(), "src/systems/mod.rs", "src/compat"];
         for path in sources("src") {
-            let is_protocol = system == "mcp" && OF_THE_PROTOCOL.iter().any(|file| path.ends_with(file));
-            if is_protocol || path.ends_with("tests.rs") || allowed.iter().any(|place| path.starts_with(place)) {
+            let is_protocol =
+                system == "mcp" && OF_THE_PROTOCOL.iter().any(|file| path.ends_with(file));
+            if is_protocol
+                || path.ends_with("tests.rs")
+                || allowed.iter().any(|place| path.starts_with(place))
+            {
                 continue;
             }
             let text = read(&path);
-            let naming = code(&text).filter(|(_, line)| has_word(line, &system) || has_word(line, &prefix));
-            strays.extend(naming.map(|(number, _)| format!("{}:{number} names {system}", path.display())));
+            let naming =
+                code(&text).filter(|(_, line)| has_word(line, &system) || has_word(line, &prefix));
+            strays.extend(
+                naming.map(|(number, _)| format!("{}:{number} names {system}", path.display())),
+            );
         }
     }
-    assert!(strays.is_empty(), "move it to the system's folder, or add a field to BuiltIn:\n{}", strays.join("\n"));
+    assert!(
+        strays.is_empty(),
+        "move it to the system's folder, or add a field to BuiltIn:\n{}",
+        strays.join("\n")
+    );
 }
 
 #[test]
 fn code_after_an_item_for_tests_is_read() {
-    let text = "// a\n#[cfg(test)]\nmod b;\nmod c;\n#[cfg(test)]\nfn d() {\n    e();\n\n}\nfn f() {}\n";
+    let text =
+        "// a\n#[cfg(test)]\nmod b;\nmod c;\n#[cfg(test)]\nfn d() {\n    e();\n\n}\nfn f() {}\n";
     assert_eq!(code(text).collect::<Vec<_>>(), [(4, "mod c;"), (10, "fn f() {}")]);
 }

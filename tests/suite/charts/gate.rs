@@ -13,7 +13,9 @@ fn flux() -> Scene {
 #[case::by_http(REPOSITORY)]
 #[case::by_oci(&REPOSITORY.replace("http://", "oci://"))]
 #[ignore = "slow: runs both sides for each case"]
-fn turning_persistence_off_is_stopped_at_its_line_and_then_needs_no_request(#[case] repository: &str) {
+fn turning_persistence_off_is_stopped_at_its_line_and_then_needs_no_request(
+    #[case] repository: &str,
+) {
     let scene = Scene::with(&[("apps/jobs.yaml", FLUX), ("sources/charts.yaml", repository)]);
     scene.commit(&[("apps/jobs.yaml", &FLUX.replace("true", "false"))]);
     for is_first in [true, false] {
@@ -73,7 +75,8 @@ fn values_outside_the_repository_are_not_read() {
     let scene = Scene::with(&[("helmfile.yaml", helmfile)]);
     let outside = scene.folder.path().join("outside.yaml");
     std::fs::write(&outside, "appendonly: not-to-be-shown\n").expect("written");
-    scene.commit(&[("helmfile.yaml", &helmfile.replace("[]", &format!("[{}]", outside.display())))]);
+    scene
+        .commit(&[("helmfile.yaml", &helmfile.replace("[]", &format!("[{}]", outside.display())))]);
     scene.run(GATE).expect(4, "may be outside the repository");
 }
 
@@ -92,7 +95,10 @@ fn values_that_a_release_reads_indirectly_are_not_passed_over(
     #[case] code: i32,
     #[case] words: &str,
 ) {
-    let generator = ("env/kustomization.yaml", "configMapGenerator: [{name: v, files: [values.yaml=prod.yaml]}]\n");
+    let generator = (
+        "env/kustomization.yaml",
+        "configMapGenerator: [{name: v, files: [values.yaml=prod.yaml]}]\n",
+    );
     let scene = Scene::with(&[
         (file, release),
         generator,
@@ -111,8 +117,7 @@ fn a_patch_that_only_flux_applies_is_tested() {
         ("clusters/apps.yaml", flux),
         ("sources/charts.yaml", REPOSITORY),
     ]);
-    let patch =
-        "  patches:\n  - target: {kind: HelmRelease}\n    patch: '- {op: add, path: /spec/values/persistence/enabled, value: false}'\n";
+    let patch = "  patches:\n  - target: {kind: HelmRelease}\n    patch: '- {op: add, path: /spec/values/persistence/enabled, value: false}'\n";
     scene.commit(&[("clusters/apps.yaml", &format!("{flux}{patch}"))]);
     scene.run(GATE).expect(1, "data-on-temporary-volume");
 }

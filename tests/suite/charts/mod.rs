@@ -24,8 +24,7 @@ spec:
       size: 2Gi
       enabled: true
 ";
-const REPOSITORY: &str =
-    "apiVersion: source.toolkit.fluxcd.io/v1\nkind: HelmRepository\nmetadata: {name: charts}\nspec: {url: 'http://HOST/charts'}\n";
+const REPOSITORY: &str = "apiVersion: source.toolkit.fluxcd.io/v1\nkind: HelmRepository\nmetadata: {name: charts}\nspec: {url: 'http://HOST/charts'}\n";
 
 /// A git repository with the chart `store` in `charts/`, a chart server, and a cache and Helm settings of its own.
 struct Scene {
@@ -42,7 +41,8 @@ struct Answer {
 
 impl Scene {
     fn with(files: &[(&str, &str)]) -> Self {
-        let scene = Self { folder: tempfile::tempdir().expect("a folder"), server: Server::start() };
+        let scene =
+            Self { folder: tempfile::tempdir().expect("a folder"), server: Server::start() };
         fs::create_dir_all(scene.path("charts")).expect("made");
         scene.shell(&format!("git init --quiet && cp -R '{STORE}' charts/"));
         scene.commit(files);
@@ -65,30 +65,58 @@ impl Scene {
     fn command(&self, program: &str) -> Command {
         let mut command = Command::new(program);
         command.current_dir(self.path("")).env("GIT_CONFIG_GLOBAL", "/dev/null");
-        command.envs(["XDG_CACHE_HOME", "HELM_CONFIG_HOME"].map(|name| (name, self.folder.path().join(name))));
+        command.envs(
+            ["XDG_CACHE_HOME", "HELM_CONFIG_HOME"]
+                .map(|name| (name, self.folder.path().join(name))),
+        );
         command
     }
 
     fn shell(&self, script: &str) -> String {
-        let output = self.command("sh").args(["-c", &script.replace("HOST", &self.server.host)]).output().expect("a shell");
+        let output = self
+            .command("sh")
+            .args(["-c", &script.replace("HOST", &self.server.host)])
+            .output()
+            .expect("a shell");
         assert!(output.status.success(), "{script}: {}", String::from_utf8_lossy(&output.stderr));
         String::from_utf8_lossy(&output.stdout).into_owned()
     }
 
     /// Runs the program, and checks that it shows no secret and leaves the files as they are.
     fn run(&self, line: &str) -> Answer {
-        let (line, evidence) = (line.replace("HOST", &self.server.host), self.folder.path().join("evidence"));
+        let (line, evidence) =
+            (line.replace("HOST", &self.server.host), self.folder.path().join("evidence"));
         let mut program = self.command(env!("CARGO_BIN_EXE_redis-conformance"));
-        let done = program.args(line.split(' ')).args(["--format", "json", "--evidence"]).arg(&evidence).output().expect("the program");
-        let output = format!("{}{}", String::from_utf8_lossy(&done.stdout), String::from_utf8_lossy(&done.stderr));
+        let done = program
+            .args(line.split(' '))
+            .args(["--format", "json", "--evidence"])
+            .arg(&evidence)
+            .output()
+            .expect("the program");
+        let output = format!(
+            "{}{}",
+            String::from_utf8_lossy(&done.stdout),
+            String::from_utf8_lossy(&done.stderr)
+        );
         assert!(!output.contains(SECRET), "{output}");
-        assert_eq!(self.shell(&format!("git status --porcelain; grep -rls {SECRET} '{}' || true", evidence.display())), "");
-        Answer { code: done.status.code(), report: serde_json::from_slice(&done.stdout).unwrap_or_default(), output }
+        assert_eq!(
+            self.shell(&format!(
+                "git status --porcelain; grep -rls {SECRET} '{}' || true",
+                evidence.display()
+            )),
+            ""
+        );
+        Answer {
+            code: done.status.code(),
+            report: serde_json::from_slice(&done.stdout).unwrap_or_default(),
+            output,
+        }
     }
 
     /// The text of the line that a finding points at.
     fn line(&self, finding: &Value) -> String {
-        let text = fs::read_to_string(self.path(finding["file"].as_str().expect("a file"))).unwrap_or_default();
+        let text = fs::read_to_string(self.path(finding["file"].as_str().expect("a file")))
+            .unwrap_or_default();
         let line = text.lines().zip(1..).find(|(_, number)| finding["line"] == *number);
         line.map(|(line, _)| line.trim().to_owned()).unwrap_or_default()
     }
@@ -108,11 +136,17 @@ impl Answer {
 
     #[track_caller]
     fn finding(&self, id: &str) -> &Value {
-        let found = self.report["findings"].as_array().and_then(|all| all.iter().find(|finding| finding["id"] == id));
+        let found = self.report["findings"]
+            .as_array()
+            .and_then(|all| all.iter().find(|finding| finding["id"] == id));
         found.unwrap_or_else(|| panic!("no {id} in {:#}\n{}", self.report["findings"], self.end()))
     }
 
     fn end(&self) -> String {
-        if self.report.is_null() { self.output.clone() } else { format!("{} {}", self.report["exit"], self.report["remarks"]) }
+        if self.report.is_null() {
+            self.output.clone()
+        } else {
+            format!("{} {}", self.report["exit"], self.report["remarks"])
+        }
     }
 }

@@ -23,15 +23,27 @@ impl Scene {
     /// The chart `post` with more lines in its Secret.
     fn with_chart(lines: &str, files: &[(&str, &str)]) -> Self {
         let (secret, values) = (format!("{SECRET}{lines}"), "smtp: {password: '', relay: ''}\n");
-        let own = [("post/Chart.yaml", CHART), ("post/values.yaml", values), ("post/templates/redis.yaml", REDIS)];
+        let own = [
+            ("post/Chart.yaml", CHART),
+            ("post/values.yaml", values),
+            ("post/templates/redis.yaml", REDIS),
+        ];
         Self::with(&[&own[..], &[("post/templates/secret.yaml", secret.as_str())], files].concat())
     }
 
     fn check(&self, arguments: &str) -> Answer {
-        let done =
-            self.command(env!("CARGO_BIN_EXE_redis-conformance")).arg("check").args(arguments.split(' ')).output().expect("the program");
+        let done = self
+            .command(env!("CARGO_BIN_EXE_redis-conformance"))
+            .arg("check")
+            .args(arguments.split(' '))
+            .output()
+            .expect("the program");
         assert_eq!(self.shell("git status --porcelain --ignored"), "");
-        let output = format!("{}{}", String::from_utf8_lossy(&done.stdout), String::from_utf8_lossy(&done.stderr));
+        let output = format!(
+            "{}{}",
+            String::from_utf8_lossy(&done.stdout),
+            String::from_utf8_lossy(&done.stderr)
+        );
         Answer { code: done.status.code(), report: serde_json::Value::Null, output }
     }
 }
@@ -68,14 +80,21 @@ impl Answer {
     &[("post/ci/a.yaml", "smtp: {relay: mail.example}")],
     "smtp.relay"
 )]
-fn a_value_that_a_chart_requires_gets_a_stand_in(#[case] lines: &str, #[case] files: &[(&str, &str)], #[case] keys: &str) {
+fn a_value_that_a_chart_requires_gets_a_stand_in(
+    #[case] lines: &str,
+    #[case] files: &[(&str, &str)],
+    #[case] keys: &str,
+) {
     Scene::with_chart(lines, files).check("post").is_judged_with(&format!("stand-in for {keys},"));
 }
 
 #[rstest]
 #[case::a_setting("900mb", "{{ required `how much?` .Values.size }}")]
 #[case::a_number("900mb", "'{{ required `how much?` .Values.size | int }}'")]
-#[case::a_comparison("900mb", "{{ if eq (required `which?` .Values.size) `small` }}9mb{{ else }}900mb{{ end }}")]
+#[case::a_comparison(
+    "900mb",
+    "{{ if eq (required `which?` .Values.size) `small` }}9mb{{ else }}900mb{{ end }}"
+)]
 #[case::a_helper("900mb", "{{ include `size` . }}")]
 #[case::its_namespace("name: mail", "name: mail, namespace: {{ required `where?` .Values.size }} ")]
 #[case::its_service(
@@ -85,7 +104,13 @@ fn a_value_that_a_chart_requires_gets_a_stand_in(#[case] lines: &str, #[case] fi
 #[case::its_image("redis:7.2", "{{ required `which?` .Values.size }}")]
 fn no_stand_in_decides_what_redis_does(#[case] old: &str, #[case] new: &str) {
     let helper = "{{ define `size` }}{{ ternary `9mb` `900mb` (eq (required `which?` .Values.size) `small`) }}{{ end }}";
-    let scene = Scene::with_chart("", &[("post/templates/redis.yaml", &REDIS.replace(old, new)), ("post/templates/_a.tpl", helper)]);
+    let scene = Scene::with_chart(
+        "",
+        &[
+            ("post/templates/redis.yaml", &REDIS.replace(old, new)),
+            ("post/templates/_a.tpl", helper),
+        ],
+    );
     let answer = scene.check("post");
     answer.expect(3, "the chart post needs the value size, which may decide what Redis does; set it with --values");
     assert!(!answer.output.contains(JUDGED), "{}", answer.output);
@@ -93,16 +118,23 @@ fn no_stand_in_decides_what_redis_does(#[case] old: &str, #[case] new: &str) {
 
 #[test]
 fn a_value_that_names_the_key_of_a_password_is_no_password() {
-    let redis = format!("{REDIS}      env: [{{name: WORD, valueFrom: {{secretKeyRef: {{name: smtp, key: KEY }}}}}}]\n");
+    let redis = format!(
+        "{REDIS}      env: [{{name: WORD, valueFrom: {{secretKeyRef: {{name: smtp, key: KEY }}}}}}]\n"
+    );
     let redis = redis.replace("KEY", "{{ required `which?` .Values.auth }}");
-    Scene::with_chart("", &[("post/templates/redis.yaml", &redis)]).check("post").expect(3, "needs the value auth");
+    Scene::with_chart("", &[("post/templates/redis.yaml", &redis)])
+        .check("post")
+        .expect(3, "needs the value auth");
 }
 
 #[test]
 fn a_label_and_the_name_of_a_secret_decide_nothing() {
-    let redis = REDIS.replace("name: mail", "name: mail, labels: {team: {{ required `who?` .Values.team }} }")
+    let redis = REDIS
+        .replace("name: mail", "name: mail, labels: {team: {{ required `who?` .Values.team }} }")
         + "      env: [{name: WORD, valueFrom: {secretKeyRef: {key: word, name: {{ required `which?` .Values.existingSecret }} }}}]\n";
-    Scene::with_chart("", &[("post/templates/redis.yaml", &redis)]).check("post").is_judged_with("stand-in for existingSecret, team,");
+    Scene::with_chart("", &[("post/templates/redis.yaml", &redis)])
+        .check("post")
+        .is_judged_with("stand-in for existingSecret, team,");
 }
 
 #[test]
@@ -120,10 +152,22 @@ fn a_mistake_in_a_template_gets_no_stand_in() {
 
 #[rstest]
 #[case::all_its_values_are_known("", 4, "Helm refuses the chart post without smtp.password")]
-#[case::a_source_is_in_no_file(", valuesFrom: [{kind: Secret, name: more, optional: true}]", 0, "stand-in for smtp.password")]
-fn a_release_that_lacks_a_value_is_judged(#[case] fields: &str, #[case] code: i32, #[case] words: &str) {
-    let spec = format!("{{chart: {{spec: {{chart: ./post, sourceRef: {{kind: GitRepository, name: main}}}}}}{fields}}}");
-    let release = format!("apiVersion: helm.toolkit.fluxcd.io/v2\nkind: HelmRelease\nmetadata: {{name: post}}\nspec: {spec}\n");
+#[case::a_source_is_in_no_file(
+    ", valuesFrom: [{kind: Secret, name: more, optional: true}]",
+    0,
+    "stand-in for smtp.password"
+)]
+fn a_release_that_lacks_a_value_is_judged(
+    #[case] fields: &str,
+    #[case] code: i32,
+    #[case] words: &str,
+) {
+    let spec = format!(
+        "{{chart: {{spec: {{chart: ./post, sourceRef: {{kind: GitRepository, name: main}}}}}}{fields}}}"
+    );
+    let release = format!(
+        "apiVersion: helm.toolkit.fluxcd.io/v2\nkind: HelmRelease\nmetadata: {{name: post}}\nspec: {spec}\n"
+    );
     let answer = Scene::with_chart(REQUIRED, &[("apps/post.yaml", &release)]).check("apps");
     answer.expect(code, words);
     answer.expect(code, JUDGED);
@@ -133,31 +177,71 @@ fn a_release_that_lacks_a_value_is_judged(#[case] fields: &str, #[case] code: i3
 #[case::a_condition("condition: 'unset.on, search.on'", "search: {'on': false}", true)]
 #[case::an_alias("alias: search, condition: search.enabled", "search: {enabled: false}", true)]
 #[case::a_tag("tags: [extras]", "tags: {extras: false}", true)]
-#[case::switched_on("condition: search.enabled, tags: [extras]", "{search: {enabled: true}, tags: {extras: false}}", false)]
-#[case::up_to_its_own_defaults("condition: 'index.enabled,search.enabled'", "search: {enabled: false}", false)]
-fn a_dependency_that_is_switched_off_is_not_pulled(#[case] fields: &str, #[case] values: &str, #[case] is_off: bool) {
-    let about = format!("{CHART}dependencies: [{{name: index, version: 2.0.0, repository: 'http://HOST/charts', {fields}}}]\n");
-    let answer = Scene::with_chart("", &[("post/Chart.yaml", &about), ("post/values.yaml", values)]).check("post");
-    if is_off { answer.is_judged_with("switched off: index") } else { answer.expect(3, "Helm cannot pull the chart index") }
+#[case::switched_on(
+    "condition: search.enabled, tags: [extras]",
+    "{search: {enabled: true}, tags: {extras: false}}",
+    false
+)]
+#[case::up_to_its_own_defaults(
+    "condition: 'index.enabled,search.enabled'",
+    "search: {enabled: false}",
+    false
+)]
+fn a_dependency_that_is_switched_off_is_not_pulled(
+    #[case] fields: &str,
+    #[case] values: &str,
+    #[case] is_off: bool,
+) {
+    let about = format!(
+        "{CHART}dependencies: [{{name: index, version: 2.0.0, repository: 'http://HOST/charts', {fields}}}]\n"
+    );
+    let answer =
+        Scene::with_chart("", &[("post/Chart.yaml", &about), ("post/values.yaml", values)])
+            .check("post");
+    if is_off {
+        answer.is_judged_with("switched off: index")
+    } else {
+        answer.expect(3, "Helm cannot pull the chart index")
+    }
 }
 
 #[rstest]
 #[case::turned_off("blog", "{redis: {enabled: false, replicas: 3}}", 0)]
-#[case::elsewhere("blog", "{sessions: {redis: {enabled: true, host: mail}}, mounts: {redis-credentials: {key: a}}}", 0)]
+#[case::elsewhere(
+    "blog",
+    "{sessions: {redis: {enabled: true, host: mail}}, mounts: {redis-credentials: {key: a}}}",
+    0
+)]
 #[case::an_operator("redis-operator", "{}", 0)]
 #[case::turned_on("blog", "{redis: {enabled: true}}", 4)]
 #[case::one_of_its_ways("blog", "{redis-ha: {enabled: false}}", 4)]
 #[case::one_of_two("blog", "{redis: {enabled: false}, valkey: {enabled: true}}", 4)]
-fn a_chart_that_cannot_be_pulled_is_untested_if_it_runs_a_redis(#[case] chart: &str, #[case] values: &str, #[case] code: i32) {
-    let spec = format!("{{chart: {{spec: {{chart: {chart}, sourceRef: {{kind: HelmRepository, name: charts}}}}}}, values: {values}}}");
-    let release = format!("apiVersion: helm.toolkit.fluxcd.io/v2\nkind: HelmRelease\nmetadata: {{name: blog}}\nspec: {spec}\n");
-    Scene::with(&[("apps/all.yaml", &[REDIS, REPOSITORY, &release].join("---\n"))]).check("apps -v").expect(code, "Helm cannot pull");
+fn a_chart_that_cannot_be_pulled_is_untested_if_it_runs_a_redis(
+    #[case] chart: &str,
+    #[case] values: &str,
+    #[case] code: i32,
+) {
+    let spec = format!(
+        "{{chart: {{spec: {{chart: {chart}, sourceRef: {{kind: HelmRepository, name: charts}}}}}}, values: {values}}}"
+    );
+    let release = format!(
+        "apiVersion: helm.toolkit.fluxcd.io/v2\nkind: HelmRelease\nmetadata: {{name: blog}}\nspec: {spec}\n"
+    );
+    Scene::with(&[("apps/all.yaml", &[REDIS, REPOSITORY, &release].join("---\n"))])
+        .check("apps -v")
+        .expect(code, "Helm cannot pull");
 }
 
 #[rstest]
 fn values_among_the_examples_are_named(#[values("post", ".")] path: &str) {
-    let examples = [("post/examples/a.yaml", "smtp: {}"), ("post/examples/values-prod.yaml", "smtp: {}"), ("post/examples/b.yaml", SECRET)];
-    Scene::with_chart("", &examples).check(path).expect(0, "in the place of post/examples/values-prod.yaml and 1 more");
+    let examples = [
+        ("post/examples/a.yaml", "smtp: {}"),
+        ("post/examples/values-prod.yaml", "smtp: {}"),
+        ("post/examples/b.yaml", SECRET),
+    ];
+    Scene::with_chart("", &examples)
+        .check(path)
+        .expect(0, "in the place of post/examples/values-prod.yaml and 1 more");
 }
 
 fn with_overlay(lines: &str) -> Scene {
@@ -189,8 +273,10 @@ fn an_ignored_file_of_secrets_is_left_out(#[case] lines: &str, #[case] file: &st
 #[case::has_the_password("true", 0, "stand-in for redis.password")]
 #[case::may_turn_redis_on("false", 4, "it may turn Redis on")]
 fn an_ignored_values_file_is_left_out(#[case] is_on: &str, #[case] code: i32, #[case] words: &str) {
-    let (values, redis) =
-        (format!("redis: {{enabled: {is_on}, password: ''}}"), format!("{{{{ if .Values.redis.enabled }}}}\n{REDIS}{{{{ end }}}}"));
+    let (values, redis) = (
+        format!("redis: {{enabled: {is_on}, password: ''}}"),
+        format!("{{{{ if .Values.redis.enabled }}}}\n{REDIS}{{{{ end }}}}"),
+    );
     let files = [
         (".gitignore", "secrets.yaml"),
         ("helmfile.yaml", "releases: [{name: post, chart: ./post, values: [secrets.yaml]}]"),
@@ -201,8 +287,16 @@ fn an_ignored_values_file_is_left_out(#[case] is_on: &str, #[case] code: i32, #[
 }
 
 #[rstest]
-#[case::ignored("local.yaml", 3, "it needs local.yaml: no such file or directory; git ignores that file")]
-#[case::not_ignored("passwords.yaml", 1, "it needs passwords.yaml: no such file or directory; create it")]
+#[case::ignored(
+    "local.yaml",
+    3,
+    "it needs local.yaml: no such file or directory; git ignores that file"
+)]
+#[case::not_ignored(
+    "passwords.yaml",
+    1,
+    "it needs passwords.yaml: no such file or directory; create it"
+)]
 fn any_other_missing_file_is_named(#[case] file: &str, #[case] code: i32, #[case] words: &str) {
     with_overlay(&format!("  - {file}")).check("live").expect(code, words);
 }

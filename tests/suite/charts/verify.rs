@@ -4,7 +4,8 @@ use super::{FLUX, REPOSITORY, Scene, server::package};
 use rstest::rstest;
 
 const REQUIRE: &str = "--event pod-deleted --require pod-deleted";
-const OFF: &str = "persistence:\n  size: 2Gi\n  enabled: false\nauth: {password: not-to-be-shown}\n";
+const OFF: &str =
+    "persistence:\n  size: 2Gi\n  enabled: false\nauth: {password: not-to-be-shown}\n";
 const PLAIN: &str = "apiVersion: v1\nkind: Pod\nmetadata: {name: plain}\nspec: {containers: [{name: redis, image: 'redis:7'}]}\n";
 
 fn application(source: &str) -> String {
@@ -18,10 +19,19 @@ fn flux_with(values: &str) -> String {
 }
 
 #[rstest]
-#[case::oci("oci://HOST/charts/store --version 1.0.0 --values off.yaml --release-name jobs --release-namespace shop", "")]
-#[case::helm_repository("shop/store --version 1.0.0 --values off.yaml --release-name jobs --release-namespace shop", "")]
+#[case::oci(
+    "oci://HOST/charts/store --version 1.0.0 --values off.yaml --release-name jobs --release-namespace shop",
+    ""
+)]
+#[case::helm_repository(
+    "shop/store --version 1.0.0 --values off.yaml --release-name jobs --release-namespace shop",
+    ""
+)]
 #[case::archive("store.tgz --values off.yaml --release-name jobs --release-namespace shop", "")]
-#[case::environment("charts/store/values-prod.yaml --release-name jobs --release-namespace shop", "")]
+#[case::environment(
+    "charts/store/values-prod.yaml --release-name jobs --release-namespace shop",
+    ""
+)]
 #[case::flux("apps", &FLUX.replace("true", "false"))]
 #[case::flux_in_this_repository("apps", &FLUX.replace("true", "false").replace("chart: store", "chart: ./charts/store").replace("HelmRepository", "GitRepository"))]
 #[case::flux_values_from("apps", &flux_with("  valuesFrom: [{kind: ConfigMap, name: v}]\n---\napiVersion: v1\nkind: ConfigMap\nmetadata: {name: v}\ndata:\n  values.yaml: |\n    persistence:\n      enabled: false\n"))]
@@ -60,7 +70,11 @@ fn a_finding_points_at_the_value(#[case] arguments: &str, #[case] release: &str)
         (Some("persistence.enabled"), "enabled: false"),
         "{finding:#}"
     );
-    assert_eq!(answer.report["survival"].as_array().map(Vec::len), Some(1), "the test hook is not installed");
+    assert_eq!(
+        answer.report["survival"].as_array().map(Vec::len),
+        Some(1),
+        "the test hook is not installed"
+    );
 }
 
 #[test]
@@ -70,38 +84,59 @@ fn a_default_that_decides_is_named_as_the_key_to_add() {
     scene.shell("sed -i 's/enabled: true/enabled: false/' charts/store/values.yaml && helm package charts/store --destination shop/charts");
     scene.commit(&[]);
     let answer = scene.run(&format!("verify shop --values prod.yaml {REQUIRE}"));
-    answer.expect(1, r"# Merge into the values in prod.yaml.\nqueue:\n  persistence:\n    enabled: true\n");
+    answer.expect(
+        1,
+        r"# Merge into the values in prod.yaml.\nqueue:\n  persistence:\n    enabled: true\n",
+    );
     assert_eq!(answer.finding("data-on-temporary-volume")["file"], "prod.yaml");
 }
 
 #[test]
 fn dependencies_are_fetched_and_cached_for_offline_use() {
-    let umbrella =
-        "apiVersion: v2\nname: shop\nversion: 1.0.0\ndependencies: [{name: store, version: 1.0.0, repository: 'http://HOST/charts'}]\n";
-    let scene = Scene::with(&[("shop/Chart.yaml", umbrella), ("offline.yaml", "registries: {offline: true}\n")]);
-    let offline =
-        "verify shop --config offline.yaml --set store.appendonly=no,store.auth.password=not-to-be-shown --event container-killed";
+    let umbrella = "apiVersion: v2\nname: shop\nversion: 1.0.0\ndependencies: [{name: store, version: 1.0.0, repository: 'http://HOST/charts'}]\n";
+    let scene = Scene::with(&[
+        ("shop/Chart.yaml", umbrella),
+        ("offline.yaml", "registries: {offline: true}\n"),
+    ]);
+    let offline = "verify shop --config offline.yaml --set store.appendonly=no,store.auth.password=not-to-be-shown --event container-killed";
     scene.run(offline).expect(3, "is not in the cache");
     assert_eq!(scene.server.requests(), 0);
     scene.run(&format!("verify shop {REQUIRE}")).expect(0, "keeps");
     assert_ne!(scene.server.requests(), 0);
-    assert_eq!(scene.run(&format!("{offline} --all-findings")).finding("snapshot-only")["values_key"], "store.appendonly");
+    assert_eq!(
+        scene.run(&format!("{offline} --all-findings")).finding("snapshot-only")["values_key"],
+        "store.appendonly"
+    );
     assert_eq!(scene.server.requests(), 0);
 }
 
 #[test]
 fn an_application_may_name_a_folder_of_manifests() {
-    let scene = Scene::with(&[("apps/a.yaml", &application("  source: {repoURL: x, path: k8s}\n")), ("k8s/r.yaml", PLAIN)]);
+    let scene = Scene::with(&[
+        ("apps/a.yaml", &application("  source: {repoURL: x, path: k8s}\n")),
+        ("k8s/r.yaml", PLAIN),
+    ]);
     scene.run("verify apps --event container-killed").expect(0, "Pod shop/plain");
 }
 
 #[rstest]
-#[case::unknown_version("oci://HOST/charts/store --version 9.0.0", "check the address, the version and your login")]
+#[case::unknown_version(
+    "oci://HOST/charts/store --version 9.0.0",
+    "check the address, the version and your login"
+)]
 #[case::unknown_repository("nobody/store --version 1.0.0", "helm repo add nobody")]
-#[case::required_value("charts/store --set persistence.size=null", "persistence.size is required; correct your values")]
-#[case::encrypted_values("charts/store --values sops.yaml", "auth.password at sops.yaml:1:8 is encrypted")]
+#[case::required_value(
+    "charts/store --set persistence.size=null",
+    "persistence.size is required; correct your values"
+)]
+#[case::encrypted_values(
+    "charts/store --values sops.yaml",
+    "auth.password at sops.yaml:1:8 is encrypted"
+)]
 fn a_chart_that_cannot_be_rendered_is_no_violation(#[case] arguments: &str, #[case] words: &str) {
-    Scene::with(&[("sops.yaml", "auth: {password: 'ENC[AES256_GCM,data:eA==]'}\n")]).run(&format!("verify {arguments}")).expect(3, words);
+    Scene::with(&[("sops.yaml", "auth: {password: 'ENC[AES256_GCM,data:eA==]'}\n")])
+        .run(&format!("verify {arguments}"))
+        .expect(3, words);
 }
 
 #[rstest]
@@ -117,7 +152,11 @@ fn a_chart_that_cannot_be_rendered_is_no_violation(#[case] arguments: &str, #[ca
 #[case::values_that_are_not_there(&flux_with("  valuesFrom: [{kind: Secret, name: v}]\n").replace("jobs", "redis"), "supply it by --with FILE")]
 #[ignore = "slow: runs Helm and Redis for each case"]
 fn what_cannot_run_beside_a_healthy_redis_is_untested(#[case] other: &str, #[case] words: &str) {
-    let scene = Scene::with(&[("apps/plain.yaml", PLAIN), ("apps/other.yaml", other), ("sources/charts.yaml", REPOSITORY)]);
+    let scene = Scene::with(&[
+        ("apps/plain.yaml", PLAIN),
+        ("apps/other.yaml", other),
+        ("sources/charts.yaml", REPOSITORY),
+    ]);
     let answer = scene.run("verify apps --event container-killed");
     answer.expect(4, words);
     assert_eq!(answer.finding("not-tested")["file"], "apps/other.yaml");

@@ -17,7 +17,11 @@ const NAMES: &str = "CronJob default/backup still names it";
 
 fn renamed(before: &str, after: &str) -> (Option<i32>, String) {
     let service = SERVICE.replace("name: jobs", "name: queue");
-    between(&[("a/r.yaml", CLAIM), ("a/v.yaml", SERVICE), ("a/b.yaml", before)], &[("a/v.yaml", &service), ("a/b.yaml", after)], &[])
+    between(
+        &[("a/r.yaml", CLAIM), ("a/v.yaml", SERVICE), ("a/b.yaml", before)],
+        &[("a/v.yaml", &service), ("a/b.yaml", after)],
+        &[],
+    )
 }
 
 #[rstest]
@@ -26,7 +30,12 @@ fn renamed(before: &str, after: &str) -> (Option<i32>, String) {
 #[case::init_container("FIRST", "until nc -z jobs 6379; do sleep 1; done", 1, CONNECTS)]
 #[case::mounted_script("MAIN", "sh /s/save.sh", 1, CONNECTS)]
 #[case::another_language("MAIN", "python /s/save.py", 4, NAMES)]
-fn a_command_must_follow_a_renamed_service(#[case] at: &str, #[case] command: &str, #[case] exit: i32, #[case] words: &str) {
+fn a_command_must_follow_a_renamed_service(
+    #[case] at: &str,
+    #[case] command: &str,
+    #[case] exit: i32,
+    #[case] words: &str,
+) {
     let backup = BACKUP.replace(at, command);
     expect(&renamed(&backup, &backup), exit, words);
     expect(&renamed(&backup, &backup.replace("jobs", "queue")), 0, "nothing got worse");
@@ -35,5 +44,9 @@ fn a_command_must_follow_a_renamed_service(#[case] at: &str, #[case] command: &s
 #[test]
 fn a_message_a_key_and_an_unused_script_are_no_clients() {
     let backup = BACKUP.replace("MAIN", "echo redis-cli -h jobs; redis-cli -h HOST llen jobs");
-    expect(&renamed(&backup.replace("HOST", "jobs"), &backup.replace("HOST", "queue")), 0, "nothing got worse");
+    expect(
+        &renamed(&backup.replace("HOST", "jobs"), &backup.replace("HOST", "queue")),
+        0,
+        "nothing got worse",
+    );
 }

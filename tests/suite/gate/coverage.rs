@@ -17,7 +17,11 @@ const OFF: &str = "aof: 'no'\n";
 const LOSES: &str = "LOSES writes";
 
 /// Changes files beside a chart whose value `aof` decides whether Redis keeps anything.
-fn beside_a_chart(before: Files<'_>, after: Files<'_>, arguments: &[&str]) -> (Option<i32>, String) {
+fn beside_a_chart(
+    before: Files<'_>,
+    after: Files<'_>,
+    arguments: &[&str],
+) -> (Option<i32>, String) {
     let template = CLAIM.replace("'yes'", "'{{ .Values.aof }}', --save, ''");
     let chart = [
         ("chart/Chart.yaml", "apiVersion: v2\nname: jobs\nversion: 1.0.0\n"),
@@ -29,7 +33,15 @@ fn beside_a_chart(before: Files<'_>, after: Files<'_>, arguments: &[&str]) -> (O
 
 #[test]
 fn a_changed_values_file_touches_the_charts() {
-    expect(&beside_a_chart(&[("env/prod.yaml", ON)], &[("env/prod.yaml", OFF)], &["--values", "env/prod.yaml"]), 1, LOSES);
+    expect(
+        &beside_a_chart(
+            &[("env/prod.yaml", ON)],
+            &[("env/prod.yaml", OFF)],
+            &["--values", "env/prod.yaml"],
+        ),
+        1,
+        LOSES,
+    );
 }
 
 #[test]
@@ -39,7 +51,9 @@ fn the_values_of_an_environment_are_tested() {
 }
 
 #[rstest]
-fn values_that_nothing_names_are_tested_with_the_chart_that_has_their_keys(#[values("chart/prod.yaml", "env/prod.yaml")] file: &str) {
+fn values_that_nothing_names_are_tested_with_the_chart_that_has_their_keys(
+    #[values("chart/prod.yaml", "env/prod.yaml")] file: &str,
+) {
     expect(&beside_a_chart(&[(file, ON)], &[(file, OFF)], &[]), 1, &format!("in {file}"));
 }
 
@@ -54,33 +68,60 @@ fn a_new_version_of_a_client_runs_nothing() {
     let client = "apiVersion: v1\nkind: Service\nmetadata: {name: jobs, labels: {app.kubernetes.io/version: r1}}
 spec: {selector: {app: jobs}, ports: [{port: 6379}]}\n---\napiVersion: v1\nkind: Pod\nmetadata: {name: web}
 spec: {containers: [{name: web, image: 'shop:r1', env: [{name: REDIS_URL, value: 'redis://jobs:6379'}]}]}\n";
-    expect(&between(&[("a/r.yaml", CLAIM), ("a/web.yaml", client)], &[("a/web.yaml", &client.replace("r1", "r2"))], &[]), 0, NOTHING);
+    expect(
+        &between(
+            &[("a/r.yaml", CLAIM), ("a/web.yaml", client)],
+            &[("a/web.yaml", &client.replace("r1", "r2"))],
+            &[],
+        ),
+        0,
+        NOTHING,
+    );
 }
 
 #[test]
 fn a_claim_that_another_kustomization_makes_is_named() {
-    let ((redis, claim), list) = (REDIS.split_once("---\n").expect("two objects"), "resources: [r.yaml]\n");
-    let before = [("a/kustomization.yaml", list), ("a/r.yaml", redis), ("b/kustomization.yaml", list), ("b/r.yaml", claim)];
-    expect(&between(&before, &[("b/r.yaml", &claim.replace("jobs", "other"))], &[]), 4, "a uses PersistentVolumeClaim default/jobs");
+    let ((redis, claim), list) =
+        (REDIS.split_once("---\n").expect("two objects"), "resources: [r.yaml]\n");
+    let before = [
+        ("a/kustomization.yaml", list),
+        ("a/r.yaml", redis),
+        ("b/kustomization.yaml", list),
+        ("b/r.yaml", claim),
+    ];
+    expect(
+        &between(&before, &[("b/r.yaml", &claim.replace("jobs", "other"))], &[]),
+        4,
+        "a uses PersistentVolumeClaim default/jobs",
+    );
 }
 
-const RESOURCE: &str =
-    "apiVersion: dragonflydb.io/v1alpha1\nkind: Dragonfly\nmetadata: {name: a, namespace: a}\nspec: {replicas: 2, conf: b}\n";
+const RESOURCE: &str = "apiVersion: dragonflydb.io/v1alpha1\nkind: Dragonfly\nmetadata: {name: a, namespace: a}\nspec: {replicas: 2, conf: b}\n";
 
 #[rstest]
 #[case::an_operators_resource("o/r.yaml", RESOURCE)]
 #[case::in_a_component_that_nothing_uses("component/r.yaml", RESOURCE)]
-#[case::its_config_map("o/c.yaml", "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: b, namespace: a}\ndata: {hz: '2'}\n")]
+#[case::its_config_map(
+    "o/c.yaml",
+    "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: b, namespace: a}\ndata: {hz: '2'}\n"
+)]
 #[case::terraform("main.tf", "chart = \"redis\"\nversion = 2\n")]
 #[case::another_env_file("c/.env.live", "DIR=/2\n")]
-fn a_change_that_cannot_run_is_untested_and_a_comment_passes(#[case] file: &str, #[case] text: &str) {
+fn a_change_that_cannot_run_is_untested_and_a_comment_passes(
+    #[case] file: &str,
+    #[case] text: &str,
+) {
     let before = [
         ("o/r.yaml", RESOURCE),
         ("component/kustomization.yaml", "kind: Component\nresources: [r.yaml]\n"),
         ("c/compose.yaml", "services:\n  kv: {image: 'redis:7', command: '--dir ${DIR:-/data}'}\n"),
         (file, text),
     ];
-    expect(&between(&before, &[(file, &text.replace('2', "1"))], &["--format", "json"]), 4, r#""severity": "untested""#);
+    expect(
+        &between(&before, &[(file, &text.replace('2', "1"))], &["--format", "json"]),
+        4,
+        r#""severity": "untested""#,
+    );
     expect(&between(&before, &[(file, &format!("# note\n{text}"))], &[]), 0, NOTHING);
 }
 
@@ -89,12 +130,20 @@ fn a_claim_in_another_release_is_compared_with_its_redis() {
     let (redis, claim) = REDIS.split_once("---\n").expect("two objects");
     let releases = [flux("a", "a", ""), flux("b", "b", "")].join("---\n");
     let before = [("flux/all.yaml", &*releases), ("a/r.yaml", redis), ("b/c.yaml", claim)];
-    expect(&between(&before, &[("b/c.yaml", &claim.replace("jobs", "other"))], &[]), 4, "would delete PersistentVolumeClaim default/jobs");
+    expect(
+        &between(&before, &[("b/c.yaml", &claim.replace("jobs", "other"))], &[]),
+        4,
+        "would delete PersistentVolumeClaim default/jobs",
+    );
 }
 
 #[test]
 fn values_that_the_change_adds_are_not_used_for_the_base() {
-    expect(&beside_a_chart(&[], &[("env/prod.yaml", OFF)], &["--values", "env/prod.yaml", "chart"]), 1, LOSES);
+    expect(
+        &beside_a_chart(&[], &[("env/prod.yaml", OFF)], &["--values", "env/prod.yaml", "chart"]),
+        1,
+        LOSES,
+    );
 }
 
 #[test]
@@ -126,60 +175,106 @@ fn a_redis_is_tested(#[case] file: &str) {
 #[test]
 fn a_release_that_cannot_run_here_is_named() {
     let release = "apiVersion: helm.toolkit.fluxcd.io/v2\nkind: HelmRelease\nmetadata: {name: jobs}\nspec:\n  chart: {spec: {chart: redis}}\n  values: {master: {persistence: {enabled: true}}}\n";
-    expect(&between(&[("flux/r.yaml", release)], &[("flux/r.yaml", &release.replace("true", "false"))], &[]), 4, "flux/r.yaml");
+    expect(
+        &between(
+            &[("flux/r.yaml", release)],
+            &[("flux/r.yaml", &release.replace("true", "false"))],
+            &[],
+        ),
+        4,
+        "flux/r.yaml",
+    );
 }
 
 #[rstest]
 #[case::as_they_are(CLAIM.to_owned(), forgetful(), 0, "nothing that Redis needs has changed")]
 #[case::with_their_contents_exchanged(forgetful(), CLAIM.to_owned(), 1, "in f/prod")]
 #[ignore = "slow: runs both sides for each case"]
-fn moved_sets_are_paired(#[case] prod: String, #[case] staging: String, #[case] exit: i32, #[case] words: &str) {
+fn moved_sets_are_paired(
+    #[case] prod: String,
+    #[case] staging: String,
+    #[case] exit: i32,
+    #[case] words: &str,
+) {
     let before = [("e/dev/r.yaml", &*forgetful()), ("e/prod/r.yaml", CLAIM)];
-    let after = [("e/dev/r.yaml", ""), ("e/prod/r.yaml", ""), ("f/staging/r.yaml", &staging), ("f/prod/r.yaml", &prod)];
+    let after = [
+        ("e/dev/r.yaml", ""),
+        ("e/prod/r.yaml", ""),
+        ("f/staging/r.yaml", &staging),
+        ("f/prod/r.yaml", &prod),
+    ];
     expect(&between(&before, &after, &[]), exit, words);
 }
 
 #[rstest]
-#[case::compose_without_its_env_file("c/compose.yaml", "services:\n  redis: {image: 'redis:7', env_file: .env}\n", "README.md")]
+#[case::compose_without_its_env_file(
+    "c/compose.yaml",
+    "services:\n  redis: {image: 'redis:7', env_file: .env}\n",
+    "README.md"
+)]
 #[case::services_of_a_framework(
     "config/services.yaml",
     "services:\n  Redis:\n    class: Redis\n    calls: [[connect, [redis]]]\n",
     "README.md"
 )]
-#[case::a_chart_without_redis("web/templates/c.yaml", "host: {{ required \"a host\" .Values.host }}\n", "web/values.yaml")]
-fn what_cannot_be_read_does_not_fail_an_unrelated_change(#[case] file: &str, #[case] text: &str, #[case] changed: &str) {
+#[case::a_chart_without_redis(
+    "web/templates/c.yaml",
+    "host: {{ required \"a host\" .Values.host }}\n",
+    "web/values.yaml"
+)]
+fn what_cannot_be_read_does_not_fail_an_unrelated_change(
+    #[case] file: &str,
+    #[case] text: &str,
+    #[case] changed: &str,
+) {
     let before = [("web/Chart.yaml", "apiVersion: v2\nname: web\nversion: 1.0.0\n"), (file, text)];
-    expect(&between(&before, &[(changed, "title: Shop\n")], &[]), 0, "nothing that Redis needs has changed");
+    expect(
+        &between(&before, &[(changed, "title: Shop\n")], &[]),
+        0,
+        "nothing that Redis needs has changed",
+    );
 }
 
 #[test]
 fn a_new_image_that_the_registry_withholds_is_untested_and_asked_for_again() {
     let registry = TcpListener::bind("127.0.0.1:0").expect("a port");
-    let config = format!("registries:\n  mirrors: {{docker.io: 'http://{}'}}\n", registry.local_addr().expect("an address"));
+    let config = format!(
+        "registries:\n  mirrors: {{docker.io: 'http://{}'}}\n",
+        registry.local_addr().expect("an address")
+    );
     let (asked, requests) = mpsc::channel();
     std::thread::spawn(move || {
         for mut connection in registry.incoming().flatten() {
             let mut request = [0; 4096];
             let length = connection.read(&mut request).expect("a request");
-            asked.send(String::from_utf8_lossy(&request[..length]).into_owned()).expect("the test runs");
+            asked
+                .send(String::from_utf8_lossy(&request[..length]).into_owned())
+                .expect("the test runs");
             connection.write_all(b"HTTP/1.1 429 Too Many Requests\r\nContent-Length: 0\r\nConnection: close\r\n\r\n").expect("sent");
         }
     });
-    let [old, new] = ["redis:7.0-old", "redis:7.0-alpnie"].map(|image| CLAIM.replace("redis:7", image));
-    let shop = history(&[("redis-conformance.yaml", &config), ("a/r.yaml", &old)], &[("a/r.yaml", &new)]);
+    let [old, new] =
+        ["redis:7.0-old", "redis:7.0-alpnie"].map(|image| CLAIM.replace("redis:7", image));
+    let shop =
+        history(&[("redis-conformance.yaml", &config), ("a/r.yaml", &old)], &[("a/r.yaml", &new)]);
     for _ in 0..2 {
-        let output = answer(command(shop.path(), &quick(&[])).env_remove("REDIS_CONFORMANCE_WITHOUT_REGISTRY"));
+        let output = answer(
+            command(shop.path(), &quick(&[])).env_remove("REDIS_CONFORMANCE_WITHOUT_REGISTRY"),
+        );
         expect(&output, 4, "the new image was not tested: redis:7.0-alpnie");
         assert_ne!(requests.try_iter().filter(|request| request.contains("7.0-alpnie")).count(), 0);
     }
     let same_image = old.replace("'yes'", "'yes', --maxmemory, 9mb");
-    let shop = history(&[("redis-conformance.yaml", &config), ("a/r.yaml", &old)], &[("a/r.yaml", &same_image)]);
-    let output = answer(command(shop.path(), &quick(&[])).env_remove("REDIS_CONFORMANCE_WITHOUT_REGISTRY"));
+    let shop = history(
+        &[("redis-conformance.yaml", &config), ("a/r.yaml", &old)],
+        &[("a/r.yaml", &same_image)],
+    );
+    let output =
+        answer(command(shop.path(), &quick(&[])).env_remove("REDIS_CONFORMANCE_WITHOUT_REGISTRY"));
     expect(&output, 0, " runs in its place: ");
 }
 
-const STORED: &str =
-    "services:\n  redis:\n    image: redis:7\n    command: redis-server --appendonly yes\n    volumes: ['a_b:/data']\nvolumes: {a_b: {}}\n";
+const STORED: &str = "services:\n  redis:\n    image: redis:7\n    command: redis-server --appendonly yes\n    volumes: ['a_b:/data']\nvolumes: {a_b: {}}\n";
 
 #[rstest]
 #[case::another_spelling("c/compose.yaml", STORED.replace("a_b", "a-b"))]
@@ -193,8 +288,13 @@ fn a_compose_volume_that_becomes_another_is_named(#[case] file: &str, #[case] te
 #[test]
 fn a_compose_file_is_tested_with_its_override() {
     let without = STORED.replace("yes", "no");
-    let before =
-        [("compose.yaml", &*without), ("compose.override.yaml", "services:\n  redis:\n    command: redis-server --appendonly yes\n")];
+    let before = [
+        ("compose.yaml", &*without),
+        (
+            "compose.override.yaml",
+            "services:\n  redis:\n    command: redis-server --appendonly yes\n",
+        ),
+    ];
     expect(&between(&before, &[("compose.override.yaml", "")], &[]), 1, LOSES);
 }
 
@@ -217,8 +317,15 @@ networks: {default: {ipam: {config: [{subnet: 172.30.7.0/24}]}}}
 #[rstest]
 #[case::another_setting("--replicaof", "--hz 20 --replicaof", "--hz 20")]
 #[case::another_address("172.30.7.22", "172.30.7.23", "service south: ipv4_address is edited")]
-fn a_project_with_fixed_addresses_is_upgraded(#[case] from: &str, #[case] to: &str, #[case] edit: &str) {
-    let shop = history(&[("c/compose.yaml", WITH_FIXED_ADDRESSES)], &[("c/compose.yaml", &WITH_FIXED_ADDRESSES.replace(from, to))]);
+fn a_project_with_fixed_addresses_is_upgraded(
+    #[case] from: &str,
+    #[case] to: &str,
+    #[case] edit: &str,
+) {
+    let shop = history(
+        &[("c/compose.yaml", WITH_FIXED_ADDRESSES)],
+        &[("c/compose.yaml", &WITH_FIXED_ADDRESSES.replace(from, to))],
+    );
     let output = answer(&mut command(shop.path(), &["--base", "main", "--event", "upgrade"]));
     expect(&output, 0, "as good as before: upgrade");
     expect(&output, 0, edit);

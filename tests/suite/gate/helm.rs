@@ -9,12 +9,21 @@ const UPGRADES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/fixtures/upgrades")
 /// Commits the chart twice, each time with these `KEY=VALUE,…` and one more comment, and runs `gate`.
 fn upgrade(installed: &str, changed: &str) -> (Option<i32>, String) {
     let folder = tempfile::tempdir().expect("a folder");
-    succeeds(Command::new("cp").arg("--recursive").arg(format!("{UPGRADES}/shop")).arg(folder.path()));
+    succeeds(
+        Command::new("cp").arg("--recursive").arg(format!("{UPGRADES}/shop")).arg(folder.path()),
+    );
     git(folder.path(), &["init", "--quiet"]);
     for values in [installed, changed] {
-        let edits =
-            values.split(',').filter_map(|value| value.split_once('=')).map(|(key, value)| format!("-es/^{key}:.*/{key}: {value}/"));
-        succeeds(Command::new("sed").args(["-i", "-e1i# A comment."]).args(edits).arg(folder.path().join("shop/values.yaml")));
+        let edits = values
+            .split(',')
+            .filter_map(|value| value.split_once('='))
+            .map(|(key, value)| format!("-es/^{key}:.*/{key}: {value}/"));
+        succeeds(
+            Command::new("sed")
+                .args(["-i", "-e1i# A comment."])
+                .args(edits)
+                .arg(folder.path().join("shop/values.yaml")),
+        );
         git(folder.path(), &["add", "--all"]);
         git(folder.path(), &["commit", "--quiet", "--message", "Set values"]);
     }
@@ -25,7 +34,8 @@ fn upgrade(installed: &str, changed: &str) -> (Option<i32>, String) {
 #[ignore = "slow: an upgrade and a rollback for each row"]
 fn each_upgrade_ends_as_with_helm(#[values(false, true)] of_jobs: bool) {
     let answers = fs::read_to_string(format!("{UPGRADES}/ANSWERS.tsv")).expect("answers");
-    let rows: Vec<&str> = answers.lines().skip(1).filter(|row| row.starts_with("job-") == of_jobs).collect();
+    let rows: Vec<&str> =
+        answers.lines().skip(1).filter(|row| row.starts_with("job-") == of_jobs).collect();
     assert!(rows.len() >= 4);
     for row in rows.iter().map(|row| row.split('\t').collect::<Vec<_>>()) {
         let (exit, words) = match row[3] {
@@ -35,7 +45,11 @@ fn each_upgrade_ends_as_with_helm(#[values(false, true)] of_jobs: bool) {
             other => panic!("unknown result {other}"),
         };
         let (code, report) = upgrade(row[1], row[2]);
-        assert!(code == Some(exit) && report.contains(words) && !report.contains("Dummy"), "{}: {report}", row[0]);
+        assert!(
+            code == Some(exit) && report.contains(words) && !report.contains("Dummy"),
+            "{}: {report}",
+            row[0]
+        );
     }
 }
 
@@ -50,5 +64,9 @@ fn a_comment_is_no_change_whatever_the_chart_generates(#[case] values: &str) {
 #[test]
 fn without_its_lookup_a_chart_locks_its_client_out_at_the_next_restart() {
     let (code, report) = upgrade("source=lookup", "source=random");
-    assert!(code == Some(1) && report.contains("storefront is not restarted and keeps the old password"), "{report}");
+    assert!(
+        code == Some(1)
+            && report.contains("storefront is not restarted and keeps the old password"),
+        "{report}"
+    );
 }

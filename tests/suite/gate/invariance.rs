@@ -20,16 +20,25 @@ fn each_change_has_the_same_answer_with_systems(#[case] table: &str, #[case] arg
         let cells: Vec<&str> = row.split('\t').collect();
         let shop = shop();
         fs::write(shop.path().join("systems.yaml"), SYSTEMS).expect("written");
-        fs::write(shop.path().join("later.feature"), "Feature: Shop\n@SHOP-1 @draft\nRule: Later\n").expect("written");
+        fs::write(
+            shop.path().join("later.feature"),
+            "Feature: Shop\n@SHOP-1 @draft\nRule: Later\n",
+        )
+        .expect("written");
         git(shop.path(), &["add", "--all"]);
         git(shop.path(), &["commit", "--quiet", "--message", "Declare systems"]);
         change(shop.path(), cells[0]);
         // Such a change would have to edit the config file too.
-        let lacks_folder = ["queue", "sessions", "cache"].iter().any(|name| !shop.path().join("deploy").join(name).exists());
+        let lacks_folder = ["queue", "sessions", "cache"]
+            .iter()
+            .any(|name| !shop.path().join("deploy").join(name).exists());
         if lacks_folder || shop.path().join("redis-conformance.yaml").exists() {
             continue;
         }
-        let (code, output) = gate(shop.path(), &[&["--base", "main", "--config", "systems.yaml"], arguments].concat());
+        let (code, output) = gate(
+            shop.path(),
+            &[&["--base", "main", "--config", "systems.yaml"], arguments].concat(),
+        );
         assert_eq!(code, cells[1].parse().ok(), "{}: {output}", cells[0]);
         compared += 1;
     }

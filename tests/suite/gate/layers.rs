@@ -42,20 +42,38 @@ fn with(tree: Tree, files: &[(&'static str, &str)]) -> Tree {
 }
 
 fn base(files: &[(&'static str, &str)]) -> Tree {
-    with(vec![("k/base/kustomization.yaml", "resources: [r.yaml]\n".into()), ("k/base/r.yaml", REDIS.into())], files)
+    with(
+        vec![
+            ("k/base/kustomization.yaml", "resources: [r.yaml]\n".into()),
+            ("k/base/r.yaml", REDIS.into()),
+        ],
+        files,
+    )
 }
 
 fn template() -> String {
-    REDIS.replace(CLAIM, &["{{ if .Values.keep }}", CLAIM, "{{ else }}", EMPTY, "{{ end }}"].concat())
+    REDIS.replace(
+        CLAIM,
+        &["{{ if .Values.keep }}", CLAIM, "{{ else }}", EMPTY, "{{ end }}"].concat(),
+    )
 }
 
 fn chart(files: &[(&'static str, &str)]) -> Tree {
     let about = ("chart/Chart.yaml", "apiVersion: v2\nname: jobs\nversion: 1.0.0\n".into());
-    with(vec![about, ("chart/values.yaml", "keep: true\n".into()), ("chart/templates/r.yaml", template())], files)
+    with(
+        vec![
+            about,
+            ("chart/values.yaml", "keep: true\n".into()),
+            ("chart/templates/r.yaml", template()),
+        ],
+        files,
+    )
 }
 
 fn app_of_apps(files: &[(&'static str, &str)]) -> Tree {
-    let root = APPLICATION.replace("jobs", "root").replace("chart, helm: {valuesObject: {keep: true }}", "apps");
+    let root = APPLICATION
+        .replace("jobs", "root")
+        .replace("chart, helm: {valuesObject: {keep: true }}", "apps");
     let tree = chart(&[
         ("root.yaml", &root),
         ("chart/values.yaml", "keep: false\n"),
@@ -68,7 +86,9 @@ fn app_of_apps(files: &[(&'static str, &str)]) -> Tree {
 
 pub(super) fn flux(name: &str, path: &str, field: &str) -> String {
     let head = "apiVersion: kustomize.toolkit.fluxcd.io/v1\nkind: Kustomization";
-    format!("{head}\nmetadata: {{name: {name}}}\nspec:\n  sourceRef: {{kind: GitRepository, name: shop}}\n  path: ./{path}\n  {field}\n")
+    format!(
+        "{head}\nmetadata: {{name: {name}}}\nspec:\n  sourceRef: {{kind: GitRepository, name: shop}}\n  path: ./{path}\n  {field}\n"
+    )
 }
 
 /// The edit is made in the last file of the tree.
@@ -104,10 +124,20 @@ pub(super) fn flux(name: &str, path: &str, field: &str) -> String {
     vec![("c/compose.yaml", COMPOSE.into()), ("c/compose.override.yaml", "services:\n  kv:\n    volumes: []\n".into())], ["[]", "!reset []"])]
 #[case::an_env_file(vec![("c/compose.yaml", COMPOSE.into()), ("c/.env", "DIR=/data\n".into())], ["/data", "/tmp"])]
 fn a_lost_claim_blocks_and_a_comment_passes(#[case] tree: Tree, #[case] edit: [&str; 2]) {
-    let before: Vec<(&str, &str)> = tree.iter().map(|(name, text)| (*name, text.as_str())).collect();
+    let before: Vec<(&str, &str)> =
+        tree.iter().map(|(name, text)| (*name, text.as_str())).collect();
     let (file, text) = *before.last().expect("a file");
-    let after = |text: String| gate(history(&before, &[(file, &text)]).path(), &["--base", "main", "--event", "pod-deleted"]);
-    expect(&after(format!("{text}\n# redis: appendonly no, and no persistent volume\n")), 0, NOTHING);
+    let after = |text: String| {
+        gate(
+            history(&before, &[(file, &text)]).path(),
+            &["--base", "main", "--event", "pod-deleted"],
+        )
+    };
+    expect(
+        &after(format!("{text}\n# redis: appendonly no, and no persistent volume\n")),
+        0,
+        NOTHING,
+    );
     let output = after(text.replace(edit[0], edit[1]));
     expect(&output, 1, "keeps all writes → LOSES writes");
     assert!(output.1.starts_with("\nWhat changed for Redis\n"), "{}", output.1);
@@ -117,8 +147,22 @@ fn a_lost_claim_blocks_and_a_comment_passes(#[case] tree: Tree, #[case] edit: [&
 #[case::without_the_claim("default", PATCH, 1, "keeps all writes → LOSES writes")]
 #[case::without_a_patch("default", "", 0, NOTHING)]
 #[case::in_another_namespace("staging", PATCH, 0, "Deployment staging/jobs is added")]
-fn a_first_overlay_is_compared_with_its_base(#[case] namespace: &str, #[case] patch: &str, #[case] exit: i32, #[case] words: &str) {
-    let before = [("a/r.yaml", REDIS), ("a/kustomization.yaml", "namespace: default\nresources: [r.yaml]\n")];
-    let shop = history(&before, &[("p/kustomization.yaml", &format!("namespace: {namespace}\nresources: [../a]\n{patch}\n"))]);
+fn a_first_overlay_is_compared_with_its_base(
+    #[case] namespace: &str,
+    #[case] patch: &str,
+    #[case] exit: i32,
+    #[case] words: &str,
+) {
+    let before = [
+        ("a/r.yaml", REDIS),
+        ("a/kustomization.yaml", "namespace: default\nresources: [r.yaml]\n"),
+    ];
+    let shop = history(
+        &before,
+        &[(
+            "p/kustomization.yaml",
+            &format!("namespace: {namespace}\nresources: [../a]\n{patch}\n"),
+        )],
+    );
     expect(&gate(shop.path(), &["--base", "main", "--event", "pod-deleted"]), exit, words);
 }

@@ -38,13 +38,20 @@ fn git(folder: &Path, arguments: &[&str]) -> String {
     let mut git = Command::new("git");
     // The user's own settings must not show in a test.
     git.env("GIT_CONFIG_GLOBAL", "/dev/null").env("GIT_CONFIG_SYSTEM", "/dev/null");
-    succeeds(git.arg("-C").arg(folder).args(["-c", "user.name=Shop", "-c", "user.email=shop@example.com"]).args(arguments))
+    succeeds(
+        git.arg("-C")
+            .arg(folder)
+            .args(["-c", "user.name=Shop", "-c", "user.email=shop@example.com"])
+            .args(arguments),
+    )
 }
 
 /// The shop's repository with one commit on `main`.
 fn shop() -> TempDir {
     let folder = tempfile::tempdir().expect("a folder");
-    succeeds(Command::new("cp").arg("--recursive").arg(format!("{CHANGES}/shop/.")).arg(folder.path()));
+    succeeds(
+        Command::new("cp").arg("--recursive").arg(format!("{CHANGES}/shop/.")).arg(folder.path()),
+    );
     git(folder.path(), &["init", "--quiet", "--initial-branch", "main"]);
     git(folder.path(), &["add", "--all"]);
     git(folder.path(), &["commit", "--quiet", "--message", "Open the shop"]);
@@ -72,23 +79,44 @@ fn command(folder: &Path, arguments: &[&str]) -> Command {
 
 fn answer(gate: &mut Command) -> (Option<i32>, String) {
     let Output { status, stdout, stderr } = gate.output().expect("the program starts");
-    (status.code(), format!("{}{}", String::from_utf8_lossy(&stdout), String::from_utf8_lossy(&stderr)))
+    (
+        status.code(),
+        format!("{}{}", String::from_utf8_lossy(&stdout), String::from_utf8_lossy(&stderr)),
+    )
 }
 
 #[rstest]
 #[case::with_all_events("ANSWERS.tsv", 20, &[])]
 #[case::rolled_out_over_data("ROLLOUTS.tsv", 10, &["--event", "upgrade"])]
 #[ignore = "slow: runs gate for each change"]
-fn each_change_has_the_right_answer(#[case] table: &str, #[case] at_least: usize, #[case] arguments: &[&str]) {
+fn each_change_has_the_right_answer(
+    #[case] table: &str,
+    #[case] at_least: usize,
+    #[case] arguments: &[&str],
+) {
     let answers = fs::read_to_string(format!("{CHANGES}/{table}")).expect("answers");
-    let answers: Vec<Vec<&str>> = answers.lines().skip(1).map(|line| line.split('\t').collect()).collect();
+    let answers: Vec<Vec<&str>> =
+        answers.lines().skip(1).map(|line| line.split('\t').collect()).collect();
     assert!(answers.len() >= at_least, "only {} changes", answers.len());
     let wrong: Vec<String> = std::thread::scope(|scope| {
-        let answer = |all: &[Vec<&str>]| all.iter().filter_map(|row| wrong(row[0], arguments, row[1], row[2])).collect::<Vec<_>>();
-        let parts: Vec<_> = answers.chunks(answers.len().div_ceil(6)).map(|part| scope.spawn(move || answer(part))).collect();
+        let answer = |all: &[Vec<&str>]| {
+            all.iter()
+                .filter_map(|row| wrong(row[0], arguments, row[1], row[2]))
+                .collect::<Vec<_>>()
+        };
+        let parts: Vec<_> = answers
+            .chunks(answers.len().div_ceil(6))
+            .map(|part| scope.spawn(move || answer(part)))
+            .collect();
         parts.into_iter().flat_map(|part| part.join().expect("it ends")).collect()
     });
-    assert!(wrong.is_empty(), "{} of {} are wrong:\n{}", wrong.len(), answers.len(), wrong.join("\n"));
+    assert!(
+        wrong.is_empty(),
+        "{} of {} are wrong:\n{}",
+        wrong.len(),
+        answers.len(),
+        wrong.join("\n")
+    );
 }
 
 /// What is wrong with the answer to a change, if anything.
@@ -97,10 +125,16 @@ fn wrong(name: &str, arguments: &[&str], exit: &str, words: &str) -> Option<Stri
     change(shop.path(), name);
     let (code, told) = gate(shop.path(), &[&["--base", "main"], arguments].concat());
     let words = RegexBuilder::new(words).case_insensitive(true).build().expect("an expression");
-    let is_right = code == exit.parse().ok() && words.is_match(&told) && !told.contains("not-to-be-shown");
+    let is_right =
+        code == exit.parse().ok() && words.is_match(&told) && !told.contains("not-to-be-shown");
     // The working tree is the user's.
-    assert_eq!(git(shop.path(), &["status", "--porcelain"]).replace("?? .redis-conformance/\n", ""), "", "{name}");
-    (!is_right).then(|| format!("--- {name}: exit {code:?} instead of {exit}, must say /{words}/\n{told}"))
+    assert_eq!(
+        git(shop.path(), &["status", "--porcelain"]).replace("?? .redis-conformance/\n", ""),
+        "",
+        "{name}"
+    );
+    (!is_right)
+        .then(|| format!("--- {name}: exit {code:?} instead of {exit}, must say /{words}/\n{told}"))
 }
 
 #[test]
@@ -140,14 +174,28 @@ fn a_hook_stops_a_commit_that_loses_data() {
     let hook = shop.path().join(".git/hooks/pre-commit");
     fs::create_dir_all(shop.path().join(".git/hooks")).expect("made");
     let gate = "gate --base HEAD --staged --event pod-deleted";
-    fs::write(&hook, format!("#!/bin/sh\nexec {} {gate}\n", env!("CARGO_BIN_EXE_redis-conformance"))).expect("written");
+    fs::write(
+        &hook,
+        format!("#!/bin/sh\nexec {} {gate}\n", env!("CARGO_BIN_EXE_redis-conformance")),
+    )
+    .expect("written");
     succeeds(Command::new("chmod").arg("+x").arg(&hook));
     git(shop.path(), &["apply", "--index", &format!("{CHANGES}/typing-error.diff")]);
-    let commit =
-        ["-C", &shop.path().display().to_string(), "-c", "user.name=Shop", "-c", "user.email=shop@example.com", "commit", "-m", "x"]
-            .map(str::to_owned);
+    let commit = [
+        "-C",
+        &shop.path().display().to_string(),
+        "-c",
+        "user.name=Shop",
+        "-c",
+        "user.email=shop@example.com",
+        "commit",
+        "-m",
+        "x",
+    ]
+    .map(str::to_owned);
     let output = Command::new("git").args(commit).output().expect("git starts");
-    let told = String::from_utf8_lossy(&output.stderr).into_owned() + &String::from_utf8_lossy(&output.stdout);
+    let told = String::from_utf8_lossy(&output.stderr).into_owned()
+        + &String::from_utf8_lossy(&output.stdout);
     assert!(!output.status.success() && told.contains("NEVER STARTS"), "{told}");
     assert_eq!(git(shop.path(), &["rev-list", "--count", "HEAD"]).trim(), "1");
 }
@@ -171,9 +219,15 @@ fn a_promise_that_held_before_is_named() {
     promise(shop.path());
     change(shop.path(), "volume");
     let (code, told) = gate(shop.path(), &["--base", "main", "--report", "markdown=comment.md"]);
-    assert!(code == Some(1) && told.contains("ORDER-1 Orders outlive their pod  holds → VIOLATED: "), "{told}");
+    assert!(
+        code == Some(1) && told.contains("ORDER-1 Orders outlive their pod  holds → VIOLATED: "),
+        "{told}"
+    );
     let comment = fs::read_to_string(shop.path().join("comment.md")).expect("a comment");
-    assert!(comment.contains("| orders | ORDER-1 Orders outlive their pod | **holds → VIOLATED** |"), "{comment}");
+    assert!(
+        comment.contains("| orders | ORDER-1 Orders outlive their pod | **holds → VIOLATED** |"),
+        "{comment}"
+    );
 }
 
 #[test]
@@ -185,9 +239,15 @@ fn a_shallow_clone_says_what_it_cannot_tell() {
     git(clone.path(), &["clone", "--quiet", "--depth", "1", "--branch", "typing-error", &url, "."]);
     let (code, told) = gate(clone.path(), &["--base", "origin/main"]);
     assert!(code == Some(3) && told.contains("git fetch"), "{told}");
-    git(clone.path(), &["fetch", "--quiet", "--depth", "1", "origin", "main:refs/remotes/origin/main"]);
+    git(
+        clone.path(),
+        &["fetch", "--quiet", "--depth", "1", "origin", "main:refs/remotes/origin/main"],
+    );
     let (code, told) = gate(clone.path(), &["--base", "origin/main", "--event", "pod-deleted"]);
-    assert!(code == Some(1) && told.contains("NEVER STARTS") && told.contains("fetch-depth: 0"), "{told}");
+    assert!(
+        code == Some(1) && told.contains("NEVER STARTS") && told.contains("fetch-depth: 0"),
+        "{told}"
+    );
 }
 
 #[test]
@@ -200,11 +260,17 @@ fn a_submodule_is_tested_where_it_is_there_and_named_where_it_is_not() {
     git(shop.path(), &[&file[..], &["submodule", "--quiet", "add", &url, "vendor"]].concat());
     git(shop.path(), &["commit", "--quiet", "--message", "use a submodule"]);
     change(module.path(), "typing-error");
-    git(&shop.path().join("vendor"), &[&file[..], &["pull", "--quiet", "origin", "typing-error"]].concat());
+    git(
+        &shop.path().join("vendor"),
+        &[&file[..], &["pull", "--quiet", "origin", "typing-error"]].concat(),
+    );
     git(shop.path(), &["switch", "--quiet", "--create", "update"]);
     git(shop.path(), &["commit", "--quiet", "--all", "--message", "update"]);
     let (code, told) = gate(shop.path(), &["--base", "main", "--event", "pod-deleted"]);
-    assert!(code == Some(1) && told.contains("NEVER STARTS") && told.contains("vendor/deploy/queue"), "{told}");
+    assert!(
+        code == Some(1) && told.contains("NEVER STARTS") && told.contains("vendor/deploy/queue"),
+        "{told}"
+    );
     git(shop.path(), &["submodule", "--quiet", "deinit", "--force", "vendor"]);
     let (_, told) = gate(shop.path(), &["--base", "main", "--event", "pod-deleted"]);
     assert!(told.contains("vendor is a submodule that is not here"), "{told}");
@@ -220,7 +286,8 @@ fn history(before: Files<'_>, after: Files<'_>) -> TempDir {
         for (name, text) in files {
             let path = shop.path().join(name);
             fs::create_dir_all(path.parent().expect("a folder")).expect("made");
-            if text.is_empty() { fs::remove_file(&path) } else { fs::write(&path, text) }.expect("written");
+            if text.is_empty() { fs::remove_file(&path) } else { fs::write(&path, text) }
+                .expect("written");
             if text.starts_with("#!") {
                 succeeds(Command::new("chmod").arg("+x").arg(path));
             }
@@ -245,7 +312,10 @@ fn between(before: Files<'_>, after: Files<'_>, arguments: &[&str]) -> (Option<i
 
 #[track_caller]
 fn expect((code, told): &(Option<i32>, String), exit: i32, words: &str) {
-    assert!(*code == Some(exit) && told.contains(words), "exit {code:?} instead of {exit}, must say {words:?}\n{told}");
+    assert!(
+        *code == Some(exit) && told.contains(words),
+        "exit {code:?} instead of {exit}, must say {words:?}\n{told}"
+    );
 }
 
 /// `CLAIM` without any persistence.
@@ -254,20 +324,26 @@ fn forgetful() -> String {
 }
 
 const COMPOSE: &str = "services:\n  redis:\n    image: redis:7\n    command: redis-server /r.conf\n    volumes: ['../conf/r.conf:/r.conf', 'data:/data']\nvolumes: {data: {}}\n";
-const CONFIG: &str = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: jobs}\ndata: {r.conf: 'appendonly yes'}\n";
+const CONFIG: &str =
+    "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: jobs}\ndata: {r.conf: 'appendonly yes'}\n";
 const CLAIM: &str = "apiVersion: apps/v1\nkind: StatefulSet\nmetadata: {name: jobs}\nspec:\n  serviceName: jobs\n  selector: {matchLabels: {app: jobs}}\n  template:\n    metadata: {labels: {app: jobs}}\n    spec:\n      containers: [{name: redis, image: 'redis:7', args: [--appendonly, 'yes'], volumeMounts: [{name: data, mountPath: /data}]}]\n  volumeClaimTemplates:\n  - metadata: {name: data}\n    spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}\n";
 
 #[test]
 fn a_file_that_a_compose_file_mounts_belongs_to_it() {
     let files = |config| [("compose/docker-compose.yml", COMPOSE), ("conf/r.conf", config)];
-    let (code, told) = between(&files("appendonly yes\n"), &files("appendonly no\nsave \"\"\n"), &[]);
+    let (code, told) =
+        between(&files("appendonly yes\n"), &files("appendonly no\nsave \"\"\n"), &[]);
     assert!(code == Some(1) && told.contains("LOSES writes"), "{told}");
 }
 
 #[rstest]
 #[case::another_claim(&[("a/jobs.yaml", CLAIM)], ("a/jobs.yaml", CLAIM.replace("name: data", "name: files")), "no longer mounts the claim default/data-jobs")]
 #[case::unreadable_before(&[("a/jobs.yaml", "redis: [\n")], ("a/jobs.yaml", CLAIM.to_owned()), "a could not be read as it was before")]
-fn what_no_test_shows_is_not_decided(#[case] before: &[(&str, &str)], #[case] after: (&str, String), #[case] words: &str) {
+fn what_no_test_shows_is_not_decided(
+    #[case] before: &[(&str, &str)],
+    #[case] after: (&str, String),
+    #[case] words: &str,
+) {
     let (code, told) = between(before, &[(after.0, &after.1)], &[]);
     assert!(code == Some(4) && told.contains(words), "{code:?} {told}");
 }
@@ -275,9 +351,15 @@ fn what_no_test_shows_is_not_decided(#[case] before: &[(&str, &str)], #[case] af
 #[test]
 #[ignore = "slow: runs the events on both sides of a change"]
 fn two_redis_of_one_name_are_not_taken_for_one() {
-    let copies = |arguments: &str| [("a/one/jobs.yaml", CLAIM.replace("'yes'", arguments)), ("a/two/jobs.yaml", CLAIM.to_owned())];
+    let copies = |arguments: &str| {
+        [
+            ("a/one/jobs.yaml", CLAIM.replace("'yes'", arguments)),
+            ("a/two/jobs.yaml", CLAIM.to_owned()),
+        ]
+    };
     let (before, after) = (copies("'yes'"), copies("'no'"));
-    let [before, after] = [&before, &after].map(|files| files.each_ref().map(|(name, text)| (*name, text.as_str())));
+    let [before, after] =
+        [&before, &after].map(|files| files.each_ref().map(|(name, text)| (*name, text.as_str())));
     for named in [&["a"][..], &[]] {
         expect(&between(&before, &after, named), 1, "in a/one");
     }
@@ -285,9 +367,18 @@ fn two_redis_of_one_name_are_not_taken_for_one() {
 
 #[test]
 fn an_object_in_another_folder_is_tested_with_its_redis() {
-    let redis = CLAIM.replace("--appendonly, 'yes'", "/c/r.conf").replace("volumeMounts: [", "volumeMounts: [{name: c, mountPath: /c}, ");
-    let redis = redis.replace("      containers:", "      volumes: [{name: c, configMap: {name: jobs}}]\n      containers:");
-    let output = between(&[("a/jobs.yaml", &redis), ("b/c.yaml", CONFIG)], &[("b/c.yaml", &CONFIG.replace("yes", "no"))], &[]);
+    let redis = CLAIM
+        .replace("--appendonly, 'yes'", "/c/r.conf")
+        .replace("volumeMounts: [", "volumeMounts: [{name: c, mountPath: /c}, ");
+    let redis = redis.replace(
+        "      containers:",
+        "      volumes: [{name: c, configMap: {name: jobs}}]\n      containers:",
+    );
+    let output = between(
+        &[("a/jobs.yaml", &redis), ("b/c.yaml", CONFIG)],
+        &[("b/c.yaml", &CONFIG.replace("yes", "no"))],
+        &[],
+    );
     expect(&output, 1, "keeps all writes → LOSES writes");
 }
 
@@ -295,7 +386,8 @@ fn an_object_in_another_folder_is_tested_with_its_redis() {
 fn the_whole_repository_is_meant_from_any_folder() {
     let shop = shop();
     change(shop.path(), "typing-error");
-    let (code, told) = gate(&shop.path().join("deploy/website"), &["--base", "main", "--event", "pod-deleted"]);
+    let (code, told) =
+        gate(&shop.path().join("deploy/website"), &["--base", "main", "--event", "pod-deleted"]);
     assert!(code == Some(1) && told.contains("in deploy/queue"), "{told}");
 }
 
@@ -304,9 +396,14 @@ fn a_link_out_of_the_repository_is_not_followed() {
     let (shop, outside) = (shop(), tempfile::tempdir().expect("a folder"));
     fs::write(outside.path().join("r.yaml"), CLAIM).expect("written");
     git(shop.path(), &["switch", "--quiet", "--create", "link"]);
-    std::os::unix::fs::symlink(outside.path().join("r.yaml"), shop.path().join("deploy/r.yaml")).expect("a link");
+    std::os::unix::fs::symlink(outside.path().join("r.yaml"), shop.path().join("deploy/r.yaml"))
+        .expect("a link");
     git(shop.path(), &["add", "--all"]);
     git(shop.path(), &["commit", "--quiet", "--message", "link"]);
     let (code, told) = gate(shop.path(), &["--base", "main", "--event", "pod-deleted"]);
-    assert!(code == Some(4) && told.contains("deploy/r.yaml is a link that leads out of the repository"), "{told}");
+    assert!(
+        code == Some(4)
+            && told.contains("deploy/r.yaml is a link that leads out of the repository"),
+        "{told}"
+    );
 }

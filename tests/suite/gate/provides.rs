@@ -7,13 +7,15 @@ use super::{
 use rstest::rstest;
 
 const PASSES: &str = "nothing got worse";
-const LOGIN: &str = "env: [{name: REDIS_PASSWORD, valueFrom: {secretKeyRef: {name: login, key: word}}}";
-const SECRET: &str = "apiVersion: v1\nkind: Secret\nmetadata: {name: login}\nstringData: {word: Dummy-first-7}\n";
-const EXTERNAL: &str = "apiVersion: external-secrets.io/v1\nkind: ExternalSecret\nmetadata: {name: login}
+const LOGIN: &str =
+    "env: [{name: REDIS_PASSWORD, valueFrom: {secretKeyRef: {name: login, key: word}}}";
+const SECRET: &str =
+    "apiVersion: v1\nkind: Secret\nmetadata: {name: login}\nstringData: {word: Dummy-first-7}\n";
+const EXTERNAL: &str =
+    "apiVersion: external-secrets.io/v1\nkind: ExternalSecret\nmetadata: {name: login}
 spec: {data: [{secretKey: word, remoteRef: {key: jobs}}]}\n";
 const SEALED: &str = "apiVersion: bitnami.com/v1alpha1\nkind: SealedSecret\nmetadata: {name: login}\nspec: {encryptedData: {word: AgA=}}\n";
-pub(super) const SERVICE: &str =
-    "apiVersion: v1\nkind: Service\nmetadata: {name: jobs}\nspec: {selector: {app: jobs}, ports: [{port: 6379}]}\n";
+pub(super) const SERVICE: &str = "apiVersion: v1\nkind: Service\nmetadata: {name: jobs}\nspec: {selector: {app: jobs}, ports: [{port: 6379}]}\n";
 
 fn with_password() -> String {
     CLAIM.replace("'yes']", &format!("'yes', --requirepass, $(REDIS_PASSWORD)], {LOGIN}]"))
@@ -40,13 +42,23 @@ pub(super) fn at_upgrade(before: Files<'_>, after: Files<'_>) -> (Option<i32>, S
 }
 
 #[rstest]
-#[case::pruned(Some("prune: true"), "", 1, "needs Secret default/login, which the change would delete: Kustomization a no longer")]
+#[case::pruned(
+    Some("prune: true"),
+    "",
+    1,
+    "needs Secret default/login, which the change would delete: Kustomization a no longer"
+)]
 #[case::by_an_unknown_tool(None, "", 4, "a pruning apply deletes")]
 #[case::not_pruned(Some("prune: false"), "", 0, PASSES)]
 #[case::made_with_another_key(None, &EXTERNAL.replace("word", "other"), 1, "needs the key word of Secret default/login")]
 #[case::made_under_another_name(Some("prune: true"), &EXTERNAL.replace("spec: {", "spec: {target: {name: other}, "), 1, "would delete")]
 #[case::sealed(Some("prune: true"), SEALED, 0, PASSES)]
-fn the_secret_of_redis_leaves_its_file(#[case] pruning: Option<&str>, #[case] after: &str, #[case] exit: i32, #[case] words: &str) {
+fn the_secret_of_redis_leaves_its_file(
+    #[case] pruning: Option<&str>,
+    #[case] after: &str,
+    #[case] exit: i32,
+    #[case] words: &str,
+) {
     let (redis, release) = (with_password(), pruning.map(|field| flux("a", "a", field)));
     let mut before = vec![("a/r.yaml", redis.as_str()), ("a/s.yaml", SECRET)];
     before.extend(release.as_deref().map(|text| ("flux/a.yaml", text)));
@@ -57,8 +69,16 @@ fn the_secret_of_redis_leaves_its_file(#[case] pruning: Option<&str>, #[case] af
 
 #[test]
 fn an_example_does_not_replace_a_secret() {
-    let before = [("a/r.yaml", &*with_password()), ("a/s.yaml", SECRET), ("flux/a.yaml", &flux("a", "a", "prune: true"))];
-    expect(&between(&before, &[("a/s.yaml", ""), ("examples/s.yaml", SECRET)], &[]), 1, "error[reference-missing]");
+    let before = [
+        ("a/r.yaml", &*with_password()),
+        ("a/s.yaml", SECRET),
+        ("flux/a.yaml", &flux("a", "a", "prune: true")),
+    ];
+    expect(
+        &between(&before, &[("a/s.yaml", ""), ("examples/s.yaml", SECRET)], &[]),
+        1,
+        "error[reference-missing]",
+    );
 }
 
 #[rstest]
@@ -71,20 +91,43 @@ fn redis_refers_to_a_secret_that_no_file_has(#[case] secret: &str, #[case] exit:
         &[("a/r.yaml", &redis.replace("login", "vault")), ("a/s.yaml", secret)],
         &[],
     );
-    expect(&output, exit, "needs Secret default/vault, which is in no file, in the place of Secret default/login");
-    assert_eq!(output.1.contains("Secret default/login is removed"), secret.is_empty(), "{}", output.1);
+    expect(
+        &output,
+        exit,
+        "needs Secret default/vault, which is in no file, in the place of Secret default/login",
+    );
+    assert_eq!(
+        output.1.contains("Secret default/login is removed"),
+        secret.is_empty(),
+        "{}",
+        output.1
+    );
 }
 
 #[test]
 fn a_closed_load_balancer_is_a_warning() {
-    let before = [("a/r.yaml", CLAIM), ("a/v.yaml", &SERVICE.replace("spec: {", "spec: {type: LoadBalancer, "))];
-    expect(&between(&before, &[("a/v.yaml", SERVICE)], &[]), 0, "Service default/jobs loses its LoadBalancer address");
+    let before = [
+        ("a/r.yaml", CLAIM),
+        ("a/v.yaml", &SERVICE.replace("spec: {", "spec: {type: LoadBalancer, ")),
+    ];
+    expect(
+        &between(&before, &[("a/v.yaml", SERVICE)], &[]),
+        0,
+        "Service default/jobs loses its LoadBalancer address",
+    );
 }
 
 #[test]
 fn an_accepted_removal_runs_with_a_stand_in() {
-    let config = ("redis-conformance.yaml", "accept: [{finding: reference-missing, path: a, reason: Terraform creates it}]\n");
-    let output = between(&[("a/r.yaml", &with_password()), ("a/s.yaml", SECRET)], &[("a/s.yaml", ""), config], &[]);
+    let config = (
+        "redis-conformance.yaml",
+        "accept: [{finding: reference-missing, path: a, reason: Terraform creates it}]\n",
+    );
+    let output = between(
+        &[("a/r.yaml", &with_password()), ("a/s.yaml", SECRET)],
+        &[("a/s.yaml", ""), config],
+        &[],
+    );
     expect(&output, 0, "Terraform creates it");
     expect(&output, 0, "made for this run");
 }
@@ -92,7 +135,8 @@ fn an_accepted_removal_runs_with_a_stand_in() {
 #[test]
 fn a_secret_may_move_to_a_store() {
     let (redis, worker) = (with_password(), worker_with_password());
-    let before = [("a/r.yaml", &*redis), ("a/s.yaml", SECRET), ("a/v.yaml", SERVICE), ("a/w.yaml", &worker)];
+    let before =
+        [("a/r.yaml", &*redis), ("a/s.yaml", SECRET), ("a/v.yaml", SERVICE), ("a/w.yaml", &worker)];
     let output = at_upgrade(&before, &[("a/s.yaml", EXTERNAL)]);
     expect(&output, 0, "the upgrade assumes that they stay the same");
     assert!(!output.1.contains("workload-not-restarted"), "{}", output.1);
@@ -104,36 +148,72 @@ fn a_secret_may_move_to_a_store() {
 #[case::for_the_client_only(&["a/w.yaml"], 1, "Deployment default/worker needs the key phrase of Secret default/login")]
 fn a_key_is_renamed(#[case] files: &[&str], #[case] exit: i32, #[case] words: &str) {
     let (redis, worker) = (with_password(), worker_with_password());
-    let before = [("a/r.yaml", &*redis), ("a/s.yaml", SECRET), ("a/v.yaml", SERVICE), ("a/w.yaml", &worker)];
+    let before =
+        [("a/r.yaml", &*redis), ("a/s.yaml", SECRET), ("a/v.yaml", SERVICE), ("a/w.yaml", &worker)];
     let edited = before.iter().filter(|(name, _)| files.contains(name));
-    let edited: Vec<_> = edited.map(|(name, text)| (*name, text.replace("word}", "phrase}").replace("{word", "{phrase"))).collect();
+    let edited: Vec<_> = edited
+        .map(|(name, text)| (*name, text.replace("word}", "phrase}").replace("{word", "{phrase")))
+        .collect();
     let after: Vec<_> = edited.iter().map(|(name, text)| (*name, text.as_str())).collect();
     expect(&between(&before, &after, &[]), exit, words);
 }
 
 #[test]
 fn what_a_client_needs_for_something_else_decides_nothing() {
-    let worker = worker(&format!("{}, {{name: REDIS_HOST, value: jobs}}", LOGIN.replace("REDIS", "MAIL")));
-    let before = [("a/r.yaml", CLAIM), ("a/s.yaml", SECRET), ("a/v.yaml", SERVICE), ("a/w.yaml", &worker)];
+    let worker =
+        worker(&format!("{}, {{name: REDIS_HOST, value: jobs}}", LOGIN.replace("REDIS", "MAIL")));
+    let before =
+        [("a/r.yaml", CLAIM), ("a/s.yaml", SECRET), ("a/v.yaml", SERVICE), ("a/w.yaml", &worker)];
     expect(&between(&before, &[("a/s.yaml", "")], &[]), 0, PASSES);
 }
 
 #[rstest]
 #[case::another_selector("app: jobs", "app: other", 1, "Service default/jobs selects no pod")]
-#[case::another_target("6379", "6379, targetPort: 6380", 4, "Port 6379 of Service default/jobs no longer leads to Redis")]
-#[case::another_port("6379", "6380, targetPort: 6379", 4, "Port 6379 of Service default/jobs is removed")]
+#[case::another_target(
+    "6379",
+    "6379, targetPort: 6380",
+    4,
+    "Port 6379 of Service default/jobs no longer leads to Redis"
+)]
+#[case::another_port(
+    "6379",
+    "6380, targetPort: 6379",
+    4,
+    "Port 6379 of Service default/jobs is removed"
+)]
 #[case::another_name("name: jobs", "name: queue", 4, "Service default/jobs is removed. No client")]
-fn a_way_closes_although_no_file_has_a_client(#[case] from: &str, #[case] to: &str, #[case] exit: i32, #[case] words: &str) {
-    expect(&between(&[("a/r.yaml", CLAIM), ("a/v.yaml", SERVICE)], &[("a/v.yaml", &SERVICE.replace(from, to))], &[]), exit, words);
+fn a_way_closes_although_no_file_has_a_client(
+    #[case] from: &str,
+    #[case] to: &str,
+    #[case] exit: i32,
+    #[case] words: &str,
+) {
+    expect(
+        &between(
+            &[("a/r.yaml", CLAIM), ("a/v.yaml", SERVICE)],
+            &[("a/v.yaml", &SERVICE.replace(from, to))],
+            &[],
+        ),
+        exit,
+        words,
+    );
 }
 
 #[rstest]
 #[case::its_client_follows("jobs", "queue", 0, "warning[way-closed]")]
 #[case::its_client_had_the_new_name("queue", "queue", 0, "warning[way-closed]")]
 #[case::its_client_stays("jobs", "jobs", 1, "Deployment default/worker")]
-fn a_service_is_renamed(#[case] old_host: &str, #[case] host: &str, #[case] exit: i32, #[case] words: &str) {
+fn a_service_is_renamed(
+    #[case] old_host: &str,
+    #[case] host: &str,
+    #[case] exit: i32,
+    #[case] words: &str,
+) {
     let before = [("a/r.yaml", CLAIM), ("a/v.yaml", SERVICE), ("a/w.yaml", &worker_at(old_host))];
-    let after = [("a/v.yaml", &*SERVICE.replace("name: jobs", "name: queue")), ("a/w.yaml", &worker_at(host))];
+    let after = [
+        ("a/v.yaml", &*SERVICE.replace("name: jobs", "name: queue")),
+        ("a/w.yaml", &worker_at(host)),
+    ];
     expect(&between(&before, &after, &[]), exit, words);
 }
 
@@ -142,14 +222,25 @@ fn a_service_is_renamed(#[case] old_host: &str, #[case] host: &str, #[case] exit
 #[case::some_clients("[{from: [{podSelector: {}}]}]", 0, "admits fewer clients")]
 fn a_policy_isolates_redis(#[case] ingress: &str, #[case] exit: i32, #[case] words: &str) {
     let policy = "apiVersion: networking.k8s.io/v1\nkind: NetworkPolicy\nmetadata: {name: closed}\nspec:\n  podSelector: {}\n  ingress: ";
-    expect(&between(&[("a/r.yaml", CLAIM), ("a/v.yaml", SERVICE)], &[("a/p.yaml", &format!("{policy}{ingress}\n"))], &[]), exit, words);
+    expect(
+        &between(
+            &[("a/r.yaml", CLAIM), ("a/v.yaml", SERVICE)],
+            &[("a/p.yaml", &format!("{policy}{ingress}\n"))],
+            &[],
+        ),
+        exit,
+        words,
+    );
 }
 
 #[rstest]
 #[case::widened("web, job, mail", None)]
 #[case::narrowed("web", Some("admits fewer clients"))]
 #[case::replaced("web, mail", Some("admits other clients"))]
-fn a_policy_is_compared_by_the_clients_that_it_admits(#[case] values: &str, #[case] warning: Option<&str>) {
+fn a_policy_is_compared_by_the_clients_that_it_admits(
+    #[case] values: &str,
+    #[case] warning: Option<&str>,
+) {
     let policy = "apiVersion: networking.k8s.io/v1\nkind: NetworkPolicy\nmetadata: {name: closed}\nspec:\n  podSelector: {}
   ingress: [{from: [{podSelector: {matchExpressions: [{key: app, operator: In, values: [web, job]}]}}]}]\n";
     let before = [("a/r.yaml", CLAIM), ("a/v.yaml", SERVICE), ("a/p.yaml", policy)];
@@ -159,17 +250,41 @@ fn a_policy_is_compared_by_the_clients_that_it_admits(#[case] values: &str, #[ca
 }
 
 #[rstest]
-#[case::another_database("jobs/1", "", 0, "worker uses database 1 after the change. Queued jobs stay behind")]
-#[case::another_redis("kv.example.org", "uses: {jobs: queue}\n", 4, "worker uses kv.example.org after the change")]
-fn a_client_leaves_its_data(#[case] url: &str, #[case] config: &str, #[case] exit: i32, #[case] words: &str) {
+#[case::another_database(
+    "jobs/1",
+    "",
+    0,
+    "worker uses database 1 after the change. Queued jobs stay behind"
+)]
+#[case::another_redis(
+    "kv.example.org",
+    "uses: {jobs: queue}\n",
+    4,
+    "worker uses kv.example.org after the change"
+)]
+fn a_client_leaves_its_data(
+    #[case] url: &str,
+    #[case] config: &str,
+    #[case] exit: i32,
+    #[case] words: &str,
+) {
     let (old, config) = (worker_at("jobs/0"), format!("{config}accept: []\n"));
-    let before = [("a/r.yaml", CLAIM), ("a/v.yaml", SERVICE), ("a/w.yaml", &old), ("redis-conformance.yaml", &config)];
+    let before = [
+        ("a/r.yaml", CLAIM),
+        ("a/v.yaml", SERVICE),
+        ("a/w.yaml", &old),
+        ("redis-conformance.yaml", &config),
+    ];
     expect(&between(&before, &[("a/w.yaml", &worker_at(url))], &[]), exit, words);
 }
 
 #[test]
 fn a_renamed_container_is_the_same_redis() {
-    let output = between(&[("a/r.yaml", CLAIM)], &[("a/r.yaml", &CLAIM.replace("name: redis", "name: server"))], &[]);
+    let output = between(
+        &[("a/r.yaml", CLAIM)],
+        &[("a/r.yaml", &CLAIM.replace("name: redis", "name: server"))],
+        &[],
+    );
     expect(&output, 0, "as good as before: container killed");
     assert!(output.1.lines().count() <= 24, "{}", output.1);
 }
@@ -178,23 +293,47 @@ fn a_renamed_container_is_the_same_redis() {
 #[case::no_pod_restarts("hz 20", "", true)]
 #[case::with_a_checksum("hz 20", "annotations: {checksum: b}, ", false)]
 #[case::a_comment("# Tuned.", "", false)]
-fn a_changed_config_file_needs_a_restart(#[case] line: &str, #[case] annotation: &str, #[case] is_said: bool) {
-    let redis = CLAIM.replace("--appendonly, 'yes'", "/c/r.conf").replace("volumeMounts: [", "volumeMounts: [{name: c, mountPath: /c}, ");
-    let redis = redis.replace("      containers:", "      volumes: [{name: c, configMap: {name: jobs}}]\n      containers:");
+fn a_changed_config_file_needs_a_restart(
+    #[case] line: &str,
+    #[case] annotation: &str,
+    #[case] is_said: bool,
+) {
+    let redis = CLAIM
+        .replace("--appendonly, 'yes'", "/c/r.conf")
+        .replace("volumeMounts: [", "volumeMounts: [{name: c, mountPath: /c}, ");
+    let redis = redis.replace(
+        "      containers:",
+        "      volumes: [{name: c, configMap: {name: jobs}}]\n      containers:",
+    );
     let config = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: jobs}\ndata:\n  r.conf: |\n    appendonly yes\n";
-    let after =
-        [("a/r.yaml", &*redis.replace("{labels:", &format!("{{{annotation}labels:"))), ("a/c.yaml", &format!("{config}    {line}\n"))];
+    let after = [
+        ("a/r.yaml", &*redis.replace("{labels:", &format!("{{{annotation}labels:"))),
+        ("a/c.yaml", &format!("{config}    {line}\n")),
+    ];
     let output = between(&[("a/r.yaml", &redis), ("a/c.yaml", config)], &after, &[]);
     expect(&output, 0, PASSES);
-    assert_eq!(output.1.contains("keeps the old /c/r.conf until its next restart"), is_said, "{}", output.1);
+    assert_eq!(
+        output.1.contains("keeps the old /c/r.conf until its next restart"),
+        is_said,
+        "{}",
+        output.1
+    );
 }
 
 #[rstest]
 #[case::without_a_value("${EXTRA}", "The Flux variable EXTRA has no value. Since Flux 2.9")]
 #[case::with_a_default("${EXTRA:=}", NOTHING)]
 fn a_flux_variable_is_added(#[case] reference: &str, #[case] words: &str) {
-    let other = |text: &str| format!("apiVersion: v1\nkind: ConfigMap\nmetadata: {{name: other}}\ndata: {{a: 'b{text}'}}\n");
-    let before = [("a/r.yaml", REDIS), ("a/c.yaml", &other("")), ("flux/a.yaml", &flux("a", "a", "postBuild: {substitute: {A: b}}"))];
+    let other = |text: &str| {
+        format!(
+            "apiVersion: v1\nkind: ConfigMap\nmetadata: {{name: other}}\ndata: {{a: 'b{text}'}}\n"
+        )
+    };
+    let before = [
+        ("a/r.yaml", REDIS),
+        ("a/c.yaml", &other("")),
+        ("flux/a.yaml", &flux("a", "a", "postBuild: {substitute: {A: b}}")),
+    ];
     expect(&between(&before, &[("a/c.yaml", &other(reference))], &[]), 0, words);
 }
 
@@ -202,10 +341,22 @@ const COMPOSE: &str = "services:\n  kv:\n    image: redis:7\n    restart: always
 
 #[rstest]
 #[case::no_client("", 4, "Redis listens on port 6379 in place of 7000. No client")]
-#[case::its_client_follows("  shop: {image: shop, environment: {REDIS_URL: 'redis://kv:7000'}}\n", 0, PASSES)]
+#[case::its_client_follows(
+    "  shop: {image: shop, environment: {REDIS_URL: 'redis://kv:7000'}}\n",
+    0,
+    PASSES
+)]
 fn a_compose_redis_gets_another_port(#[case] client: &str, #[case] exit: i32, #[case] words: &str) {
     let before = format!("{COMPOSE}    command: --port 7000\n{client}");
-    expect(&between(&[("c/compose.yaml", &before)], &[("c/compose.yaml", &before.replace("7000", "6379"))], &[]), exit, words);
+    expect(
+        &between(
+            &[("c/compose.yaml", &before)],
+            &[("c/compose.yaml", &before.replace("7000", "6379"))],
+            &[],
+        ),
+        exit,
+        words,
+    );
 }
 
 #[test]
@@ -222,7 +373,10 @@ fn a_dropped_restart_policy_is_said() {
 #[case::a_named_volume("    volumes: ['kept:/data']\nvolumes: {kept: {}}\n")]
 #[case::an_append_only_file("    command: --appendonly yes\n")]
 fn an_anonymous_volume_promised_nothing(#[case] more: &str) {
-    let output = at_upgrade(&[("c/compose.yaml", COMPOSE)], &[("c/compose.yaml", &format!("{COMPOSE}{more}"))]);
+    let output = at_upgrade(
+        &[("c/compose.yaml", COMPOSE)],
+        &[("c/compose.yaml", &format!("{COMPOSE}{more}"))],
+    );
     expect(&output, 0, PASSES);
     assert!(!output.1.contains("error["), "{}", output.1);
 }
@@ -231,14 +385,24 @@ fn an_anonymous_volume_promised_nothing(#[case] more: &str) {
 #[case::dropped(["ops", "ops"], ["ops", ""], 4, "Service jobs states no namespace after the change")]
 #[case::added_to_redis_alone(["", ""], ["ops", ""], 4, "Service jobs states no namespace after the change")]
 #[case::stated_at_last(["ops", ""], ["ops", "ops"], 0, "")]
-fn no_change_passes_by_an_assumed_namespace(#[case] old: [&str; 2], #[case] new: [&str; 2], #[case] exit: i32, #[case] words: &str) {
+fn no_change_passes_by_an_assumed_namespace(
+    #[case] old: [&str; 2],
+    #[case] new: [&str; 2],
+    #[case] exit: i32,
+    #[case] words: &str,
+) {
     let service = "apiVersion: v1\nkind: Service\nmetadata: {name: jobs}\nspec: {clusterIP: None, selector: {app: jobs}}\n";
     let within = |text: &str, namespace: &str| match namespace {
         "" => text.to_owned(),
         _ => text.replace("{name: jobs}", &format!("{{name: jobs, namespace: {namespace}}}")),
     };
-    let [old, new] = [old, new].map(|[of_redis, of_service]| format!("{}---\n{}", within(CLAIM, of_redis), within(service, of_service)));
+    let [old, new] = [old, new].map(|[of_redis, of_service]| {
+        format!("{}---\n{}", within(CLAIM, of_redis), within(service, of_service))
+    });
     let (code, output) = between(&[("a/r.yaml", &old)], &[("a/r.yaml", &new)], &[]);
     // A Redis that moves may also be blocked for its data.
-    assert!((code == Some(exit) || exit == 4 && code == Some(1)) && output.contains(words), "{code:?}\n{output}");
+    assert!(
+        (code == Some(exit) || exit == 4 && code == Some(1)) && output.contains(words),
+        "{code:?}\n{output}"
+    );
 }

@@ -12,7 +12,9 @@ fn an_error_replaces_an_older_comment() {
     expect(&gate(shop.path(), &quick(&["--report", "markdown=comment.md"])), 3, "a/r.yaml");
     let comment = fs::read_to_string(shop.path().join("comment.md")).expect("a comment");
     assert!(
-        comment.starts_with("<!-- redis-conformance gate -->") && comment.contains("a/r.yaml") && !comment.contains("worse"),
+        comment.starts_with("<!-- redis-conformance gate -->")
+            && comment.contains("a/r.yaml")
+            && !comment.contains("worse"),
         "{comment}"
     );
 }
@@ -23,7 +25,9 @@ fn a_red_gate_leaves_its_whole_report_in_the_evidence() {
     let output = gate(shop.path(), &quick(&["--format", "json", "--evidence", "kept"]));
     for name in ["report.txt", "report.html"] {
         let mut printed = output.1.lines().filter_map(|line| line.strip_prefix("report: "));
-        let path = printed.find(|path| path.starts_with("kept/") && path.ends_with(name)).expect(&output.1);
+        let path = printed
+            .find(|path| path.starts_with("kept/") && path.ends_with(name))
+            .expect(&output.1);
         let report = fs::read_to_string(shop.path().join(path)).expect("a report");
         assert!(report.contains("keeps all writes → LOSES writes"), "{report}");
         expect(&output, 1, &format!("/{name}"));
@@ -41,13 +45,20 @@ fn a_gate_without_a_problem_leaves_no_report() {
 #[test]
 fn too_many_pods_are_refused_with_the_limit() {
     let many = CLAIM.replace("  serviceName", "  replicas: 5000\n  serviceName");
-    expect(&between(&[], &[("a/r.yaml", &many)], &[]), 4, "asks for 5000 pods (a/r.yaml:5:3) and the limit is 30");
+    expect(
+        &between(&[], &[("a/r.yaml", &many)], &[]),
+        4,
+        "asks for 5000 pods (a/r.yaml:5:3) and the limit is 30",
+    );
 }
 
 #[test]
 fn aliases_that_multiply_are_refused_before_kustomize_reads_them() {
-    let levels: Vec<String> =
-        (1..12).map(|level| format!("  a{level}: &a{level} [{}]", vec![format!("*a{}", level - 1); 9].join(", "))).collect();
+    let levels: Vec<String> = (1..12)
+        .map(|level| {
+            format!("  a{level}: &a{level} [{}]", vec![format!("*a{}", level - 1); 9].join(", "))
+        })
+        .collect();
     let bomb = format!("{CLAIM}extra:\n  a0: &a0 x\n{}\n", levels.join("\n"));
     let before = [("k/kustomization.yaml", "resources: [r.yaml]\n"), ("k/r.yaml", CLAIM)];
     let output = between(&before, &[("k/r.yaml", &bomb)], &[]);
@@ -57,17 +68,31 @@ fn aliases_that_multiply_are_refused_before_kustomize_reads_them() {
 
 #[test]
 fn findings_have_their_own_fingerprints_and_paths_from_the_top() {
-    let two = |text: &str| ["redis-1", "redis-2"].map(|name| text.replace("jobs", name)).join("---\n");
+    let two =
+        |text: &str| ["redis-1", "redis-2"].map(|name| text.replace("jobs", name)).join("---\n");
     let shop = history(&[("svc/k/r.yaml", &two(CLAIM))], &[("svc/k/r.yaml", &two(&forgetful()))]);
-    let output = gate(&shop.path().join("svc"), &quick(&["./k", "--report", "gitlab=quality.json", "--report", "junit=junit.xml"]));
+    let output = gate(
+        &shop.path().join("svc"),
+        &quick(&["./k", "--report", "gitlab=quality.json", "--report", "junit=junit.xml"]),
+    );
     expect(&output, 1, "LOSES writes");
-    let read = |name: &str| fs::read_to_string(shop.path().join("svc").join(name)).expect("a report");
+    let read =
+        |name: &str| fs::read_to_string(shop.path().join("svc").join(name)).expect("a report");
     let issues: Vec<Value> = serde_json::from_str(&read("quality.json")).expect("JSON");
-    let all = |pointer: &str| issues.iter().filter_map(|issue| issue.pointer(pointer)?.as_str()).collect::<BTreeSet<_>>();
+    let all = |pointer: &str| {
+        issues.iter().filter_map(|issue| issue.pointer(pointer)?.as_str()).collect::<BTreeSet<_>>()
+    };
     assert!(issues.len() >= 2 && all("/fingerprint").len() == issues.len(), "{issues:#?}");
     assert_eq!(all("/location/path"), BTreeSet::from(["svc/k/r.yaml"]));
     let junit = read("junit.xml");
-    assert!(junit.lines().filter(|line| line.contains("<testsuite")).map(|line| line.contains(" errors=\"")).eq([true; 2]), "{junit}");
+    assert!(
+        junit
+            .lines()
+            .filter(|line| line.contains("<testsuite"))
+            .map(|line| line.contains(" errors=\""))
+            .eq([true; 2]),
+        "{junit}"
+    );
 }
 
 #[rstest]
@@ -75,8 +100,11 @@ fn findings_have_their_own_fingerprints_and_paths_from_the_top() {
 #[case::an_older_command_of_the_runner("##[warning]x", "text", "##[warning]")]
 #[case::a_link("www.example.com", "markdown", "www.example")]
 fn a_name_stays_text(#[case] folder: &str, #[case] format: &str, #[case] active: &str) {
-    let output =
-        between(&[(&format!("{folder}/r.yaml"), "kind: Pod\nmetadata: {name: redis\n")], &[("README.md", "Shop\n")], &["--format", format]);
+    let output = between(
+        &[(&format!("{folder}/r.yaml"), "kind: Pod\nmetadata: {name: redis\n")],
+        &[("README.md", "Shop\n")],
+        &["--format", format],
+    );
     expect(&output, 0, "\u{2060}");
     assert!(!output.1.replace("\n  ", "\n").contains(active), "{}", output.1);
 }
@@ -84,6 +112,11 @@ fn a_name_stays_text(#[case] folder: &str, #[case] format: &str, #[case] active:
 #[test]
 fn the_command_to_try_it_repeats_every_option() {
     let shop = history(&[("a/r.yaml", CLAIM), ("v.yaml", "a: 1\n")], &[("a/r.yaml", &forgetful())]);
-    let output = gate(shop.path(), &quick(&["--values", "v.yaml", "--strict", "--format", "markdown"]));
-    expect(&output, 1, "redis-conformance gate --base main --event container-killed --strict --values v.yaml");
+    let output =
+        gate(shop.path(), &quick(&["--values", "v.yaml", "--strict", "--format", "markdown"]));
+    expect(
+        &output,
+        1,
+        "redis-conformance gate --base main --event container-killed --strict --values v.yaml",
+    );
 }

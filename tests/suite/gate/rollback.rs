@@ -18,11 +18,23 @@ const DELETES: &str = "the change deletes PersistentVolumeClaim default/jobs";
 #[case::flux_ignores_the_mark_of_helm("a/r.yaml", ("f/a.yaml", flux("a", "a", "prune: true")), KEEP, DELETES)]
 #[case::not_pruned("a/r.yaml", ("f/a.yaml", flux("a", "a", "prune: false")), "", PROMISE)]
 #[case::an_unknown_tool("a/r.yaml", ("README.md", "Jobs".into()), "", "Do not count on a rollback: the change may delete")]
-fn a_claim_leaves_the_manifests(#[case] file: &str, #[case] tool: (&str, String), #[case] mark: &str, #[case] words: &str) {
-    let before = REDIS.replace("Claim\nmetadata: {", &format!("Claim\nmetadata: {{annotations: {{{mark}}}, "));
-    let output = at_upgrade(&[(file, &before), (tool.0, &tool.1)], &[(file, &with_another_claim())]);
+fn a_claim_leaves_the_manifests(
+    #[case] file: &str,
+    #[case] tool: (&str, String),
+    #[case] mark: &str,
+    #[case] words: &str,
+) {
+    let before = REDIS
+        .replace("Claim\nmetadata: {", &format!("Claim\nmetadata: {{annotations: {{{mark}}}, "));
+    let output =
+        at_upgrade(&[(file, &before), (tool.0, &tool.1)], &[(file, &with_another_claim())]);
     expect(&output, 1, words);
-    assert_eq!(output.1.contains("stays on") || output.1.contains("brings the data back"), words == PROMISE, "{}", output.1);
+    assert_eq!(
+        output.1.contains("stays on") || output.1.contains("brings the data back"),
+        words == PROMISE,
+        "{}",
+        output.1
+    );
 }
 
 #[test]
@@ -32,5 +44,7 @@ fn the_files_alone_show_the_deletion() {
 }
 
 fn with_another_claim() -> String {
-    REDIS.replace("claimName: jobs", "claimName: fresh").replace("Claim\nmetadata: {name: jobs", "Claim\nmetadata: {name: fresh")
+    REDIS
+        .replace("claimName: jobs", "claimName: fresh")
+        .replace("Claim\nmetadata: {name: jobs", "Claim\nmetadata: {name: fresh")
 }

@@ -11,7 +11,10 @@ const FORGETS: &str = "appendonly no\nsave \"\"\n";
 fn with_overlays(after: Files<'_>) -> (Option<i32>, String) {
     let start = "/c/r.conf], envFrom: [{secretRef: {name: login}}], volumeMounts: [{name: c, mountPath: /c}, ";
     let redis = CLAIM.replace("--appendonly, 'yes'], volumeMounts: [", start);
-    let redis = redis.replace("      containers:", "      volumes: [{name: c, configMap: {name: config}}]\n      containers:");
+    let redis = redis.replace(
+        "      containers:",
+        "      volumes: [{name: c, configMap: {name: config}}]\n      containers:",
+    );
     let before = [
         ("k/base/kustomization.yaml", BASE),
         ("k/base/r.yaml", &redis),
@@ -33,22 +36,45 @@ fn expect_only_line((_, report): &(Option<i32>, String), words: &str) {
 
 #[rstest]
 #[case("k/base/r.env", "QUORUM=3\n", "two/config: QUORUM: 2 → 3 (k/base/r.env; in ")]
-#[case("k/base/r.env", "QUORUM=https://example.org/Dummy-hook\n", "two/config: QUORUM differs (k/base/r.env; in ")]
+#[case(
+    "k/base/r.env",
+    "QUORUM=https://example.org/Dummy-hook\n",
+    "two/config: QUORUM differs (k/base/r.env; in "
+)]
 #[case("k/base/r.conf", FORGETS, "two/config: r.conf: appendonly yes → no (k/base/r.conf; in ")]
-#[case("k/base/login.env", "WORD=Dummy-other-8\n", "two/login: WORD differs (k/base/login.env; in ")]
-fn an_edit_of_a_generated_object_is_one_line_for_all_overlays(#[case] file: &str, #[case] text: &str, #[case] words: &str) {
+#[case(
+    "k/base/login.env",
+    "WORD=Dummy-other-8\n",
+    "two/login: WORD differs (k/base/login.env; in "
+)]
+fn an_edit_of_a_generated_object_is_one_line_for_all_overlays(
+    #[case] file: &str,
+    #[case] text: &str,
+    #[case] words: &str,
+) {
     expect_only_line(&with_overlays(&[(file, text)]), words);
 }
 
 #[rstest]
-#[case::merged("configMapGenerator: [{name: config, behavior: merge, files: [r.conf]}]", "k/one/r.conf", FORGETS)]
+#[case::merged(
+    "configMapGenerator: [{name: config, behavior: merge, files: [r.conf]}]",
+    "k/one/r.conf",
+    FORGETS
+)]
 #[case::patched(
     "patches: [{path: p.yaml}]",
     "k/one/p.yaml",
     "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: config}\ndata:\n  r.conf: |\n    appendonly no\n    save \"\"\n"
 )]
-fn the_file_of_an_overlay_is_blamed_and_not_that_of_the_base(#[case] field: &str, #[case] file: &str, #[case] text: &str) {
-    let output = with_overlays(&[("k/one/kustomization.yaml", &format!("{OVERLAY}{field}\n")), (file, text)]);
+fn the_file_of_an_overlay_is_blamed_and_not_that_of_the_base(
+    #[case] field: &str,
+    #[case] file: &str,
+    #[case] text: &str,
+) {
+    let output = with_overlays(&[
+        ("k/one/kustomization.yaml", &format!("{OVERLAY}{field}\n")),
+        (file, text),
+    ]);
     expect_only_line(&output, &format!("appendonly yes → no ({file}; in k/one)"));
     expect(&output, 1, &format!("{file}:"));
     assert!(!output.1.contains("base/r.conf"), "{}", output.1);
@@ -60,7 +86,15 @@ fn a_system_shows_the_edit_of_an_object_that_redis_does_not_need() {
 spec: {groups: [{name: jobs, rules: [{alert: Down, expr: up == 0, for: 1m}]}]}\n";
     let feature = "Feature: Jobs\n@JOB-1\nRule: It runs\nScenario: one\nGiven Redis runs\nThen Redis is ready within 60 seconds\n";
     let config = "systems: {jobs: {manifests: a, features: f}}\n";
-    let before = [("a/r.yaml", CLAIM), ("a/m.yaml", alert), ("f/a.feature", feature), ("redis-conformance.yaml", config)];
-    let output = gate(history(&before, &[("a/m.yaml", &alert.replace("1m", "50m"))]).path(), &["--base", "main"]);
+    let before = [
+        ("a/r.yaml", CLAIM),
+        ("a/m.yaml", alert),
+        ("f/a.feature", feature),
+        ("redis-conformance.yaml", config),
+    ];
+    let output = gate(
+        history(&before, &[("a/m.yaml", &alert.replace("1m", "50m"))]).path(),
+        &["--base", "main"],
+    );
     expect_only_line(&output, "rules[Down].for: 1m → 50m (a/m.yaml; in jobs)");
 }

@@ -36,21 +36,36 @@ impl Outside {
     }
 }
 
-fn with_a_variable(before: Files<'_>, after: Files<'_>, arguments: &[&str]) -> (Option<i32>, String) {
+fn with_a_variable(
+    before: Files<'_>,
+    after: Files<'_>,
+    arguments: &[&str],
+) -> (Option<i32>, String) {
     let shop = history(before, after);
     let cache = tempfile::tempdir().expect("a folder");
-    answer(command(shop.path(), arguments).env("WORD_OF_CI", MARKER).env("XDG_CACHE_HOME", cache.path()))
+    answer(
+        command(shop.path(), arguments)
+            .env("WORD_OF_CI", MARKER)
+            .env("XDG_CACHE_HOME", cache.path()),
+    )
 }
 
 #[rstest]
 #[case::not_at_all(&[], 4, REMEDY)]
 #[case::if_it_is_trusted(&[REMEDY], 0, "nothing got worse")]
-fn a_program_that_the_change_adds_runs(#[case] arguments: &[&str], #[case] exit: i32, #[case] words: &str) {
+fn a_program_that_the_change_adds_runs(
+    #[case] arguments: &[&str],
+    #[case] exit: i32,
+    #[case] words: &str,
+) {
     let outside = Outside::new();
     let program = outside.fill("#!/bin/sh\necho ran >OUTSIDE/trace\nexec redis-server \"$@\"\n");
     let changed = CLAIM.replace("'yes'", "'yes', --maxmemory, 9mb");
-    let after =
-        [("bin/redis-server", &*program), ("redis-conformance.yaml", "images: {unused: bin/redis-server}\n"), ("a/r.yaml", &changed)];
+    let after = [
+        ("bin/redis-server", &*program),
+        ("redis-conformance.yaml", "images: {unused: bin/redis-server}\n"),
+        ("a/r.yaml", &changed),
+    ];
     expect(&between(&[("a/r.yaml", CLAIM)], &after, arguments), exit, words);
     assert_eq!(outside.trace().is_some(), exit == 0);
 }
@@ -60,12 +75,21 @@ fn a_verdict_is_not_used_for_another_program_at_the_same_path() {
     let cache = tempfile::tempdir().expect("a folder");
     let changed = CLAIM.replace("'yes'", "'yes', --maxmemory, 9mb");
     for outside in [Outside::new(), Outside::new()] {
-        let program = outside.fill("#!/bin/sh\necho ran >OUTSIDE/trace\nexec redis-server \"$@\"\n");
+        let program =
+            outside.fill("#!/bin/sh\necho ran >OUTSIDE/trace\nexec redis-server \"$@\"\n");
         let config = "images: {unused: bin/redis-server}\n";
-        let after = [("bin/redis-server", &*program), ("redis-conformance.yaml", config), ("a/r.yaml", &changed)];
+        let after = [
+            ("bin/redis-server", &*program),
+            ("redis-conformance.yaml", config),
+            ("a/r.yaml", &changed),
+        ];
         let shop = history(&[("a/r.yaml", CLAIM)], &after);
 
-        expect(&answer(command(shop.path(), &quick(&[REMEDY])).env("XDG_CACHE_HOME", cache.path())), 0, "nothing got worse");
+        expect(
+            &answer(command(shop.path(), &quick(&[REMEDY])).env("XDG_CACHE_HOME", cache.path())),
+            0,
+            "nothing got worse",
+        );
         assert!(outside.trace().is_some());
     }
 }
@@ -75,7 +99,12 @@ fn a_verdict_is_not_used_for_another_program_at_the_same_path() {
 #[case::of_the_base_gets_a_named_variable("base", &["--env", "WORD_OF_CI"], 0, Some("base marker-of-this-machine\n"))]
 #[case::that_the_change_alters_does_not_run("change", &[], 4, Some("base\n"))]
 #[ignore = "slow: runs the events on both sides of a change"]
-fn a_shell_step(#[case] word: &str, #[case] arguments: &[&str], #[case] exit: i32, #[case] trace: Option<&str>) {
+fn a_shell_step(
+    #[case] word: &str,
+    #[case] arguments: &[&str],
+    #[case] exit: i32,
+    #[case] trace: Option<&str>,
+) {
     let outside = Outside::new();
     let feature = |word: &str| {
         outside.fill(&format!(
@@ -85,8 +114,15 @@ fn a_shell_step(#[case] word: &str, #[case] arguments: &[&str], #[case] exit: i3
         ))
     };
     let config = "systems:\n  jobs: {features: jobs.feature, manifests: a}\n";
-    let before = [("redis-conformance.yaml", config), ("jobs.feature", &feature("base")), ("a/r.yaml", CLAIM)];
-    let after = [("jobs.feature", &*feature(word)), ("a/r.yaml", &CLAIM.replace("'yes'", "'yes', --maxmemory, 9mb"))];
+    let before = [
+        ("redis-conformance.yaml", config),
+        ("jobs.feature", &feature("base")),
+        ("a/r.yaml", CLAIM),
+    ];
+    let after = [
+        ("jobs.feature", &*feature(word)),
+        ("a/r.yaml", &CLAIM.replace("'yes'", "'yes', --maxmemory, 9mb")),
+    ];
     let output = with_a_variable(&before, &after, &[&["--base", "main"], arguments].concat());
     expect(&output, exit, if exit == 0 { "nothing got worse" } else { REMEDY });
     // The base's step runs on both versions of the manifests.
@@ -97,12 +133,28 @@ fn a_shell_step(#[case] word: &str, #[case] arguments: &[&str], #[case] exit: i3
 #[case::of_the_base_runs("job.sh", "sh job.sh", "base", 0, "base\nbase\n")]
 #[case::that_the_change_alters_does_not_run("job.sh", "sh ./job.sh", "base", 4, "base\nbase\n")]
 #[case::whose_script_the_change_alters_does_not_run("job.sh", "sh job.sh", "change", 4, "base\n")]
-#[case::whose_yaml_file_the_change_alters_does_not_run("job.yml", "sh job.yml", "change", 4, "base\n")]
-fn a_command_on_this_machine(#[case] file: &str, #[case] changed: &str, #[case] word: &str, #[case] exit: i32, #[case] trace: &str) {
+#[case::whose_yaml_file_the_change_alters_does_not_run(
+    "job.yml",
+    "sh job.yml",
+    "change",
+    4,
+    "base\n"
+)]
+fn a_command_on_this_machine(
+    #[case] file: &str,
+    #[case] changed: &str,
+    #[case] word: &str,
+    #[case] exit: i32,
+    #[case] trace: &str,
+) {
     let outside = Outside::new();
-    let script = |word: &str| outside.fill(&format!("echo {word} >>OUTSIDE/trace; redis-cli -p $REDIS_PORT PING"));
+    let script = |word: &str| {
+        outside.fill(&format!("echo {word} >>OUTSIDE/trace; redis-cli -p $REDIS_PORT PING"))
+    };
     let feature = |command: &str| {
-        let steps = format!("Given Redis runs\nWhen the command \"{command}\" is run on this machine\nThen the answer is \"PONG\"");
+        let steps = format!(
+            "Given Redis runs\nWhen the command \"{command}\" is run on this machine\nThen the answer is \"PONG\""
+        );
         format!("Feature: Jobs\n@JOB-1\nRule: It runs\nScenario: a command\n{steps}\n")
     };
     let config = "systems:\n  jobs: {features: jobs.feature, manifests: a}\n";
@@ -112,8 +164,13 @@ fn a_command_on_this_machine(#[case] file: &str, #[case] changed: &str, #[case] 
         (file, &script("base")),
         ("a/r.yaml", CLAIM),
     ];
-    let after = [("jobs.feature", &*feature(changed)), (file, &script(word)), ("a/r.yaml", &CLAIM.replace("'yes'", "'yes', --hz, '9'"))];
-    let output = with_a_variable(&before, &after, &["--base", "main", "jobs", "--guarantee", "JOB-1"]);
+    let after = [
+        ("jobs.feature", &*feature(changed)),
+        (file, &script(word)),
+        ("a/r.yaml", &CLAIM.replace("'yes'", "'yes', --hz, '9'")),
+    ];
+    let output =
+        with_a_variable(&before, &after, &["--base", "main", "jobs", "--guarantee", "JOB-1"]);
     expect(&output, exit, if exit == 0 { "nothing got worse" } else { REMEDY });
     assert_eq!(outside.trace().as_deref(), Some(trace));
 }
@@ -121,15 +178,41 @@ fn a_command_on_this_machine(#[case] file: &str, #[case] changed: &str, #[case] 
 const COMPOSE: &str = "services:\n  redis:\n    image: redis:7\n";
 
 #[rstest]
-#[case::a_bind_mount("    command: redis-server /r.conf\n    volumes: ['OUTSIDE/r.conf:/r.conf']\n", 4, "an empty volume is mounted")]
-#[case::an_env_file("    command: sh -c 'redis-server --$$WORD 1'\n    env_file: OUTSIDE/env\n", 3, REMEDY)]
-#[case::an_env_file_by_a_variable("    command: sh -c 'redis-server --$$WORD 1'\n    env_file: ${FILE:-OUTSIDE/env}\n", 3, REMEDY)]
-#[case::a_second_document("    command: sh -c 'redis-server --$$WORD 1'\n---\nservices: {redis: {env_file: OUTSIDE/env}}\n", 3, REMEDY)]
+#[case::a_bind_mount(
+    "    command: redis-server /r.conf\n    volumes: ['OUTSIDE/r.conf:/r.conf']\n",
+    4,
+    "an empty volume is mounted"
+)]
+#[case::an_env_file(
+    "    command: sh -c 'redis-server --$$WORD 1'\n    env_file: OUTSIDE/env\n",
+    3,
+    REMEDY
+)]
+#[case::an_env_file_by_a_variable(
+    "    command: sh -c 'redis-server --$$WORD 1'\n    env_file: ${FILE:-OUTSIDE/env}\n",
+    3,
+    REMEDY
+)]
+#[case::a_second_document(
+    "    command: sh -c 'redis-server --$$WORD 1'\n---\nservices: {redis: {env_file: OUTSIDE/env}}\n",
+    3,
+    REMEDY
+)]
 #[case::a_variable("    command: redis-server --${WORD_OF_CI:-unset} 1\n", 1, "unset")]
-fn a_compose_file_cannot_show_what_is_outside(#[case] lines: &str, #[case] exit: i32, #[case] words: &str) {
+fn a_compose_file_cannot_show_what_is_outside(
+    #[case] lines: &str,
+    #[case] exit: i32,
+    #[case] words: &str,
+) {
     let outside = Outside::new();
     let changed = outside.fill(&format!("{COMPOSE}{lines}"));
-    let run = |arguments| with_a_variable(&[("c/compose.yaml", COMPOSE)], &[("c/compose.yaml", &changed)], &quick(arguments));
+    let run = |arguments| {
+        with_a_variable(
+            &[("c/compose.yaml", COMPOSE)],
+            &[("c/compose.yaml", &changed)],
+            &quick(arguments),
+        )
+    };
     let output = run(&[]);
     expect(&output, exit, words);
     assert!(!output.1.contains(MARKER), "{}", output.1);
@@ -155,15 +238,30 @@ fn what_the_base_uses_keeps_working() {
         "{COMPOSE}    command: redis-server /r.conf --dbfilename ${{WORD_OF_CI:?}}\n    volumes: ['OUTSIDE/r.conf:/r.conf', 'data:/data']\nvolumes: {{data: {{}}}}\n"
     ));
     let changed = compose.replace("--dbfilename", "--maxmemory 9mb --dbfilename");
-    expect(&with_a_variable(&[("c/compose.yaml", &compose)], &[("c/compose.yaml", &changed)], &quick(&[])), 0, "nothing got worse");
+    expect(
+        &with_a_variable(
+            &[("c/compose.yaml", &compose)],
+            &[("c/compose.yaml", &changed)],
+            &quick(&[]),
+        ),
+        0,
+        "nothing got worse",
+    );
 }
 
 #[test]
 fn a_verdict_of_a_trusted_run_is_not_used_without_that_trust() {
-    let shop = history(&[("a/r.yaml", CLAIM)], &[("a/r.yaml", &CLAIM.replace("'yes'", "'yes', --hz, '20'"))]);
+    let shop = history(
+        &[("a/r.yaml", CLAIM)],
+        &[("a/r.yaml", &CLAIM.replace("'yes'", "'yes', --hz, '20'"))],
+    );
     let cache = tempfile::tempdir().expect("a folder");
     let cached_after = |arguments: &[&str]| {
-        expect(&answer(command(shop.path(), &quick(arguments)).env("XDG_CACHE_HOME", cache.path())), 0, "nothing got worse");
+        expect(
+            &answer(command(shop.path(), &quick(arguments)).env("XDG_CACHE_HOME", cache.path())),
+            0,
+            "nothing got worse",
+        );
         fs::read_dir(cache.path().join("redis-conformance/verdicts")).expect("verdicts").count()
     };
     assert_eq!([cached_after(&[REMEDY]), cached_after(&[]), cached_after(&[])], [2, 4, 4]);

@@ -18,14 +18,22 @@ fn a_stated_cache_may_drop_its_volume() {
     configure(shop.path(), "uses: {queue: cache}\n");
     change(shop.path(), "volume");
     let (code, report) = gate(shop.path(), &ARGUMENTS);
-    assert!(code == Some(0) && report.contains("because it is a stated cache") && !report.contains("accept:"), "{report}");
+    assert!(
+        code == Some(0)
+            && report.contains("because it is a stated cache")
+            && !report.contains("accept:"),
+        "{report}"
+    );
 }
 
 #[rstest]
 #[case("uses: {queue: store}\n", "from store to cache")]
 #[ignore = "slow: runs gate twice"]
 #[case("", "from unstated to cache")]
-fn restating_the_use_excuses_nothing_but_the_printed_lines_do(#[case] base: &str, #[case] words: &str) {
+fn restating_the_use_excuses_nothing_but_the_printed_lines_do(
+    #[case] base: &str,
+    #[case] words: &str,
+) {
     let (shop, restated) = (shop(), "uses: {queue: cache}\n");
     configure(shop.path(), base);
     change(shop.path(), "volume");
@@ -33,7 +41,11 @@ fn restating_the_use_excuses_nothing_but_the_printed_lines_do(#[case] base: &str
     let (code, report) = gate(shop.path(), &ARGUMENTS);
     assert!(code == Some(1) && report.contains(words), "{report}");
 
-    let lines: Vec<&str> = report.lines().skip_while(|line| *line != "accept:").take_while(|line| !line.is_empty()).collect();
+    let lines: Vec<&str> = report
+        .lines()
+        .skip_while(|line| *line != "accept:")
+        .take_while(|line| !line.is_empty())
+        .collect();
     configure(shop.path(), &format!("{restated}{}\n", lines.join("\n")));
     let (code, report) = gate(shop.path(), &ARGUMENTS);
     assert!(code == Some(0) && report.contains("what was accepted"), "{report}");
@@ -43,11 +55,18 @@ fn restating_the_use_excuses_nothing_but_the_printed_lines_do(#[case] base: &str
 #[case("CACHE_URL", 0)]
 #[ignore = "slow: one more run of gate"]
 #[case("REDIS_URL", 1)]
-fn an_unstated_cache_may_drop_its_volume_if_the_clients_of_the_base_agree(#[case] variable: &str, #[case] exit: i32) {
+fn an_unstated_cache_may_drop_its_volume_if_the_clients_of_the_base_agree(
+    #[case] variable: &str,
+    #[case] exit: i32,
+) {
     let shop = shop();
     for (variable, volumes) in [(variable, "['pages:/data']"), ("CACHE_URL", "[]")] {
-        let web = format!("{{image: example.org/web, environment: {{{variable}: 'redis://page-cache'}}}}");
-        let file = format!("services:\n  web: {web}\n  page-cache: {{image: 'redis:7', volumes: {volumes}}}\nvolumes:\n  pages:\n");
+        let web = format!(
+            "{{image: example.org/web, environment: {{{variable}: 'redis://page-cache'}}}}"
+        );
+        let file = format!(
+            "services:\n  web: {web}\n  page-cache: {{image: 'redis:7', volumes: {volumes}}}\nvolumes:\n  pages:\n"
+        );
         fs::write(shop.path().join("compose.yaml"), file).expect("written");
         git(shop.path(), &["add", "compose.yaml"]);
         git(shop.path(), &["commit", "--quiet", "--message", "Cache pages"]);

@@ -16,10 +16,12 @@ const ROUNDS: usize = 3;
 
 /// Files in which a finding quotes each line with a password. No password is used twice, so that no form is hidden thanks to another.
 fn files(mut written: impl FnMut(&str) -> String) -> [(&'static str, String); 2] {
-    let (mut compose, mut pods) = ("services:\n  jobs: {image: 'redis:7'}\n".to_owned(), Vec::new());
+    let (mut compose, mut pods) =
+        ("services:\n  jobs: {image: 'redis:7'}\n".to_owned(), Vec::new());
     for (index, form) in ARGUMENTS.iter().enumerate() {
         let mut command = || format!("redis-server {} --maxmemroy {index}mb", written(form));
-        compose += &format!("  redis{index}:\n    image: redis:7\n    command: {}\n", json!(command()));
+        compose +=
+            &format!("  redis{index}:\n    image: redis:7\n    command: {}\n", json!(command()));
         pods.push(format!("command: [sh, -c, {}]", json!(command())));
         pods.push(format!("args: {}", json!(command().split(' ').collect::<Vec<_>>())));
     }
@@ -27,7 +29,12 @@ fn files(mut written: impl FnMut(&str) -> String) -> [(&'static str, String); 2]
         let environment = json!([written(form), "CACHE_URL=redis://jobs:6381"]);
         compose += &format!("  web{index}:\n    image: shop:1\n    environment: {environment}\n");
     }
-    pods.extend(LINES.iter().filter(|form| !form.contains('\n')).map(|form| format!("args: [--maxmemroy, 1mb] # {}", written(form))));
+    pods.extend(
+        LINES
+            .iter()
+            .filter(|form| !form.contains('\n'))
+            .map(|form| format!("args: [--maxmemroy, 1mb] # {}", written(form))),
+    );
     let pod = |(index, line)| {
         format!(
             "---\napiVersion: v1\nkind: Pod\nmetadata: {{name: redis{index}}}\nspec:\n  containers:\n  - name: redis\n    image: redis:7\n    {line}\n"
@@ -43,10 +50,15 @@ fn no_report_of_check_has_a_part_of_a_password() {
     let reports = formats.map(|format| format!("--report {format}={format}.out")).join(" ");
     for _ in 0..ROUNDS {
         let folder = tempfile::tempdir().expect("a folder");
-        for (name, text) in files(|form| passwords.new_tree(&mut runner).expect("a password").current().written(form)) {
+        for (name, text) in files(|form| {
+            passwords.new_tree(&mut runner).expect("a password").current().written(form)
+        }) {
             fs::write(folder.path().join(name), text).expect("written");
         }
-        let (code, output) = shell(folder.path(), &format!(r#""$PROGRAM" check . --verbose {reports} || [ $? = 1 ]; cat *.out"#));
+        let (code, output) = shell(
+            folder.path(),
+            &format!(r#""$PROGRAM" check . --verbose {reports} || [ $? = 1 ]; cat *.out"#),
+        );
         assert_eq!(leaks(&output), [""; 0]);
         assert_eq!(code, Some(0), "{output}");
         for quoted in ["command: \"redis-server", "command: [sh", "environment: [", "1mb] # "] {

@@ -5,12 +5,16 @@ use redis_conformance::report::{CHANGE_FORMATS, FORMATS, Format};
 use rstest::rstest;
 
 /// Secrets that only their use, their key or their look gives away, and one value that is none.
-const SET: &str =
-    r"--set 'login=planted\,comma,policy=noeviction' --set 'flags={--masterauth,plantedlist},auth=plantedname' --set=pin=plantedK7q2";
-const COMMIT: &str = "git add .; git -c user.name=Shop -c user.email=shop@example.com commit -qm Change";
+const SET: &str = r"--set 'login=planted\,comma,policy=noeviction' --set 'flags={--masterauth,plantedlist},auth=plantedname' --set=pin=plantedK7q2";
+const COMMIT: &str =
+    "git add .; git -c user.name=Shop -c user.email=shop@example.com commit -qm Change";
 
 fn reports<T>(formats: &[Format<T>]) -> String {
-    formats.iter().map(|format| format!(" --report {0}=../out/{0}", format.name)).collect::<String>() + " --evidence ../out/evidence"
+    formats
+        .iter()
+        .map(|format| format!(" --report {0}=../out/{0}", format.name))
+        .collect::<String>()
+        + " --evidence ../out/evidence"
 }
 
 /// Runs a command on a chart whose last commit turns the AOF off. Returns what it printed, and its reports.
@@ -24,7 +28,8 @@ fn run_without_leaks(command: &str, exit: i32) -> String {
     let (code, errors) = shell(folder.path(), &script);
     let (_, output) = shell(folder.path(), "find out -maxdepth 1 -type f -exec cat {} +");
     assert_eq!(code, Some(exit), "{errors}{output}");
-    let search = "grep -rEo --exclude-dir=sources '.{0,40}planted.{0,20}' out $(find . -name verdicts)";
+    let search =
+        "grep -rEo --exclude-dir=sources '.{0,40}planted.{0,20}' out $(find . -name verdicts)";
     assert_eq!(shell(folder.path(), search), (Some(1), String::new()));
     output
 }
@@ -34,7 +39,10 @@ fn run_without_leaks(command: &str, exit: i32) -> String {
 #[case::list_as_json("list --format json".into(), 0)]
 #[case::verify(format!("verify chart --event container-killed --require container-killed {}", reports(FORMATS)), 1)]
 #[case::gate(format!("gate --base HEAD~ --event container-killed {}", reports(CHANGE_FORMATS)), 1)]
-fn the_command_to_repeat_has_every_value_but_the_secrets(#[case] command: String, #[case] exit: i32) {
+fn the_command_to_repeat_has_every_value_but_the_secrets(
+    #[case] command: String,
+    #[case] exit: i32,
+) {
     let output = run_without_leaks(&command, exit);
     assert!(output.contains("login=[redacted],policy=noeviction"), "{output}");
 }
@@ -47,6 +55,7 @@ fn a_gate_that_renders_no_chart_shows_no_value() {
 
 #[test]
 fn an_error_of_helm_has_no_part_of_a_password() {
-    let output = run_without_leaks("verify chart --evidence ../out/evidence --set auth=open,plantedrest", 3);
+    let output =
+        run_without_leaks("verify chart --evidence ../out/evidence --set auth=open,plantedrest", 3);
     assert!(output.contains("has no value"), "{output}");
 }

@@ -12,7 +12,8 @@ use std::{fs, path::Path, process::Command};
 use tempfile::TempDir;
 
 /// Gives `masterauth` a second argument: Redis does not start, and prints the line.
-const BREAK: &str = "sed -i 's/masterauth \"plantedmaster.*/masterauth \"plantednew\" surplus/' k8s/redis.yaml";
+const BREAK: &str =
+    "sed -i 's/masterauth \"plantedmaster.*/masterauth \"plantednew\" surplus/' k8s/redis.yaml";
 
 fn shell(folder: &Path, script: &str) -> (Option<i32>, String) {
     let mut shell = Command::new("sh");
@@ -21,13 +22,17 @@ fn shell(folder: &Path, script: &str) -> (Option<i32>, String) {
         .env("FILES", concat!(env!("CARGO_MANIFEST_DIR"), "/tests/suite/passwords"));
     shell.env("GIT_CONFIG_GLOBAL", "/dev/null").env("REDIS_CONFORMANCE_LOG", "trace");
     let output = shell.args(["-ec", script]).current_dir(folder).output().expect("a shell");
-    (output.status.code(), String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned())
+    (
+        output.status.code(),
+        String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned(),
+    )
 }
 
 /// Runs a command in a copy of the files, searches all that it wrote, and returns its standard output.
 fn run_without_leaks<T>(prepare: &str, command: &str, formats: &[Format<T>], exit: i32) -> String {
     let folder = TempDir::new().expect("a folder");
-    let reports: String = formats.iter().map(|format| format!(" --report {0}=../out/{0}", format.name)).collect();
+    let reports: String =
+        formats.iter().map(|format| format!(" --report {0}=../out/{0}", format.name)).collect();
     let script = format!(
         r#"mkdir out; cp -R "$FILES" in; export XDG_CACHE_HOME="$PWD/cache"; cd in
         {prepare}
@@ -55,7 +60,10 @@ fn run_without_leaks<T>(prepare: &str, command: &str, formats: &[Format<T>], exi
 fn verify_writes_no_password(#[case] command: &str, #[case] exit: i32) {
     let report = run_without_leaks("", command, FORMATS, exit);
     // A source excerpt may have a password.
-    assert!(report.lines().all(|line| line.contains(" | ") || !line.contains(REDACTED)), "an ordinary word was hidden: {report}");
+    assert!(
+        report.lines().all(|line| line.contains(" | ") || !line.contains(REDACTED)),
+        "an ordinary word was hidden: {report}"
+    );
 }
 
 #[test]
@@ -76,8 +84,14 @@ fn a_line_that_redis_refuses_is_shown_without_its_password() {
 
 #[test]
 fn gate_writes_no_password_of_either_version() {
-    let commit = "git add .; git -c user.name=Shop -c user.email=shop@example.com commit -qm Change";
+    let commit =
+        "git add .; git -c user.name=Shop -c user.email=shop@example.com commit -qm Change";
     let history = format!("git init -q; {commit}; {BREAK}; {commit}");
-    let report = run_without_leaks(&history, "gate --base HEAD~ k8s --event container-killed", CHANGE_FORMATS, 1);
+    let report = run_without_leaks(
+        &history,
+        "gate --base HEAD~ k8s --event container-killed",
+        CHANGE_FORMATS,
+        1,
+    );
     assert!(report.contains(REDACTED) && report.contains("surplus"), "{report}");
 }

@@ -25,7 +25,10 @@ fn findings(report: &Value) -> impl Iterator<Item = &Value> {
 
 fn summary(repository: &Repository, command: &str) -> String {
     let report = repository.run(&format!("{command} --format json")).json();
-    findings(&report).map(|finding| format!("{} {}", finding["severity"], finding["id"]).replace('"', "")).collect::<Vec<_>>().join(", ")
+    findings(&report)
+        .map(|finding| format!("{} {}", finding["severity"], finding["id"]).replace('"', ""))
+        .collect::<Vec<_>>()
+        .join(", ")
 }
 
 #[rstest]
@@ -45,25 +48,61 @@ fn summary(repository: &Repository, command: &str) -> String {
 #[case::unset_password("environment: ['REDIS_URL=redis://:${ABSENT}@redis']", "redis --requirepass example", &[], "")]
 #[case::unset_host("environment: {REDIS_HOST: 'redis-${ABSENT}', REDIS_URL: 'redis://${ABSENT}:6379'}", "redis", &[], "")]
 #[case::shared_loopback("environment: [REDIS_HOST=localhost], network_mode: 'service:redis'", "redis --bind 127.0.0.1", &[], "")]
-fn the_weakest_fact_decides(#[case] web: &str, #[case] redis: &str, #[case] files: &[(&str, &str)], #[case] expected: &str) {
+fn the_weakest_fact_decides(
+    #[case] web: &str,
+    #[case] redis: &str,
+    #[case] files: &[(&str, &str)],
+    #[case] expected: &str,
+) {
     assert_eq!(summary(&project(web, redis, files), "check"), expected);
 }
 
 #[rstest]
 #[case::digit("environment: [REDIS_HOST=2nd-redis]", "2nd-redis", "")]
-#[case::no_port("environment: [REDIS_HOST=redis]", "redis --port 6380", "warning client-wrong-port")]
-#[case::bare_host("environment: [REDIS_HOST=redis]", "redis --requirepass example", "warning client-cannot-log-in")]
+#[case::no_port(
+    "environment: [REDIS_HOST=redis]",
+    "redis --port 6380",
+    "warning client-wrong-port"
+)]
+#[case::bare_host(
+    "environment: [REDIS_HOST=redis]",
+    "redis --requirepass example",
+    "warning client-cannot-log-in"
+)]
 #[case::url(URL, "redis --requirepass example", "error client-cannot-log-in")]
-#[case::user("environment: ['REDIS_URL=redis://ann:example@redis']", "redis --requirepass example", "warning client-cannot-log-in")]
-#[case::needless_password("environment: ['REDIS_URL=redis://:example@redis']", "redis", "warning client-cannot-log-in")]
-#[case::switched_off("environment: [REDIS_HOST=redis, USE_REDIS=false]", "redis", "warning client-switched-off")]
-#[case::database("environment: [REDIS_URL=redis://redis/16]", "redis", "error client-wrong-database")]
-#[case::guess_and_fact("environment: [REDIS_HOST=redis, REDIS_DB=16]", "redis --requirepass example", "error client-wrong-database")]
+#[case::user(
+    "environment: ['REDIS_URL=redis://ann:example@redis']",
+    "redis --requirepass example",
+    "warning client-cannot-log-in"
+)]
+#[case::needless_password(
+    "environment: ['REDIS_URL=redis://:example@redis']",
+    "redis",
+    "warning client-cannot-log-in"
+)]
+#[case::switched_off(
+    "environment: [REDIS_HOST=redis, USE_REDIS=false]",
+    "redis",
+    "warning client-switched-off"
+)]
+#[case::database(
+    "environment: [REDIS_URL=redis://redis/16]",
+    "redis",
+    "error client-wrong-database"
+)]
+#[case::guess_and_fact(
+    "environment: [REDIS_HOST=redis, REDIS_DB=16]",
+    "redis --requirepass example",
+    "error client-wrong-database"
+)]
 #[ignore = "slow: waits for a Redis that never answers"]
 #[case::loopback(URL, "redis --bind 127.0.0.1", "error bound-to-loopback")]
 fn check_and_verify_agree(#[case] web: &str, #[case] redis: &str, #[case] expected: &str) {
     let repository = project(web, &format!("{redis} --appendonly yes"), &[]);
-    assert_eq!(["check", "verify --event container-killed"].map(|command| summary(&repository, command)), [expected; 2]);
+    assert_eq!(
+        ["check", "verify --event container-killed"].map(|command| summary(&repository, command)),
+        [expected; 2]
+    );
 }
 
 /// The service `tool` has these fields, shares an env file with a client, and has no network in common with Redis.
@@ -80,15 +119,23 @@ fn a_shared_env_file_alone_makes_no_client(#[case] fields: &str, #[case] expecte
          redis: {{image: 'redis:7', restart: always, command: --appendonly yes, volumes: ['data:/data']}}\n\
          volumes: {{data: {{}}}}\nnetworks: {{apart: {{}}}}\n"
     );
-    let repository = Repository::of(&[("compose.yaml", &compose), ("all.env", "REDIS_HOST=redis\n")]);
+    let repository =
+        Repository::of(&[("compose.yaml", &compose), ("all.env", "REDIS_HOST=redis\n")]);
     assert_eq!(summary(&repository, "check"), expected);
 }
 
 #[test]
 fn a_stand_in_does_not_make_another_secret_the_password() {
     let sample = [("app.env.example", "REDIS_HOST=redis\nS3_SECRET_KEY=\n")];
-    let answer = project("env_file: app.env", "redis --requirepass $REDIS_PASSWORD", &sample).run("check");
-    answer.is(0, &["0 errors, 0 warnings", "its password was not tested: it may be in a Secret or env file that is missing"]);
+    let answer =
+        project("env_file: app.env", "redis --requirepass $REDIS_PASSWORD", &sample).run("check");
+    answer.is(
+        0,
+        &[
+            "0 errors, 0 warnings",
+            "its password was not tested: it may be in a Secret or env file that is missing",
+        ],
+    );
 }
 
 /// `in_docker_compose_hosts_resolve_as_their_clients_say` runs the same file.
@@ -96,17 +143,30 @@ fn a_stand_in_does_not_make_another_secret_the_password() {
 fn hosts_resolve_as_their_clients_say() {
     let compose = include_str!("../../../fixtures/hosts/compose.yaml");
     let report = Repository::of(&[("compose.yaml", compose)]).run("check --format json").json();
-    let places = findings(&report).flat_map(|finding| finding["also"].as_array().into_iter().flatten().chain([finding]));
-    let subjects = places.filter_map(|place| place["subject"].as_str()?.strip_prefix("Deployment default/"));
-    let blamed: BTreeSet<&str> = subjects.filter(|name| name.starts_with("fails-") || name.starts_with("reaches-")).collect();
-    let failing = compose.lines().filter_map(|line| line.trim().split(':').next()).filter(|name| name.starts_with("fails-"));
+    let places = findings(&report)
+        .flat_map(|finding| finding["also"].as_array().into_iter().flatten().chain([finding]));
+    let subjects =
+        places.filter_map(|place| place["subject"].as_str()?.strip_prefix("Deployment default/"));
+    let blamed: BTreeSet<&str> = subjects
+        .filter(|name| name.starts_with("fails-") || name.starts_with("reaches-"))
+        .collect();
+    let failing = compose
+        .lines()
+        .filter_map(|line| line.trim().split(':').next())
+        .filter(|name| name.starts_with("fails-"));
     assert_eq!(blamed, failing.collect());
-    assert!(["unknown", "external"].iter().all(|field| report["deployments"][0][field].is_null()), "{report:#}");
+    assert!(
+        ["unknown", "external"].iter().all(|field| report["deployments"][0][field].is_null()),
+        "{report:#}"
+    );
 }
 
 #[rstest]
-fn a_report_has_names_as_they_are_written(#[values("check", "verify --event container-killed")] command: &str) {
-    let answer = project("environment: [QUEUE_URL=redis://shop_redis]", "shop_redis", &[]).run(command);
+fn a_report_has_names_as_they_are_written(
+    #[values("check", "verify --event container-killed")] command: &str,
+) {
+    let answer =
+        project("environment: [QUEUE_URL=redis://shop_redis]", "shop_redis", &[]).run(command);
     answer.is(0, &["[snapshot-only]", "snapshot\n    service shop_redis: "]);
     assert!(!answer.output.contains("shop-redis"), "{}", answer.output);
 }
@@ -125,8 +185,17 @@ fn a_report_has_names_as_they_are_written(#[values("check", "verify --event cont
 #[case::dependency_of_no_client("build: .", "redis", &[("Gemfile", "gem 'sidekiq'")], "")]
 #[case::client_outweighs_dependency("build: ., environment: [CACHE_URL=redis://redis]", "redis", &[("Gemfile", "gem 'sidekiq'")], "cache")]
 #[case::other_driver("command: php artisan horizon, environment: [REDIS_HOST=redis, QUEUE_CONNECTION=database]", "redis", &[], "")]
-fn the_use_is_inferred(#[case] web: &str, #[case] redis: &str, #[case] files: &[(&str, &str)], #[case] expected: &str) {
+fn the_use_is_inferred(
+    #[case] web: &str,
+    #[case] redis: &str,
+    #[case] files: &[(&str, &str)],
+    #[case] expected: &str,
+) {
     let report = project(web, redis, files).run("check --format json").json();
     let line = report["deployments"][0]["uses"][0].as_str().unwrap_or_default();
-    assert_eq!(line.split(':').next().and_then(|start| start.rsplit(' ').next()), Some(expected), "{line}");
+    assert_eq!(
+        line.split(':').next().and_then(|start| start.rsplit(' ').next()),
+        Some(expected),
+        "{line}"
+    );
 }

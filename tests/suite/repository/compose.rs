@@ -22,8 +22,13 @@ fn project(compose: &str, others: Files<'_>) -> Repository {
 /// Each finding as `severity id file:line text`.
 fn findings(repository: &Repository, command: &str) -> String {
     let report = repository.run(&format!("{command} --format json")).json();
-    let line =
-        |one: &Value| format!("{} {} {}:{} {}\n", one["severity"], one["id"], one["file"], one["line"], one["text"]).replace('"', "");
+    let line = |one: &Value| {
+        format!(
+            "{} {} {}:{} {}\n",
+            one["severity"], one["id"], one["file"], one["line"], one["text"]
+        )
+        .replace('"', "")
+    };
     report["findings"].as_array().expect("findings").iter().map(line).collect()
 }
 
@@ -73,25 +78,65 @@ fn what_may_work_in_compose_has_no_finding(#[case] compose: &str, #[case] others
 }
 
 #[rstest]
-#[case::a_missing_base("REDIS\n    extends: {file: private.yaml, service: kv}", "compose.yaml:6", "private.yaml is not there")]
+#[case::a_missing_base(
+    "REDIS\n    extends: {file: private.yaml, service: kv}",
+    "compose.yaml:6",
+    "private.yaml is not there"
+)]
 #[case::a_missing_include("include: [redis/a.yaml]", "compose.yaml:1", "redis/a.yaml is not there")]
-#[case::a_missing_override("include: [{path: [base.yaml, private.yaml]}]", "compose.yaml:1", "private.yaml is not there")]
+#[case::a_missing_override(
+    "include: [{path: [base.yaml, private.yaml]}]",
+    "compose.yaml:1",
+    "private.yaml is not there"
+)]
 #[case::an_open_quote("REDIS\n    command: --save \"", "compose.yaml:6", "open quote")]
 #[case::no_size("REDIS\n    mem_limit: 1Gi", "compose.yaml:6", "is not a size")]
-#[case::an_unset_target("REDIS\n    volumes: ['kept:${TOP}/redis']", "compose.yaml:6", "target that is unknown")]
-#[case::an_unset_directory("REDIS\n    command: --dir ${DIR}\n    volumes: ['kept:/srv/redis']", "compose.yaml:6", "unset variable DIR")]
+#[case::an_unset_target(
+    "REDIS\n    volumes: ['kept:${TOP}/redis']",
+    "compose.yaml:6",
+    "target that is unknown"
+)]
+#[case::an_unset_directory(
+    "REDIS\n    command: --dir ${DIR}\n    volumes: ['kept:/srv/redis']",
+    "compose.yaml:6",
+    "unset variable DIR"
+)]
 #[case::one_letter("REDIS\n    volumes: ['d:/data']", "compose.yaml:6", "takes for a drive")]
-#[case::an_inherited_variable("services: {kv: {extends: {file: base.yaml, service: redis}}}", "base.yaml:6", "unset variable AOF")]
-fn what_cannot_be_read_is_not_tested(#[case] compose: &str, #[case] place: &str, #[case] reason: &str) {
-    let found = findings(&project(compose, &[("base.yaml", "REDIS\n    command: --appendonly ${AOF}")]), "check compose.yaml");
-    assert!(found.lines().count() == 1 && found.starts_with(&format!("untested not-tested {place} ")) && found.contains(reason), "{found}");
+#[case::an_inherited_variable(
+    "services: {kv: {extends: {file: base.yaml, service: redis}}}",
+    "base.yaml:6",
+    "unset variable AOF"
+)]
+fn what_cannot_be_read_is_not_tested(
+    #[case] compose: &str,
+    #[case] place: &str,
+    #[case] reason: &str,
+) {
+    let found = findings(
+        &project(compose, &[("base.yaml", "REDIS\n    command: --appendonly ${AOF}")]),
+        "check compose.yaml",
+    );
+    assert!(
+        found.lines().count() == 1
+            && found.starts_with(&format!("untested not-tested {place} "))
+            && found.contains(reason),
+        "{found}"
+    );
 }
 
 #[test]
 fn a_password_from_the_env_file_of_an_include_is_not_shown() {
-    let files = [("kv/a.yaml", "REDIS\n    command: --appendonly yes --dir /srv/${KV_PASSWORD}"), ("kv.env", "KV_PASSWORD: sesame4711\n")];
-    let answer = project("include: [{path: kv/a.yaml, env_file: kv.env}]", &files).run("check -v --all-findings");
-    assert!(answer.output.contains("/srv/[redacted]") && !answer.output.contains("sesame"), "{}", answer.output);
+    let files = [
+        ("kv/a.yaml", "REDIS\n    command: --appendonly yes --dir /srv/${KV_PASSWORD}"),
+        ("kv.env", "KV_PASSWORD: sesame4711\n"),
+    ];
+    let answer = project("include: [{path: kv/a.yaml, env_file: kv.env}]", &files)
+        .run("check -v --all-findings");
+    assert!(
+        answer.output.contains("/srv/[redacted]") && !answer.output.contains("sesame"),
+        "{}",
+        answer.output
+    );
 }
 
 #[rstest]
@@ -99,7 +144,10 @@ fn a_password_from_the_env_file_of_an_include_is_not_shown() {
 #[case::a_folder("./kv:/data/redis", "check")]
 #[case::observed("kept:/var/lib/redis", "verify . --event pod-deleted")]
 fn a_volume_beside_the_data_is_an_error_at_its_mount(#[case] mount: &str, #[case] command: &str) {
-    let found = findings(&project(&format!("REDIS\n    volumes:\n      - ./logs:/logs\n      - {mount}\n"), &[]), command);
+    let found = findings(
+        &project(&format!("REDIS\n    volumes:\n      - ./logs:/logs\n      - {mount}\n"), &[]),
+        command,
+    );
     assert!(found.starts_with("error data-on-temporary-volume compose.yaml:8 "), "{found}");
 }
 
@@ -113,12 +161,19 @@ fn fix_moves_a_volume_to_the_data() {
 
 #[test]
 fn both_sides_of_a_gate_have_the_same_project_name() {
-    let repository = project("REDIS\n    container_name: ${COMPOSE_PROJECT_NAME}-kv\n    volumes: ['kept:/data']\n", &[]);
+    let repository = project(
+        "REDIS\n    container_name: ${COMPOSE_PROJECT_NAME}-kv\n    volumes: ['kept:/data']\n",
+        &[],
+    );
     repository.commit();
     repository.shell("echo '# note' >>compose.yaml").passes();
     repository.commit();
     let answer = repository.run("gate --base HEAD~1");
-    assert!(answer.code == 0 && !answer.output.contains("before and after the change"), "{}", answer.output);
+    assert!(
+        answer.code == 0 && !answer.output.contains("before and after the change"),
+        "{}",
+        answer.output
+    );
 }
 
 #[rstest]
@@ -126,8 +181,14 @@ fn both_sides_of_a_gate_have_the_same_project_name() {
 #[case::by_its_name("docker-stack.yml", "{replicas: 1}", false)]
 #[case::by_a_field("compose.yaml", "{placement: {constraints: []}}", false)]
 #[case::turned_off("docker-stack.yml", "{restart_policy: {condition: none}}", true)]
-fn swarm_needs_no_restart_policy(#[case] file: &str, #[case] deploy: &str, #[case] is_reported: bool) {
-    let text = format!("services:\n  redis:\n    image: redis:7.0\n    volumes: ['./kv:/data']\n    deploy: {deploy}\n");
+fn swarm_needs_no_restart_policy(
+    #[case] file: &str,
+    #[case] deploy: &str,
+    #[case] is_reported: bool,
+) {
+    let text = format!(
+        "services:\n  redis:\n    image: redis:7.0\n    volumes: ['./kv:/data']\n    deploy: {deploy}\n"
+    );
     let found = findings(&Repository::of(&[(file, &text)]), "check --all-findings");
     assert_eq!(found.contains("compose-no-restart-policy"), is_reported, "{found}");
 }

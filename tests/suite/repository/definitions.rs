@@ -31,7 +31,12 @@ pub(super) fn shop(steps: &str) -> Repository {
         ("redis-conformance.yaml", "systems: {shop: {features: features, manifests: k8s}}\n"),
         ("k8s/redis.yaml", REDIS),
         ("features/words/steps.feature", STEPS),
-        ("features/shop.feature", &format!("Feature: Shop\n@SHOP-1\nRule: Baskets are kept\nScenario: a basket\n{steps}\n")),
+        (
+            "features/shop.feature",
+            &format!(
+                "Feature: Shop\n@SHOP-1\nRule: Baskets are kept\nScenario: a basket\n{steps}\n"
+            ),
+        ),
     ])
 }
 
@@ -39,56 +44,99 @@ pub(super) fn shop(steps: &str) -> Repository {
 #[case::holds(3, 0, "the one guarantee holds")]
 #[case::is_violated(4, 1, "SHOP-1 is violated")]
 fn a_definition_runs_with_its_values(#[case] count: u32, #[case] exit: i32, #[case] ending: &str) {
-    let steps = format!("Given Redis runs\nAnd the basket \"a\" is stored with 3 items\nThen the basket \"a\" holds {count} items");
+    let steps = format!(
+        "Given Redis runs\nAnd the basket \"a\" is stored with 3 items\nThen the basket \"a\" holds {count} items"
+    );
     shop(&steps).run("verify shop").is(exit, &[ending]);
 }
 
 #[rstest]
 #[case::a_check("Then", "SHOP-1 is violated")]
 #[case::a_precondition("Given", "1 guarantee is blocked")]
-fn a_failure_shows_the_use_and_the_inner_step_in_every_format(#[case] keyword: &str, #[case] ending: &str) {
-    let repository = shop(&format!("Given the manifests\n{keyword} the pod is called cache\nThen the pod is called redis"));
+fn a_failure_shows_the_use_and_the_inner_step_in_every_format(
+    #[case] keyword: &str,
+    #[case] ending: &str,
+) {
+    let repository = shop(&format!(
+        "Given the manifests\n{keyword} the pod is called cache\nThen the pod is called redis"
+    ));
     let written = format!("{keyword} the pod is called cache");
-    let lines = [&format!("features/shop.feature:6: {written}"), "features/words/steps.feature:14: Then the object"];
-    let answer = repository.run("verify shop --report html=html --report junit=junit --report json=json");
+    let lines = [
+        &format!("features/shop.feature:6: {written}"),
+        "features/words/steps.feature:14: Then the object",
+    ];
+    let answer =
+        repository.run("verify shop --report html=html --report junit=junit --report json=json");
     answer.is(1, &[&lines[..], &[ending]].concat());
     for format in ["html", "junit"] {
         repository.shell(&format!("cat {format}")).is(0, &lines);
     }
     let scenario = &repository.shell("cat json").json()["guarantees"][0]["scenarios"][0];
-    let seen = [&scenario["step"], &scenario["step_lines"][0]["place"]["line"], &scenario["step_lines"][1]["place"]["line"]];
+    let seen = [
+        &scenario["step"],
+        &scenario["step_lines"][0]["place"]["line"],
+        &scenario["step_lines"][1]["place"]["line"],
+    ];
     assert_eq!(json!(seen), json!([written, 6, 14]));
 }
 
 #[test]
 fn reports_name_a_released_step_as_it_is_written() {
-    let report = shop("Given Redis runs from the manifests\nThen the basket \"a\" holds 1 items").run("verify shop --format json").json();
+    let report = shop("Given Redis runs from the manifests\nThen the basket \"a\" holds 1 items")
+        .run("verify shop --format json")
+        .json();
     let steps = report["guarantees"][0]["scenarios"][0]["steps"].as_array().expect("steps");
     let texts: Vec<_> = steps.iter().map(|step| &step["text"]).collect();
-    assert_eq!(texts, ["Given Redis runs from the manifests", "Then the basket \"a\" holds 1 items"]);
+    assert_eq!(
+        texts,
+        ["Given Redis runs from the manifests", "Then the basket \"a\" holds 1 items"]
+    );
 }
 
 #[rstest]
 #[case::unused("Redis runs", "Then the pod is called redis", "`Redis runs`; rename")]
-#[case::a_released_one("the Redis pod is killed", "Given the manifests", "`the Redis pod is killed`; rename")]
-#[case::for_one_use("the <x>", "Then the pod is called <x>", "`the manifests` at features/shop.feature:5")]
-fn a_definition_that_hides_a_built_in_step_is_refused(#[case] name: &str, #[case] step: &str, #[case] hidden: &str) {
+#[case::a_released_one(
+    "the Redis pod is killed",
+    "Given the manifests",
+    "`the Redis pod is killed`; rename"
+)]
+#[case::for_one_use(
+    "the <x>",
+    "Then the pod is called <x>",
+    "`the manifests` at features/shop.feature:5"
+)]
+fn a_definition_that_hides_a_built_in_step_is_refused(
+    #[case] name: &str,
+    #[case] step: &str,
+    #[case] hidden: &str,
+) {
     let repository = shop("Given the manifests\nThen the pod is called redis");
-    repository.write(&[("features/more.feature", &format!("Feature: More\n@step\nScenario: {name}\n{step}\n"))]);
-    let message = format!("features/more.feature:3:1: the step `{name}` hides the built-in step {hidden}");
+    repository.write(&[(
+        "features/more.feature",
+        &format!("Feature: More\n@step\nScenario: {name}\n{step}\n"),
+    )]);
+    let message =
+        format!("features/more.feature:3:1: the step `{name}` hides the built-in step {hidden}");
     repository.run("verify shop").is(3, &[&message]);
     repository.run("verify shop --dry-run").is(2, &[&message]);
 }
 
 #[test]
 fn a_run_names_every_unknown_step_with_its_line() {
-    let parts = ["shop.feature:6: When a crowd arrives", "shop.feature:7: Then the pod is caled redis", "`Then the pod is called"];
-    shop("Given Redis runs\nWhen a crowd arrives\nThen the pod is caled redis").run("verify shop").is(3, &parts);
+    let parts = [
+        "shop.feature:6: When a crowd arrives",
+        "shop.feature:7: Then the pod is caled redis",
+        "`Then the pod is called",
+    ];
+    shop("Given Redis runs\nWhen a crowd arrives\nThen the pod is caled redis")
+        .run("verify shop")
+        .is(3, &parts);
 }
 
 #[test]
 fn a_step_that_leaves_no_verdict_is_named_with_its_line() {
-    let repository = shop("Given the manifests\nThen the object \"Pod/other\" has \"a\" at \"/kind\"");
+    let repository =
+        shop("Given the manifests\nThen the object \"Pod/other\" has \"a\" at \"/kind\"");
     repository.run("verify shop").is(3, &["features/shop.feature:6: Then the object"]);
 }
 
@@ -98,8 +146,11 @@ fn a_step_that_leaves_no_verdict_is_named_with_its_line() {
 fn a_draft(#[case] name: &str, #[case] exit: i32, #[case] ending: &str) {
     let drafts = "@SHOP-2 @draft\nRule: Backups\nSection \"Backups\".\n# A hint.\n@SHOP-3 @draft\nRule: Alerts";
     let repository = shop(&format!("Given the manifests\nThen the pod is called {name}\n{drafts}"));
-    let remedies = ["shop.feature:8 is a draft; add a scenario", "shop.feature:12 is a draft; add a scenario"];
-    repository.run("verify shop --report html=html --report junit=junit").is(exit, &[&remedies[..], &[ending]].concat());
+    let remedies =
+        ["shop.feature:8 is a draft; add a scenario", "shop.feature:12 is a draft; add a scenario"];
+    repository
+        .run("verify shop --report html=html --report junit=junit")
+        .is(exit, &[&remedies[..], &[ending]].concat());
     repository.shell("cat html").is(0, &remedies);
     repository.shell("cat junit").is(0, &[&remedies[..], &["skipped=\"2\""]].concat());
 }
@@ -115,7 +166,11 @@ fn a_definition_gives_its_own_advice() {
 #[case::other_units(r#"Redis requests "100m" of cpu and "1024Mi" of memory"#, 0, "holds")]
 #[case::other_digits(r#"Redis is limited to "1" of cpu and "1Gi" of memory"#, 0, "holds")]
 #[case::other_amount(r#"Redis is limited to "500m" of cpu and "1Gi" of memory"#, 1, "`500m`")]
-#[case::missing(r#"the Redis container has "5" at "/livenessProbe/periodSeconds""#, 1, "containers/1/livenessProbe")]
+#[case::missing(
+    r#"the Redis container has "5" at "/livenessProbe/periodSeconds""#,
+    1,
+    "containers/1/livenessProbe"
+)]
 #[case::mistyped(r#"the field "/resource" of the Redis container is absent"#, 3, "such a field")]
 #[case::no_field(r#"the Redis container contains "busybox""#, 3, "JSON pointer")]
 fn a_check_reads_the_redis_container(#[case] step: &str, #[case] exit: i32, #[case] text: &str) {

@@ -3,14 +3,17 @@
 use super::definitions::shop;
 use rstest::rstest;
 
-const SERVICE: &str = "{apiVersion: v1, kind: Service, metadata: {name: web}, spec: {ports: [{port: 80}]}}\n";
+const SERVICE: &str =
+    "{apiVersion: v1, kind: Service, metadata: {name: web}, spec: {ports: [{port: 80}]}}\n";
 
 #[rstest]
 #[case::own("shop", "dry run: no mistakes in 1 scenario and 1 draft; nothing was tested\n")]
 #[case::built_in("mcp agentsmith aikernel", "dry run: no mistakes in ")]
 #[case::a_path("k8s", "dry run: no mistakes in ")]
 fn without_mistakes_there_is_one_line_and_no_evidence(#[case] names: &str, #[case] summary: &str) {
-    let repository = shop("Given Redis runs\nThen the basket \"a\" holds 1 items\n@SHOP-2 @draft\nRule: Backups");
+    let repository = shop(
+        "Given Redis runs\nThen the basket \"a\" holds 1 items\n@SHOP-2 @draft\nRule: Backups",
+    );
     repository.commit();
     let answer = repository.run(&format!("verify {names} --dry-run"));
     answer.is(0, &[summary]);
@@ -35,7 +38,8 @@ fn every_mistake_is_named_with_its_line() {
             Then the pod is called redis"#,
     );
     let more = "Feature: F\n@step\nScenario: it is restocked <n> times\nWhen <n> lorries come\n@step\nScenario: unused\nThen all is well\n";
-    repository.write(&[("features/more.feature", more), ("handbook.md", "# Handbook\n## Outages\n")]);
+    repository
+        .write(&[("features/more.feature", more), ("handbook.md", "# Handbook\n## Outages\n")]);
     let parts = [
         "features/more.feature:4: When 2 lorries come: this step is undefined",
         "  used at features/shop.feature:9: And it is restocked 2 times",
@@ -53,18 +57,35 @@ fn every_mistake_is_named_with_its_line() {
 
 #[rstest]
 #[case::its_absence("Given the manifests\nThen the object \"Service/web\" is absent", 0)]
-#[case::in_the_variant("Given Redis runs from the variant \"web\"\nThen the object \"Service/web\" has \"a\" at \"/kind\"", 0)]
-#[case::not_in_the_variant("Given Redis runs from the variant \"web\"\nThen the object \"Service/api\" has \"a\" at \"/kind\"", 2)]
-#[case::only_in_the_variant("Given Redis runs\nThen the object \"Service/web\" has \"a\" at \"/kind\"", 2)]
+#[case::in_the_variant(
+    "Given Redis runs from the variant \"web\"\nThen the object \"Service/web\" has \"a\" at \"/kind\"",
+    0
+)]
+#[case::not_in_the_variant(
+    "Given Redis runs from the variant \"web\"\nThen the object \"Service/api\" has \"a\" at \"/kind\"",
+    2
+)]
+#[case::only_in_the_variant(
+    "Given Redis runs\nThen the object \"Service/web\" has \"a\" at \"/kind\"",
+    2
+)]
 #[case::from_a_runbook(
     "Given Redis runs\nWhen the runbook's \"deploy\" is carried out\nAnd GET \"/\" is sent to the Service \"web\"\nThen the answer is a success",
     0
 )]
 #[case::a_wrong_form("Given Redis runs", 2)]
-fn an_object_is_looked_for_in_the_manifests_of_its_scenario(#[case] steps: &str, #[case] exit: i32) {
+fn an_object_is_looked_for_in_the_manifests_of_its_scenario(
+    #[case] steps: &str,
+    #[case] exit: i32,
+) {
     let repository = shop(steps);
-    repository.write(&[("k8s/kustomization.yaml", "resources: [redis.yaml]\n"), ("k8s/overlays/web/web.yaml", SERVICE)]);
-    repository.run("verify shop --dry-run").is(exit, &[if exit == 0 { "no mistakes" } else { "features/shop.feature:" }]);
+    repository.write(&[
+        ("k8s/kustomization.yaml", "resources: [redis.yaml]\n"),
+        ("k8s/overlays/web/web.yaml", SERVICE),
+    ]);
+    repository
+        .run("verify shop --dry-run")
+        .is(exit, &[if exit == 0 { "no mistakes" } else { "features/shop.feature:" }]);
 }
 
 #[rstest]
@@ -73,9 +94,14 @@ fn an_object_is_looked_for_in_the_manifests_of_its_scenario(#[case] steps: &str,
 #[case::subcommand("$REPOSITORY_ROOT/tool.sh status", 0, "a dry run cannot tell whether")]
 #[case::unread("make drain", 0, "a dry run cannot tell how `make` calls kubectl")]
 #[case::variable("kubectl $VERB", 0, "a dry run cannot tell which verb")]
-fn a_hidden_call_of_kubectl_is_named_or_left_to_the_run(#[case] command: &str, #[case] exit: i32, #[case] expected: &str) {
-    let repository =
-        shop(&format!("Given Redis runs\nWhen the command \"{command}\" is run on this machine\nThen the answer is a success"));
+fn a_hidden_call_of_kubectl_is_named_or_left_to_the_run(
+    #[case] command: &str,
+    #[case] exit: i32,
+    #[case] expected: &str,
+) {
+    let repository = shop(&format!(
+        "Given Redis runs\nWhen the command \"{command}\" is run on this machine\nThen the answer is a success"
+    ));
     repository.write(&[
         ("outer.sh", "./inner.sh"),
         ("inner.sh", "kubectl drain a\n./outer.sh"),
@@ -95,6 +121,7 @@ fn a_dry_run_takes_the_reports_of_a_run_and_writes_none() {
 #[case::a_fault("image: 'redis:7', command: --apendonly yes", "predicted: compose.yaml:2")]
 #[case::no_stand_in("image: bitnami/redis", "cannot be tested: compose.yaml:2")]
 fn what_keeps_a_run_from_its_verdict_is_named(#[case] fields: &str, #[case] words: &str) {
-    let repository = super::Repository::of(&[("compose.yaml", &format!("services:\n  redis: {{{fields}}}\n"))]);
+    let repository =
+        super::Repository::of(&[("compose.yaml", &format!("services:\n  redis: {{{fields}}}\n"))]);
     repository.run("verify compose.yaml --dry-run").is(0, &[words]);
 }

@@ -9,7 +9,8 @@ const REDIS: &str = include_str!("../../../ci/bench/redis.yaml");
 const CACHE: &str = "# Redis Distributed Cache\n";
 
 fn systems(repository: &Repository) -> Value {
-    let text = std::fs::read_to_string(repository.root().join("redis-conformance.yaml")).expect("a config file");
+    let text = std::fs::read_to_string(repository.root().join("redis-conformance.yaml"))
+        .expect("a config file");
     redis_conformance::manifest::embedded(&text).expect("YAML")["systems"].clone()
 }
 
@@ -40,7 +41,12 @@ fn each_document_gets_its_system_and_the_whole_tree_of_it() {
 
 #[rstest]
 #[case::nearest("b/README.md", CACHE, "init", Some("b"))]
-#[case::linked("a/README.md", "# Redis Distributed Cache\nApply b/redis.yaml.\n", "init", Some("b"))]
+#[case::linked(
+    "a/README.md",
+    "# Redis Distributed Cache\nApply b/redis.yaml.\n",
+    "init",
+    Some("b")
+)]
 #[case::named("cache.md", CACHE, "init b --document cache.md", Some("b"))]
 #[case::outside_the_path("a/README.md", CACHE, "init b", None)]
 #[case::similar_title("a/README.md", "# Why we want no Redis distributed cache\n", "init", None)]
@@ -55,7 +61,10 @@ fn a_document_is_about_the_redis_that_it_points_to(
     let repository = Repository::of(&[(file, text)]);
     for (index, name) in ["a", "b", "mcp"].into_iter().enumerate() {
         let kustomization = format!("namespace: team-{index}\nresources: [redis.yaml]\n");
-        repository.write(&[(&format!("{name}/redis.yaml"), REDIS), (&format!("{name}/kustomization.yaml"), &kustomization)]);
+        repository.write(&[
+            (&format!("{name}/redis.yaml"), REDIS),
+            (&format!("{name}/kustomization.yaml"), &kustomization),
+        ]);
     }
 
     repository.run(command).passes();
@@ -64,7 +73,11 @@ fn a_document_is_about_the_redis_that_it_points_to(
 
 #[test]
 fn only_the_other_documents_are_drafted() {
-    let repository = Repository::of(&[("redis.yaml", REDIS), ("cache.md", CACHE), ("own.md", "# Redis\n\nKeys expire after a day.\n")]);
+    let repository = Repository::of(&[
+        ("redis.yaml", REDIS),
+        ("cache.md", CACHE),
+        ("own.md", "# Redis\n\nKeys expire after a day.\n"),
+    ]);
     repository.run("init --document cache.md --document own.md").is(0, &["Wrote redis.feature"]);
 
     let systems = systems(&repository);
@@ -74,20 +87,31 @@ fn only_the_other_documents_are_drafted() {
 
 #[test]
 fn an_existing_config_file_is_told_its_entry() {
-    let repository = Repository::of(&[("redis.yaml", REDIS), ("cache.md", CACHE), ("redis-conformance.yaml", "uses: {}\n")]);
-    repository.run("init").is(0, &["left as it is", "It needs this system", "  aikernel:\n    manifests:"]);
+    let repository = Repository::of(&[
+        ("redis.yaml", REDIS),
+        ("cache.md", CACHE),
+        ("redis-conformance.yaml", "uses: {}\n"),
+    ]);
+    repository
+        .run("init")
+        .is(0, &["left as it is", "It needs this system", "  aikernel:\n    manifests:"]);
 }
 
 #[rstest]
 #[case("README.md", "runs-on:")]
 #[case(".gitlab-ci.yml", "before_script:")]
 fn the_job_is_pinned_and_names_the_config_file(#[case] file: &str, #[case] key: &str) {
-    let repository = Repository::of(&[("shop/redis.yaml", REDIS), ("shop/my config.yaml", "uses: {}\n"), (file, "")]);
+    let repository = Repository::of(&[
+        ("shop/redis.yaml", REDIS),
+        ("shop/my config.yaml", "uses: {}\n"),
+        (file, ""),
+    ]);
     let pin = match option_env!("REDIS_CONFORMANCE_BUILD_COMMIT") {
         Some(commit) => format!("REDIS_CONFORMANCE_REV: \"{commit}\""),
         None => "replace <COMMIT>".to_owned(),
     };
 
     let answer = repository.shell("cd shop && redis-conformance init --config 'my config.yaml'");
-    answer.is(0, &[key, &pin, "bootstrap --gate", "gate --config 'shop/my config.yaml' --fail-fast"]);
+    answer
+        .is(0, &[key, &pin, "bootstrap --gate", "gate --config 'shop/my config.yaml' --fail-fast"]);
 }

@@ -36,8 +36,14 @@ spec: {source: {repoURL: 'https://git.example/a.git', path: apps/jobs}, destinat
 /// The arguments of each command that `list` prints.
 fn listed(repository: &Repository) -> Vec<String> {
     let report = repository.run("list --format json").json();
-    let commands = report["deployments"].as_array().into_iter().flatten().filter_map(|deployment| deployment["command"].as_str());
-    commands.map(|command| command.trim_start_matches("redis-conformance verify ").to_owned()).collect()
+    let commands = report["deployments"]
+        .as_array()
+        .into_iter()
+        .flatten()
+        .filter_map(|deployment| deployment["command"].as_str());
+    commands
+        .map(|command| command.trim_start_matches("redis-conformance verify ").to_owned())
+        .collect()
 }
 
 #[rstest]
@@ -71,16 +77,26 @@ fn list_names_each_deployment(#[case] files: &[(&str, &str)], #[case] expected: 
 
 #[rstest]
 fn a_declared_folder_runs_once_in_its_namespace(#[values(FLUX, ARGO)] declaration: &str) {
-    let repository = Repository::of(&[("clusters/a/apps.yaml", declaration), ("apps/jobs/redis.yaml", REDIS)]);
+    let repository =
+        Repository::of(&[("clusters/a/apps.yaml", declaration), ("apps/jobs/redis.yaml", REDIS)]);
     repository.run("check").is(0, &["): Deployment shop/redis ·", "checked (exit 0): 1 Redis"]);
 }
 
 fn overlays() -> Repository {
-    let [a, b] = ["a", "b"].map(|name| format!("{OVERLAY}namespace: {name}\nlabels: [{{pairs: {{env: {name}}}}}]\n"));
+    let [a, b] = ["a", "b"]
+        .map(|name| format!("{OVERLAY}namespace: {name}\nlabels: [{{pairs: {{env: {name}}}}}]\n"));
     let other = format!("{OVERLAY}images: [{{name: redis, newTag: 7-alpine}}]\n");
     let base = [("k/base/kustomization.yaml", OWN), ("k/base/redis.yaml", REDIS)];
     Repository::of(
-        &[&base[..], &[("k/a/kustomization.yaml", &*a), ("k/b/kustomization.yaml", &b), ("k/c/kustomization.yaml", &other)]].concat(),
+        &[
+            &base[..],
+            &[
+                ("k/a/kustomization.yaml", &*a),
+                ("k/b/kustomization.yaml", &b),
+                ("k/c/kustomization.yaml", &other),
+            ],
+        ]
+        .concat(),
     )
 }
 
@@ -94,13 +110,18 @@ fn overlays_with_the_same_redis_run_once_and_each_has_one_line() {
         "k/a stands for the same Redis in k/b",
     ];
     answer.is(0, &lines);
-    assert!(answer.stdout.lines().last().is_some_and(|line| line.contains("which passes because")), "{}", answer.stdout);
+    assert!(
+        answer.stdout.lines().last().is_some_and(|line| line.contains("which passes because")),
+        "{}",
+        answer.stdout
+    );
 }
 
 #[test]
 fn a_limit_of_an_overlay_holds_for_the_one_that_runs_in_its_place() {
     let repository = overlays();
-    repository.write(&[("redis-conformance.yaml", "limits:\n  k/b:\n    require: [pod-deleted]\n")]);
+    repository
+        .write(&[("redis-conformance.yaml", "limits:\n  k/b:\n    require: [pod-deleted]\n")]);
     repository.run("verify --event pod-deleted").is(1, &["violated"]);
 }
 
@@ -109,13 +130,18 @@ fn a_limit_of_an_overlay_holds_for_the_one_that_runs_in_its_place() {
 fn fix_changes_a_base_once_for_all_its_overlays() {
     let repository = overlays();
     repository.write(&[("k/base/redis.yaml", &REDIS.replace("--appendonly", "--apendonly"))]);
-    repository.run("fix --event container-killed --write --unsafe").is(0, &["Wrote 1 file", "in ./k/a: before", "in ./k/c: before"]);
+    repository
+        .run("fix --event container-killed --write --unsafe")
+        .is(0, &["Wrote 1 file", "in ./k/a: before", "in ./k/c: before"]);
     repository.shell("grep -q -- --appendonly k/base/redis.yaml").passes();
 }
 
 #[rstest]
-fn a_tree_without_redis_says_so_in_one_line(#[values("list", "check", "verify", "fix")] command: &str) {
-    let answer = Repository::of(&[("web.yaml", WEB), ("tsconfig.json", "// a comment\n{}")]).run(command);
+fn a_tree_without_redis_says_so_in_one_line(
+    #[values("list", "check", "verify", "fix")] command: &str,
+) {
+    let answer =
+        Repository::of(&[("web.yaml", WEB), ("tsconfig.json", "// a comment\n{}")]).run(command);
     answer.is(4, &["Redis in .: looked at 2 YAML or JSON files"]);
     assert_eq!(answer.output.lines().count(), 1, "{}", answer.output);
 }
@@ -123,7 +149,12 @@ fn a_tree_without_redis_says_so_in_one_line(#[values("list", "check", "verify", 
 #[rstest]
 #[case::a_no_break_space("\n  selector", "\n\u{a0} selector", "redis.yaml:5", "no-break space")]
 #[case::a_kind_in_capitals("Deployment", "STATEFULSET", "redis.yaml:2", "write StatefulSet")]
-fn a_broken_redis_is_named_at_its_line(#[case] from: &str, #[case] to: &str, #[case] place: &str, #[case] words: &str) {
+fn a_broken_redis_is_named_at_its_line(
+    #[case] from: &str,
+    #[case] to: &str,
+    #[case] place: &str,
+    #[case] words: &str,
+) {
     let repository = Repository::of(&[("k8s/redis.yaml", &REDIS.replace(from, to))]);
     repository.run("check").is(1, &[place, words]);
     repository.write(&[("compose.yaml", COMPOSE)]);
@@ -143,9 +174,16 @@ fn a_broken_file_decides_only_if_redis_needs_it() {
 
 #[test]
 fn a_part_that_does_not_build_hides_no_other() {
-    let top = [("k/kustomization.yaml", "resources: [jobs, web]\n"), ("k/web/kustomization.yaml", "resources: [absent.yaml]\n")];
-    let repository = Repository::of(&[&top[..], &[("k/jobs/kustomization.yaml", OWN), ("k/jobs/redis.yaml", REDIS)]].concat());
-    repository.run("check").is(4, &["k/jobs (kustomization): Deployment default/redis", "absent.yaml"]);
+    let top = [
+        ("k/kustomization.yaml", "resources: [jobs, web]\n"),
+        ("k/web/kustomization.yaml", "resources: [absent.yaml]\n"),
+    ];
+    let repository = Repository::of(
+        &[&top[..], &[("k/jobs/kustomization.yaml", OWN), ("k/jobs/redis.yaml", REDIS)]].concat(),
+    );
+    repository
+        .run("check")
+        .is(4, &["k/jobs (kustomization): Deployment default/redis", "absent.yaml"]);
 }
 
 #[test]
@@ -155,7 +193,9 @@ fn gate_calls_a_redis_that_never_starts_untested() {
     repository.commit();
     repository.write(&[("k8s/redis.yaml", &broken.replace("'yes'", "'no'"))]);
     repository.commit();
-    repository.run("gate --base HEAD~1 --event pod-deleted").is(4, &["not tested: NEVER STARTS", "] not tested"]);
+    repository
+        .run("gate --base HEAD~1 --event pod-deleted")
+        .is(4, &["not tested: NEVER STARTS", "] not tested"]);
 }
 
 #[test]
@@ -164,18 +204,28 @@ fn gate_says_why_an_old_loss_passes() {
     repository.commit();
     repository.write(&[("compose.yaml", &format!("{COMPOSE}    command: --maxmemory 10mb\n"))]);
     repository.commit();
-    let why = "service redis loses writes or fails, which passes because the change did not cause it";
-    repository.run("gate --base HEAD~1 --event container-removed").is(0, &["service redis in compose.yaml\n  container removed", why]);
+    let why =
+        "service redis loses writes or fails, which passes because the change did not cause it";
+    repository
+        .run("gate --base HEAD~1 --event container-removed")
+        .is(0, &["service redis in compose.yaml\n  container removed", why]);
 }
 
 #[test]
 fn a_refused_object_that_causes_a_failure_is_its_finding() {
     let redis = format!("{REDIS}          envFrom: [{{configMapRef: {{name: settings}}}}]\n");
-    let settings = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: settings}\ndata:\n  'no key': x\n";
+    let settings =
+        "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: settings}\ndata:\n  'no key': x\n";
     let repository = Repository::of(&[("redis.yaml", &redis), ("settings.yaml", settings)]);
     let report = repository.run("verify --event container-killed --format json").json();
-    let is_cause = |finding: &serde_json::Value| finding["severity"] == "error" && finding["file"] == "settings.yaml";
-    assert!(report["findings"].as_array().is_some_and(|findings| findings.iter().any(is_cause)), "{:#}", report["findings"]);
+    let is_cause = |finding: &serde_json::Value| {
+        finding["severity"] == "error" && finding["file"] == "settings.yaml"
+    };
+    assert!(
+        report["findings"].as_array().is_some_and(|findings| findings.iter().any(is_cause)),
+        "{:#}",
+        report["findings"]
+    );
 }
 
 #[rstest]
@@ -186,7 +236,10 @@ fn a_refused_object_that_causes_a_failure_is_its_finding() {
 #[case::only_a_dockerfile(&[("a/compose.yaml", "services:\n  cache:\n    build: .\n"), ("a/Dockerfile", "FROM redis:7\n")], "cache is built")]
 #[case::a_built_image_with_a_name(&[("a/compose.yaml", "services:\n  cache: {build: ., image: shop/kv}\n"), ("a/Dockerfile", "FROM redis:7\n")], "cache is built")]
 #[case::a_prefix_of_argo(&[("a/apps.yaml", &*ARGO.replace("path:", "kustomize: {namePrefix: a}, path:")), ("apps/jobs/redis.yaml", REDIS)], "field kustomize")]
-fn what_cannot_run_beside_a_healthy_redis_is_untested(#[case] files: &[(&str, &str)], #[case] words: &str) {
+fn what_cannot_run_beside_a_healthy_redis_is_untested(
+    #[case] files: &[(&str, &str)],
+    #[case] words: &str,
+) {
     let repository = Repository::of(&[files, &[("compose.yaml", COMPOSE)]].concat());
     repository.run("check").is(4, &["] not tested", words]);
 }
@@ -197,17 +250,29 @@ fn what_cannot_run_beside_a_healthy_redis_is_untested(#[case] files: &[(&str, &s
 #[case::a_kustomization_of_another_repository(&ARGO.replace("apps/jobs", "./, kustomize: {namePrefix: a}"))]
 #[case::a_chart_of_another_repository(&ARGO.replace("apps/jobs", "., targetRevision: v1.2.0, helm: {releaseName: a}"))]
 fn what_has_no_redis_is_no_deployment(#[case] text: &str) {
-    assert_eq!(listed(&Repository::of(&[("compose.yaml", COMPOSE), ("a/other.yaml", text)])), ["compose.yaml"]);
+    assert_eq!(
+        listed(&Repository::of(&[("compose.yaml", COMPOSE), ("a/other.yaml", text)])),
+        ["compose.yaml"]
+    );
 }
 
 #[test]
 fn each_version_of_a_needed_object_is_a_deployment() {
     let redis = format!("{REDIS}          envFrom: [{{configMapRef: {{name: settings}}}}]\n");
     let [a, b] = ["a", "b"].map(|name| format!("apiVersion: v1\nkind: ConfigMap\nmetadata: {{name: settings}}\ndata: {{NAME: {name}}}\n"));
-    let repository = Repository::of(&[("k/redis.yaml", &redis), ("k/a/settings.yaml", &a), ("k/b/settings.yaml", &b)]);
+    let repository = Repository::of(&[
+        ("k/redis.yaml", &redis),
+        ("k/a/settings.yaml", &a),
+        ("k/b/settings.yaml", &b),
+    ]);
     let commands = listed(&repository);
-    assert_eq!(commands, ["k/a/settings.yaml --with k/redis.yaml", "k/b/settings.yaml --with k/redis.yaml"]);
-    repository.run(&format!("verify {} --event container-killed", commands[1])).is(0, &["Deployment default/redis in k/b/settings.yaml"]);
+    assert_eq!(
+        commands,
+        ["k/a/settings.yaml --with k/redis.yaml", "k/b/settings.yaml --with k/redis.yaml"]
+    );
+    repository
+        .run(&format!("verify {} --event container-killed", commands[1]))
+        .is(0, &["Deployment default/redis in k/b/settings.yaml"]);
 }
 
 #[rstest]
@@ -215,17 +280,32 @@ fn each_version_of_a_needed_object_is_a_deployment() {
 #[case::with_a_second_command("7-alpine, entrypoint: [sh, -c, 'redis-server; true']", "loses")]
 #[ignore = "slow: waits for a grace period"]
 fn a_shell_passes_sigterm_on_as_that_of_the_image_does(#[case] image: &str, #[case] fate: &str) {
-    let service = format!("{{command: [sh, -c, redis-server], stop_grace_period: 2s, volumes: ['./data:/data'], image: redis:{image}}}");
-    let repository = Repository::of(&[("compose.yaml", &format!("services:\n  redis: {service}\n"))]);
+    let service = format!(
+        "{{command: [sh, -c, redis-server], stop_grace_period: 2s, volumes: ['./data:/data'], image: redis:{image}}}"
+    );
+    let repository =
+        Repository::of(&[("compose.yaml", &format!("services:\n  redis: {service}\n"))]);
     let report = repository.run("verify --event container-terminated --format json").json();
-    assert_eq!(report["survival"][0]["results"]["container-terminated"]["fate"], fate, "{report:#}");
+    assert_eq!(
+        report["survival"][0]["results"]["container-terminated"]["fate"], fate,
+        "{report:#}"
+    );
 }
 
 #[test]
 fn of_two_folders_that_apply_each_other_one_runs() {
-    let [a, b] = ["a", "b"].map(|folder| ARGO.replace("apps/jobs", folder).replace("name: jobs", &format!("name: {folder}")));
-    let own = [("a/kustomization.yaml", "resources: [b.yaml, redis.yaml]\n"), ("a/b.yaml", &*b), ("a/redis.yaml", REDIS)];
-    let repository = Repository::of(&[&own[..], &[("b/kustomization.yaml", "resources: [a.yaml]\n"), ("b/a.yaml", &a)]].concat());
+    let [a, b] = ["a", "b"].map(|folder| {
+        ARGO.replace("apps/jobs", folder).replace("name: jobs", &format!("name: {folder}"))
+    });
+    let own = [
+        ("a/kustomization.yaml", "resources: [b.yaml, redis.yaml]\n"),
+        ("a/b.yaml", &*b),
+        ("a/redis.yaml", REDIS),
+    ];
+    let repository = Repository::of(
+        &[&own[..], &[("b/kustomization.yaml", "resources: [a.yaml]\n"), ("b/a.yaml", &a)]]
+            .concat(),
+    );
     assert_eq!(listed(&repository), ["./a"]);
 }
 
@@ -235,7 +315,10 @@ fn values_with_a_key_services_are_no_compose_file(
 ) {
     let repository = Repository::of(&[
         ("kv/Chart.yaml", "apiVersion: v2\nname: kv\nversion: 0.1.0\n"),
-        ("kv/templates/redis.yaml", &REDIS.replace("redis:7", "{{ .Values.services.redis.image }}")),
+        (
+            "kv/templates/redis.yaml",
+            &REDIS.replace("redis:7", "{{ .Values.services.redis.image }}"),
+        ),
         ("kv/compose.yaml", COMPOSE),
         ("helmfile.yaml", "releases: [{name: kv, chart: ./kv, values: [prod.yaml]}]\n"),
         ("prod.yaml", COMPOSE),
@@ -249,13 +332,17 @@ fn values_with_a_key_services_are_no_compose_file(
 #[test]
 fn a_kustomization_that_only_lists_releases_needs_no_kustomize() {
     let own = ("clusters/a/kustomization.yaml", "namespace: flux\nresources: [apps.yaml]\n");
-    let repository = Repository::of(&[own, ("clusters/a/apps.yaml", FLUX), ("apps/jobs/redis.yaml", REDIS)]);
+    let repository =
+        Repository::of(&[own, ("clusters/a/apps.yaml", FLUX), ("apps/jobs/redis.yaml", REDIS)]);
     repository.shell("PATH= $PROGRAM check").is(0, &["Deployment shop/redis"]);
 }
 
 #[test]
 fn a_memory_limit_of_zero_is_no_limit() {
-    let repository = Repository::of(&[("redis.yaml", &format!("{REDIS}          resources: {{limits: {{memory: '0'}}}}\n"))]);
+    let repository = Repository::of(&[(
+        "redis.yaml",
+        &format!("{REDIS}          resources: {{limits: {{memory: '0'}}}}\n"),
+    )]);
     let answer = repository.run("verify --event container-killed");
     answer.passes();
     assert!(!answer.output.contains("out-of-memory"), "{}", answer.output);
@@ -263,10 +350,18 @@ fn a_memory_limit_of_zero_is_no_limit() {
 
 #[test]
 fn flux_does_not_apply_what_lies_below_another_kustomization() {
-    let outer = [("a/apps.yaml", &*FLUX.replace("/jobs", "")), ("apps/jobs/kustomization.yaml", OWN), ("apps/jobs/redis.yaml", REDIS)];
+    let outer = [
+        ("a/apps.yaml", &*FLUX.replace("/jobs", "")),
+        ("apps/jobs/kustomization.yaml", OWN),
+        ("apps/jobs/redis.yaml", REDIS),
+    ];
     let repository = Repository::of(&outer);
-    repository.write(&[("apps/jobs/old/kustomization.yaml", OWN), ("apps/jobs/old/redis.yaml", REDIS)]);
-    repository.run("list").is(0, &["Deployment shop/redis", "apps/jobs/old (kustomization): Deployment default/redis"]);
+    repository
+        .write(&[("apps/jobs/old/kustomization.yaml", OWN), ("apps/jobs/old/redis.yaml", REDIS)]);
+    repository.run("list").is(
+        0,
+        &["Deployment shop/redis", "apps/jobs/old (kustomization): Deployment default/redis"],
+    );
 }
 
 #[rstest]
@@ -279,8 +374,20 @@ fn a_patch_is_known_by_its_content(#[case] name: &str, #[case] text: &str, #[cas
 #[rstest]
 #[case::mounted("store", 0, "skipped store: it cannot be read")]
 #[case::any_other("databases", 4, "cannot read ./databases")]
-fn a_folder_that_cannot_be_read_is_named(#[case] folder: &str, #[case] code: i32, #[case] words: &str) {
-    let repository = Repository::of(&[("compose.yaml", &format!("{COMPOSE}  db: {{image: postgres, volumes: ['./store:/db']}}\n"))]);
-    let as_user = "$([ $(id -u) != 0 ] || echo setpriv --bounding-set=-dac_override,-dac_read_search)";
-    repository.shell(&format!("mkdir -m 0 {folder}; trap 'rmdir {folder}' EXIT; {as_user} $PROGRAM check -v")).is(code, &[words]);
+fn a_folder_that_cannot_be_read_is_named(
+    #[case] folder: &str,
+    #[case] code: i32,
+    #[case] words: &str,
+) {
+    let repository = Repository::of(&[(
+        "compose.yaml",
+        &format!("{COMPOSE}  db: {{image: postgres, volumes: ['./store:/db']}}\n"),
+    )]);
+    let as_user =
+        "$([ $(id -u) != 0 ] || echo setpriv --bounding-set=-dac_override,-dac_read_search)";
+    repository
+        .shell(&format!(
+            "mkdir -m 0 {folder}; trap 'rmdir {folder}' EXIT; {as_user} $PROGRAM check -v"
+        ))
+        .is(code, &[words]);
 }

@@ -57,7 +57,11 @@ fn for_children(fields: &str) -> String {
 }
 
 fn with_kustomization(root: &str) -> Repository {
-    Repository::of(&[("cluster/root.yaml", root), ("apps/kustomization.yaml", "resources: [jobs.yaml]\n"), ("apps/jobs.yaml", REDIS)])
+    Repository::of(&[
+        ("cluster/root.yaml", root),
+        ("apps/kustomization.yaml", "resources: [jobs.yaml]\n"),
+        ("apps/jobs.yaml", REDIS),
+    ])
 }
 
 #[rstest]
@@ -72,7 +76,11 @@ fn with_kustomization(root: &str) -> Repository {
 #[case::a_patch_of_argo(argo("apps", &format!("kustomize: {{{PATCH}}}")), &[], LOST)]
 #[case::options_of_argo(argo("apps", "kustomize: {nameSuffix: -a, namespace: b, images: ['kv=redis:7'], replicas: [{name: jobs, count: '1'}]}"), &[("apps/jobs.yaml", &*REDIS.replace("redis", "kv"))], "b/jobs-a")]
 #[case::an_override_file(argo("apps", ""), &[("apps/.argocd-source.yaml", &*format!("kustomize: {{{PATCH}}}"))], LOST)]
-fn a_folder_is_built_as_its_declaration_says(#[case] root: String, #[case] files: &[(&str, &str)], #[case] words: &str) {
+fn a_folder_is_built_as_its_declaration_says(
+    #[case] root: String,
+    #[case] files: &[(&str, &str)],
+    #[case] words: &str,
+) {
     let repository = with_kustomization(&root);
     repository.write(files);
     repository.run("check").is(0, &[words, ": 1 Redis"]);
@@ -99,9 +107,16 @@ fn a_folder_is_built_as_its_declaration_says(#[case] root: String, #[case] files
     ("apps/templates/itself.yaml", &*argo("apps", "")),
 ])]
 fn a_chart_gets_what_the_layers_above_it_set(#[case] root: String, #[case] files: &[(&str, &str)]) {
-    let template = REDIS.replace(CLAIM, &["{{ if .Values.keep }}", CLAIM, "{{ else }}emptyDir: {}{{ end }}"].concat());
+    let template = REDIS.replace(
+        CLAIM,
+        &["{{ if .Values.keep }}", CLAIM, "{{ else }}emptyDir: {}{{ end }}"].concat(),
+    );
     let repository = Repository::of(files);
-    repository.write(&[("cluster/root.yaml", &root), ("chart/templates/jobs.yaml", &template), ("chart/values.yaml", "keep: true\n")]);
+    repository.write(&[
+        ("cluster/root.yaml", &root),
+        ("chart/templates/jobs.yaml", &template),
+        ("chart/values.yaml", "keep: true\n"),
+    ]);
     repository.write(&[("chart/Chart.yaml", "apiVersion: v2\nname: jobs\nversion: 1.0.0\n")]);
     repository.run("check").is(0, &[LOST, ": 1 Redis"]);
 }
@@ -112,7 +127,11 @@ fn a_chart_gets_what_the_layers_above_it_set(#[case] root: String, #[case] files
 #[case::a_missing_source(FROM, "", "it needs ConfigMap settings")]
 #[case::an_encrypted_value(FROM, &settings("DIR: 'ENC[a]'"), "encrypted in ConfigMap settings")]
 #[case::a_number_in_the_place_of_a_text(FROM, &settings("DIR: '1'"), "Flux drops the quotes")]
-fn what_cannot_be_applied_is_untested(#[case] fields: &str, #[case] source: &str, #[case] words: &str) {
+fn what_cannot_be_applied_is_untested(
+    #[case] fields: &str,
+    #[case] source: &str,
+    #[case] words: &str,
+) {
     let repository = with_kustomization(&format!("{}---\n{source}", flux("apps", fields)));
     repository.write(&[("apps/jobs.yaml", &REDIS.replace("'/data'", "'${DIR:=/data}'"))]);
     repository.run("check").is(4, &["] not tested", words]);
@@ -124,14 +143,18 @@ fn what_cannot_be_applied_is_untested(#[case] fields: &str, #[case] source: &str
 fn argo_prefers_a_kustomization_to_a_chart(#[case] fields: &str, #[case] words: &str) {
     let repository = with_kustomization(&argo("apps", fields));
     let template = REDIS.replacen("jobs", "of-chart", 1);
-    repository.write(&[("apps/Chart.yaml", "apiVersion: v2\nname: a\nversion: 1.0.0\n"), ("apps/templates/a.yaml", &template)]);
+    repository.write(&[
+        ("apps/Chart.yaml", "apiVersion: v2\nname: a\nversion: 1.0.0\n"),
+        ("apps/templates/a.yaml", &template),
+    ]);
     repository.run("check cluster").is(0, &[words, ": 1 Redis"]);
 }
 
 #[test]
 fn flux_fills_in_defaults_without_a_variable_if_it_is_told_to() {
     let repository = with_kustomization(&flux("apps", "postBuild: {substituteStrategy: Always}"));
-    repository.write(&[("apps/jobs.yaml", &REDIS.replace("{name: jobs}", "{name: '${NAME:=mail}'}"))]);
+    repository
+        .write(&[("apps/jobs.yaml", &REDIS.replace("{name: jobs}", "{name: '${NAME:=mail}'}"))]);
     repository.run("check").is(0, &["default/mail", ": 1 Redis"]);
 }
 
@@ -139,23 +162,41 @@ fn flux_fills_in_defaults_without_a_variable_if_it_is_told_to() {
 #[case::plain("12", "", "a-int64-12")]
 #[case::quoted("\"12\"", "", "a-string-12")]
 #[case::literal("{1,2}", ", literal: true", "a-string-12")]
-fn flux_reads_a_value_for_a_target_path_as_a_text_if_it_is_quoted(#[case] value: &str, #[case] fields: &str, #[case] name: &str) {
-    let from = format!("valuesFrom: [{{kind: ConfigMap, name: settings, valuesKey: a, targetPath: a{fields}}}]");
-    let template = REDIS.replacen("jobs", "a-{{ typeOf .Values.a }}-{{ regexReplaceAll `[{,}]` (print .Values.a) `` }} ", 1);
+fn flux_reads_a_value_for_a_target_path_as_a_text_if_it_is_quoted(
+    #[case] value: &str,
+    #[case] fields: &str,
+    #[case] name: &str,
+) {
+    let from = format!(
+        "valuesFrom: [{{kind: ConfigMap, name: settings, valuesKey: a, targetPath: a{fields}}}]"
+    );
+    let template = REDIS.replacen(
+        "jobs",
+        "a-{{ typeOf .Values.a }}-{{ regexReplaceAll `[{,}]` (print .Values.a) `` }} ",
+        1,
+    );
     let root = [release(&from), settings(&format!("a: '{value}'"))].join("---\n");
-    let repository = Repository::of(&[("cluster/root.yaml", &root), ("chart/templates/jobs.yaml", &template)]);
+    let repository =
+        Repository::of(&[("cluster/root.yaml", &root), ("chart/templates/jobs.yaml", &template)]);
     repository.write(&[("chart/Chart.yaml", "apiVersion: v2\nname: jobs\nversion: 1.0.0\n")]);
     repository.run("check").is(0, &[name]);
 }
 
 #[test]
 fn a_folder_that_names_no_redis_supplies_its_namespace() {
-    let repository = with_kustomization(&[flux("apps", "targetNamespace: shop"), flux("more", "")].join("---\n"));
+    let repository = with_kustomization(
+        &[flux("apps", "targetNamespace: shop"), flux("more", "")].join("---\n"),
+    );
     let namespace = "apiVersion: v1\nkind: Namespace\nmetadata: {name: shop}\n";
-    repository.write(&[("more/a.yaml", namespace), ("more/kustomization.yaml", "resources: [a.yaml]")]);
+    repository
+        .write(&[("more/a.yaml", namespace), ("more/kustomization.yaml", "resources: [a.yaml]")]);
     let answer = repository.run("verify . --event container-killed -v");
     answer.passes();
-    assert!(!answer.output.to_lowercase().contains("namespace shop is in no file"), "{}", answer.output);
+    assert!(
+        !answer.output.to_lowercase().contains("namespace shop is in no file"),
+        "{}",
+        answer.output
+    );
 }
 
 #[test]
@@ -168,8 +209,12 @@ fn an_unknown_variable_that_decides_nothing_is_no_obstacle() {
 
 #[test]
 fn a_folder_that_names_no_redis_supplies_what_one_needs() {
-    let repository = with_kustomization(&[flux("apps", ""), flux("more", "postBuild: {substitute: {DIR: /tmp}}")].join("---\n"));
-    let redis = REDIS.replace("'/data'", "$(DIR)").replace("10mb]", "10mb]\n          envFrom: [{configMapRef: {name: settings}}]");
+    let repository = with_kustomization(
+        &[flux("apps", ""), flux("more", "postBuild: {substitute: {DIR: /tmp}}")].join("---\n"),
+    );
+    let redis = REDIS
+        .replace("'/data'", "$(DIR)")
+        .replace("10mb]", "10mb]\n          envFrom: [{configMapRef: {name: settings}}]");
     repository.write(&[
         ("apps/jobs.yaml", &redis),
         ("more/a.yaml", &settings("DIR: '${DIR}'")),
@@ -206,11 +251,16 @@ fn a_compose_volume_belongs_to_the_real_project(
     #[case] code: i32,
     #[case] words: &str,
 ) {
-    let (repository, services) =
-        (Repository::of(&[]), "services:\n  jobs: {image: 'redis:7', command: --appendonly yes, volumes: ['jobs:/data']}");
+    let (repository, services) = (
+        Repository::of(&[]),
+        "services:\n  jobs: {image: 'redis:7', command: --appendonly yes, volumes: ['jobs:/data']}",
+    );
     for (field, variable) in fields.iter().zip(variables) {
         let env = format!("COMPOSE_PROJECT_NAME={variable}\n");
-        repository.write(&[("compose.yaml", &format!("{field}\n{services}\nvolumes: {{jobs: {{}}}}\n")), (".env", &env)]);
+        repository.write(&[
+            ("compose.yaml", &format!("{field}\n{services}\nvolumes: {{jobs: {{}}}}\n")),
+            (".env", &env),
+        ]);
         repository.commit();
     }
     repository.run("gate --base HEAD~1 --event upgrade").is(code, &[words]);

@@ -4,29 +4,49 @@ use super::Repository;
 use rstest::rstest;
 use serde_json::Value;
 
-const PAGE: &str = concat!(include_str!("../../../docs/start/first-guarantee.md"), include_str!("../../../docs/guarantees/mutate.md"));
+const PAGE: &str = concat!(
+    include_str!("../../../docs/start/first-guarantee.md"),
+    include_str!("../../../docs/guarantees/mutate.md")
+);
 const CANNOT_FAIL: &str = "features/pods.feature";
 
 /// These files as the page has them.
 fn files(names: &[&'static str]) -> Vec<(&'static str, &'static str)> {
-    let text = |name| PAGE.split_once(&format!(" file={name}\n")).and_then(|(_, rest)| rest.split("```").next()).expect("a block");
+    let text = |name| {
+        PAGE.split_once(&format!(" file={name}\n"))
+            .and_then(|(_, rest)| rest.split("```").next())
+            .expect("a block")
+    };
     names.iter().map(|name| (*name, text(name))).collect()
 }
 
 /// The shop before its manifests are fixed.
 fn red_shop() -> Repository {
-    Repository::of(&files(&["k8s/redis.yaml", "redis-conformance.yaml", "features/baskets.feature"]))
+    Repository::of(&files(&[
+        "k8s/redis.yaml",
+        "redis-conformance.yaml",
+        "features/baskets.feature",
+    ]))
 }
 
 fn shop() -> Repository {
     let shop = red_shop();
-    shop.shell(PAGE.lines().find_map(|line| line.strip_prefix("$ ").filter(|line| line.starts_with("sed "))).expect("the fix")).passes();
+    shop.shell(
+        PAGE.lines()
+            .find_map(|line| line.strip_prefix("$ ").filter(|line| line.starts_with("sed ")))
+            .expect("the fix"),
+    )
+    .passes();
     shop
 }
 
 /// Two fields of each entry of a list.
 fn pairs(list: &Value, key: &str, value: &str) -> Vec<String> {
-    list.as_array().expect("a list").iter().map(|entry| format!("{} {}", entry[key], entry[value]).replace('"', "")).collect()
+    list.as_array()
+        .expect("a list")
+        .iter()
+        .map(|entry| format!("{} {}", entry[key], entry[value]).replace('"', ""))
+        .collect()
 }
 
 #[test]
@@ -34,9 +54,18 @@ fn a_guarantee_that_cannot_fail_and_the_unnoticed_mistakes_are_named() {
     let shop = shop();
     shop.write(&files(&[CANNOT_FAIL]));
     let answer = shop.run("mutate shop --format json");
-    answer.is(5, &["nothing turns SHOP-3 red; no guarantee notices claim-gone, open-port", "persistence-off: Redis is killed"]);
+    answer.is(
+        5,
+        &[
+            "nothing turns SHOP-3 red; no guarantee notices claim-gone, open-port",
+            "persistence-off: Redis is killed",
+        ],
+    );
     let report = answer.json();
-    assert_eq!(pairs(&report["guarantees"], "id", "proof"), ["SHOP-1 turns-red", "SHOP-2 turns-red", "SHOP-3 never-red"]);
+    assert_eq!(
+        pairs(&report["guarantees"], "id", "proof"),
+        ["SHOP-1 turns-red", "SHOP-2 turns-red", "SHOP-3 never-red"]
+    );
     let mut fates = pairs(&report["mistakes"], "mutant", "fate");
     fates.retain(|fate| !fate.ends_with("not-applicable"));
     assert_eq!(
@@ -59,14 +88,25 @@ fn a_guarantee_that_cannot_fail_and_the_unnoticed_mistakes_are_named() {
 #[case("--mutant open-prt", 2, "did you mean open-port?")]
 #[case("--mutant setting-maxmemory-policy", 0, "turns SHOP-2 red")]
 #[case("--mutant setting-hz", 2, "no mutant setting-hz")]
-fn a_narrowed_run_judges_what_it_names(#[case] flags: &str, #[case] exit: i32, #[case] words: &str) {
+fn a_narrowed_run_judges_what_it_names(
+    #[case] flags: &str,
+    #[case] exit: i32,
+    #[case] words: &str,
+) {
     shop().run(&format!("mutate shop {flags}")).is(exit, &[words]);
 }
 
 #[rstest]
 fn a_red_system_gets_no_mistake(#[values("run", "skip")] baseline: &str) {
     let answer = red_shop().run(&format!("mutate shop --baseline {baseline}"));
-    answer.is(1, &["No mistake was tried", "redis-conformance verify shop", "the baseline must be green first"]);
+    answer.is(
+        1,
+        &[
+            "No mistake was tried",
+            "redis-conformance verify shop",
+            "the baseline must be green first",
+        ],
+    );
     assert!(!answer.output.contains("under mutants"), "{}", answer.output);
 }
 
@@ -116,9 +156,13 @@ fn a_checked_setting_or_field_is_changed_and_an_untouched_guarantee_is_not_tried
 "#;
     let shop = shop();
     shop.write(&[("features/baskets.feature", feature)]);
-    let answer = shop.run("mutate shop --guarantee OWN-1 --guarantee OWN-2 --guarantee OWN-3 --format json");
+    let answer =
+        shop.run("mutate shop --guarantee OWN-1 --guarantee OWN-2 --guarantee OWN-3 --format json");
     answer.is(4, &["not tried: OWN-3", "setting-tcp-keepalive", "field-privileged"]);
-    assert_eq!(pairs(&answer.json()["guarantees"], "id", "proof"), ["OWN-1 turns-red", "OWN-2 turns-red", "OWN-3 not-tried"]);
+    assert_eq!(
+        pairs(&answer.json()["guarantees"], "id", "proof"),
+        ["OWN-1 turns-red", "OWN-2 turns-red", "OWN-3 not-tried"]
+    );
 }
 
 #[test]
@@ -143,7 +187,11 @@ fn a_published_port_of_compose_is_noticed_and_ignored_options_are_not_counted() 
     let compose = "services:\n  redis:\n    image: redis:7-alpine\n    entrypoint: [sh, -c, '[ -e /never ] && exec redis-server; exec $$(echo redis_server | tr _ -) --maxmemory 50mb']\n";
     let feature = "Feature: Ports\n@SHOP-6\nRule: It is closed\nScenario: ports\nGiven the manifests\nThen no object exposes Redis outside the cluster\n";
     let config = "systems: {shop: {features: a.feature, manifests: compose.yaml}}\n";
-    let shop = Repository::of(&[("compose.yaml", compose), ("a.feature", feature), ("redis-conformance.yaml", config)]);
+    let shop = Repository::of(&[
+        ("compose.yaml", compose),
+        ("a.feature", feature),
+        ("redis-conformance.yaml", config),
+    ]);
     shop.run("mutate shop --mutant open-port --mutant other-eviction-policy")
         .is(0, &["turns SHOP-6 red", "ignores or overrides the options"]);
 }
@@ -160,9 +208,15 @@ Then every Redis refuses clients without the password
 When the master is stopped
 Then another Redis is master within 15 seconds
 ";
-    let shop =
-        Repository::of(&[("a.feature", feature), ("redis-conformance.yaml", "systems: {shop: {features: a.feature, manifests: k8s}}\n")]);
-    shop.shell(&format!("cp -R '{}/fixtures/repositories/tick-while-master-returns-empty-ok' k8s", env!("CARGO_MANIFEST_DIR"))).passes();
+    let shop = Repository::of(&[
+        ("a.feature", feature),
+        ("redis-conformance.yaml", "systems: {shop: {features: a.feature, manifests: k8s}}\n"),
+    ]);
+    shop.shell(&format!(
+        "cp -R '{}/fixtures/repositories/tick-while-master-returns-empty-ok' k8s",
+        env!("CARGO_MANIFEST_DIR")
+    ))
+    .passes();
     let report = shop.run("mutate shop --mutant wrong-quorum --mutant no-failover --mutant no-password --format json").json();
     assert_eq!(
         pairs(&report["mistakes"], "mutant", "fate"),
@@ -177,6 +231,9 @@ Then another Redis is master within 15 seconds
 fn an_exempt_guarantee_is_named_and_not_mutated(#[case] system: &str, #[case] arguments: &str) {
     let shop = Repository::of(&files(&["k8s/redis.yaml"]));
     let feature = "Feature: F\n@SHOP-1\nRule: R\nScenario: s\nGiven Redis runs\nThen Redis is ready within 60 seconds\n";
-    shop.write(&[("redis-conformance.yaml", &format!("systems: {{{system}}}")), ("f.feature", feature)]);
+    shop.write(&[
+        ("redis-conformance.yaml", &format!("systems: {{{system}}}")),
+        ("f.feature", feature),
+    ]);
     shop.run(&format!("mutate {arguments}")).is(4, &["only a cache", "nothing ran"]);
 }

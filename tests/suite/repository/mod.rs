@@ -81,13 +81,28 @@ impl Repository {
 
     /// Runs a command line, with the program on the PATH and in `$PROGRAM`.
     fn shell(&self, line: &str) -> Answer {
-        let path = format!("{}:{}", Path::new(PROGRAM).with_file_name("").display(), std::env::var("PATH").expect("a PATH"));
+        let path = format!(
+            "{}:{}",
+            Path::new(PROGRAM).with_file_name("").display(),
+            std::env::var("PATH").expect("a PATH")
+        );
         let mut command = Command::new("bash");
-        command.args(["-c", line]).current_dir(self.root()).env("PROGRAM", PROGRAM).env("PATH", path);
-        command.env("REDIS_CONFORMANCE_WITHOUT_REGISTRY", "1").env("XDG_CACHE_HOME", self.0.path().join("cache"));
+        command
+            .args(["-c", line])
+            .current_dir(self.root())
+            .env("PROGRAM", PROGRAM)
+            .env("PATH", path);
+        command
+            .env("REDIS_CONFORMANCE_WITHOUT_REGISTRY", "1")
+            .env("XDG_CACHE_HOME", self.0.path().join("cache"));
         let output = command.output().expect("bash");
-        let [stdout, stderr] = [output.stdout, output.stderr].map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
-        Answer { code: output.status.code().unwrap_or(-1), output: format!("{stdout}{stderr}"), stdout }
+        let [stdout, stderr] = [output.stdout, output.stderr]
+            .map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
+        Answer {
+            code: output.status.code().unwrap_or(-1),
+            output: format!("{stdout}{stderr}"),
+            stdout,
+        }
     }
 
     fn run(&self, arguments: &str) -> Answer {
@@ -112,6 +127,7 @@ impl Answer {
     }
 
     fn json(&self) -> Value {
-        serde_json::from_str(&self.stdout).unwrap_or_else(|error| panic!("{error}: {}", self.output))
+        serde_json::from_str(&self.stdout)
+            .unwrap_or_else(|error| panic!("{error}: {}", self.output))
     }
 }

@@ -22,13 +22,24 @@ fn clients(start: &str, number: u32) -> String {
 
 /// The system `shop` with these keys and one scenario. Its chart renders only with a number of clients.
 fn shop(keys: &str, steps: &str) -> Repository {
-    let command = |number: u32| format!("services:\n  redis:\n    command: redis-server --maxclients {number}\n");
+    let command = |number: u32| {
+        format!("services:\n  redis:\n    command: redis-server --maxclients {number}\n")
+    };
     Repository::of(&[
-        ("redis-conformance.yaml", &format!("systems:\n  shop: {{features: shop.feature, {keys}}}\n")),
-        ("shop.feature", &format!("Feature: Shop\n@SHOP-1\nRule: It holds\nScenario: It is tried\n{steps}\n")),
+        (
+            "redis-conformance.yaml",
+            &format!("systems:\n  shop: {{features: shop.feature, {keys}}}\n"),
+        ),
+        (
+            "shop.feature",
+            &format!("Feature: Shop\n@SHOP-1\nRule: It holds\nScenario: It is tried\n{steps}\n"),
+        ),
         ("chart/Chart.yaml", "apiVersion: v2\nname: shop\nversion: 1.0.0\n"),
         ("chart/values.yaml", "cache: true\n"),
-        ("chart/templates/redis.yaml", &format!("{{{{- if .Values.cache }}}}\n{REDIS}{{{{- end }}}}\n")),
+        (
+            "chart/templates/redis.yaml",
+            &format!("{{{{- if .Values.cache }}}}\n{REDIS}{{{{- end }}}}\n"),
+        ),
         ("ours.yaml", "clients: 200\n"),
         ("small.yaml", "cache: false\nclients: 100\n"),
         ("compose.yaml", "services:\n  redis: {image: 'redis:7.0', restart: always}\n"),
@@ -42,8 +53,16 @@ fn shop(keys: &str, steps: &str) -> Repository {
 #[case::set("manifests: chart, values: [ours.yaml], set: [clients=300]", "", 300)]
 #[case::a_flag_wins("manifests: chart, set: clients=200", "--set clients=300", 300)]
 #[case::compose_files(COMPOSE, "", 200)]
-#[case::compose_files_as_flags(COMPOSE, "--manifests compose.yaml --manifests compose.more.yaml", 300)]
-fn keys_and_flags_choose_the_deployment(#[case] keys: &str, #[case] flags: &str, #[case] number: u32) {
+#[case::compose_files_as_flags(
+    COMPOSE,
+    "--manifests compose.yaml --manifests compose.more.yaml",
+    300
+)]
+fn keys_and_flags_choose_the_deployment(
+    #[case] keys: &str,
+    #[case] flags: &str,
+    #[case] number: u32,
+) {
     shop(keys, &clients("Redis runs", number)).run(&format!("verify shop {flags}")).passes();
 }
 
@@ -55,11 +74,17 @@ fn redis_runs_from_a_variant(#[case] keys: &str, #[case] variant: &str) {
     shop(&format!("{keys}, variants: {{more: {{{variant}}}}}"), &steps).run("verify shop").passes();
 }
 
-const ABSENT: &str = "Given the manifests of the variant \"small\"\nThen the object \"StatefulSet/redis\" is absent";
+const ABSENT: &str =
+    "Given the manifests of the variant \"small\"\nThen the object \"StatefulSet/redis\" is absent";
 
 #[rstest]
 #[case::it_renders_to_nothing("small: {values: small.yaml}", "true", 0, "")]
-#[case::the_condition_is_gone("small: {values: small.yaml}", "sed -i '/{{-/d' chart/templates/redis.yaml", 1, "StatefulSet")]
+#[case::the_condition_is_gone(
+    "small: {values: small.yaml}",
+    "sed -i '/{{-/d' chart/templates/redis.yaml",
+    1,
+    "StatefulSet"
+)]
 #[case::it_does_not_render("small: {values: []}", "true", 3, "clients")]
 #[case::an_empty_folder("small: {manifests: empty}", "mkdir empty", 3, "empty")]
 #[case::another_name("smal: {values: small.yaml}", "true", 3, "the variants are: smal")]
@@ -76,7 +101,10 @@ fn an_object_is_absent_only_from_a_variant_that_was_read(
 
 #[rstest]
 #[case("manifests: chart, values: none.yaml", "systems.shop.values names none.yaml")]
-#[case("manifests: chart, variants: {a: {with: none.yaml}}", "systems.shop.variants.a.with names none.yaml")]
+#[case(
+    "manifests: chart, variants: {a: {with: none.yaml}}",
+    "systems.shop.variants.a.with names none.yaml"
+)]
 #[case("manifests: [compose.yaml, chart]", "chart is none")]
 #[case("manifests: chart, set: [made-up]", "entry 1 of systems.shop.set")]
 #[case("manifests: []", "manifests")]
@@ -86,9 +114,17 @@ fn a_wrong_key_is_named(#[case] keys: &str, #[case] text: &str) {
 
 #[rstest]
 #[case::of_the_system(CHART, clients("Redis runs", 200), "echo 'clients: 300' > ours.yaml")]
-#[case::of_a_compose_file(COMPOSE, clients("Redis runs", 200), "cp compose.more.yaml compose.ours.yaml")]
+#[case::of_a_compose_file(
+    COMPOSE,
+    clients("Redis runs", 200),
+    "cp compose.more.yaml compose.ours.yaml"
+)]
 #[case::of_a_variant(&format!("{CHART}, variants: {{small: {{values: small.yaml}}}}"), ABSENT.to_owned(), "echo 'clients: 100' > small.yaml")]
-fn gate_sees_a_change_to_the_values(#[case] keys: &str, #[case] steps: String, #[case] change: &str) {
+fn gate_sees_a_change_to_the_values(
+    #[case] keys: &str,
+    #[case] steps: String,
+    #[case] change: &str,
+) {
     let repository = shop(keys, &steps);
     repository.commit();
     repository.shell(change).passes();
@@ -100,7 +136,11 @@ fn gate_sees_a_change_to_the_values(#[case] keys: &str, #[case] steps: String, #
 fn gate_reads_no_values_from_outside_the_repository() {
     let repository = shop(CHART, &clients("Redis runs", 200));
     repository.commit();
-    repository.shell("cp ours.yaml .. && sed -i \"s|ours.yaml|$PWD/../ours.yaml|\" redis-conformance.yaml").passes();
+    repository
+        .shell(
+            "cp ours.yaml .. && sed -i \"s|ours.yaml|$PWD/../ours.yaml|\" redis-conformance.yaml",
+        )
+        .passes();
     repository.commit();
     repository.run("gate shop --base HEAD~1").is(3, &["may be outside the repository"]);
 }
@@ -108,24 +148,42 @@ fn gate_reads_no_values_from_outside_the_repository() {
 #[test]
 fn shell_commands_know_the_root_from_any_folder() {
     let block = "When the document's commands are carried out\n\"\"\"\ntest -f \"$REPOSITORY_ROOT/chart/Chart.yaml\"\n\"\"\"";
-    let repository = shop(COMPOSE, &format!("Given Redis runs\n{block}\nThen Redis answers \"PING\" with \"PONG\""));
-    repository.shell("mkdir tests && mv redis-conformance.yaml shop.feature compose* tests").passes();
-    repository.shell("cd chart && redis-conformance verify shop --config ../tests/redis-conformance.yaml").passes();
+    let repository = shop(
+        COMPOSE,
+        &format!("Given Redis runs\n{block}\nThen Redis answers \"PING\" with \"PONG\""),
+    );
+    repository
+        .shell("mkdir tests && mv redis-conformance.yaml shop.feature compose* tests")
+        .passes();
+    repository
+        .shell("cd chart && redis-conformance verify shop --config ../tests/redis-conformance.yaml")
+        .passes();
 }
 
 #[test]
 fn the_schema_is_current() {
-    crate::support::same_as_file("docs/config.schema.json", &Repository::of(&[]).run("schema").stdout);
+    crate::support::same_as_file(
+        "docs/config.schema.json",
+        &Repository::of(&[]).run("schema").stdout,
+    );
 }
 
 #[rstest]
 #[case::a_file("the file \"notes.txt\" contains \"kept\"", "echo gone > notes.txt")]
 #[case::in_single_quotes("the file 'notes.txt' contains 'kept'", "echo gone > notes.txt")]
-#[case::an_object_that_redis_does_not_need("the object \"ConfigMap/notes\" is present", "rm chart/templates/notes.yaml")]
+#[case::an_object_that_redis_does_not_need(
+    "the object \"ConfigMap/notes\" is present",
+    "rm chart/templates/notes.yaml"
+)]
 fn gate_sees_a_change_to_what_a_step_reads(#[case] check: &str, #[case] change: &str) {
     let repository = shop(CHART, &format!("Given the manifests\nThen {check}"));
-    repository
-        .write(&[("notes.txt", "kept"), ("chart/templates/notes.yaml", "{apiVersion: v1, kind: ConfigMap, metadata: {name: notes}}")]);
+    repository.write(&[
+        ("notes.txt", "kept"),
+        (
+            "chart/templates/notes.yaml",
+            "{apiVersion: v1, kind: ConfigMap, metadata: {name: notes}}",
+        ),
+    ]);
     repository.commit();
     repository.shell(change).passes();
     repository.commit();
@@ -138,7 +196,11 @@ fn gate_sees_a_change_to_what_a_step_reads(#[case] check: &str, #[case] change: 
 fn gate_reads_nothing_of_the_working_tree(#[case] keys: &str) {
     let repository = shop(keys, &clients("Redis runs", 200));
     repository.commit();
-    repository.shell("sed -i s/200/300/ ours.yaml compose.ours.yaml && git commit -qam more && git rm -qr .").passes();
+    repository
+        .shell(
+            "sed -i s/200/300/ ours.yaml compose.ours.yaml && git commit -qam more && git rm -qr .",
+        )
+        .passes();
     repository.run("gate shop --base HEAD~1 --guarantee SHOP-1").is(1, &["SHOP-1", "300"]);
 }
 
@@ -154,8 +216,14 @@ fn gate_tests_a_redis_that_only_a_variant_has() {
 
 #[test]
 fn a_dry_run_names_a_missing_file() {
-    let repository =
-        shop(COMPOSE, "Given the manifests\nThen the file \"compose.yaml\" contains \"a\"\nAnd the file \"none.txt\" contains \"a\"");
+    let repository = shop(
+        COMPOSE,
+        "Given the manifests\nThen the file \"compose.yaml\" contains \"a\"\nAnd the file \"none.txt\" contains \"a\"",
+    );
     let answer = repository.run("verify shop --dry-run");
-    assert!(answer.output.contains("there is no file none.txt") && answer.output.contains("1 mistake"), "{}", answer.output);
+    assert!(
+        answer.output.contains("there is no file none.txt") && answer.output.contains("1 mistake"),
+        "{}",
+        answer.output
+    );
 }

@@ -16,17 +16,35 @@ spec:
 /// Steps that fail, each with its title.
 const KINDS: [(&str, &str); 13] = [
     ("Then the setting \"hz\" of Redis is \"20\"", "hz is \"10\", expected \"20\""),
-    ("When \"SET a 1\" is sent to Redis\nThen the answer is an error", "`SET a 1` succeeds, expected an error"),
-    ("When \"ECHO tea\" is sent to Redis\nThen the answer is \"milk\"", "The answer to `ECHO tea` is tea, expected \"milk\""),
-    ("When \"EVAL \\\"return redis.error_reply('NOTEA left')\\\" 0\" is sent to Redis\nThen the answer is a success", "fails with NOTEA"),
-    ("When \"INFO\" is sent to Redis\nThen the field \"role\" of the answer is \"slave\"", "role in the answer to `INFO` is master"),
+    (
+        "When \"SET a 1\" is sent to Redis\nThen the answer is an error",
+        "`SET a 1` succeeds, expected an error",
+    ),
+    (
+        "When \"ECHO tea\" is sent to Redis\nThen the answer is \"milk\"",
+        "The answer to `ECHO tea` is tea, expected \"milk\"",
+    ),
+    (
+        "When \"EVAL \\\"return redis.error_reply('NOTEA left')\\\" 0\" is sent to Redis\nThen the answer is a success",
+        "fails with NOTEA",
+    ),
+    (
+        "When \"INFO\" is sent to Redis\nThen the field \"role\" of the answer is \"slave\"",
+        "role in the answer to `INFO` is master",
+    ),
     ("Then the log of Redis contains \"open for tea\"", "lacks \"open for tea\""),
-    ("When the command \"ls /no/such/folder\" is run in Redis\nThen the answer is a success", "exits with "),
+    (
+        "When the command \"ls /no/such/folder\" is run in Redis\nThen the answer is a success",
+        "exits with ",
+    ),
     ("Then the field \"/resources/limits/cpu\" of the Redis container is 2", "limits.cpu of "),
     ("Then the field \"/image\" of the Redis container is absent", "is redis:7, expected none"),
     ("Then the file \"docs/runbook.md\" is present", "The file is missing"),
     ("Then Redis has 3 replica in namespace \"default\"", "Redis has 1 replica, expected 3"),
-    ("Then Redis takes a snapshot after 5 seconds if 2 keys changed", "\", expected the rule `5 2` or a stricter one"),
+    (
+        "Then Redis takes a snapshot after 5 seconds if 2 keys changed",
+        "\", expected the rule `5 2` or a stricter one",
+    ),
     (
         "When the document's commands are run\n\"\"\"\necho MOVED elsewhere; exit 1\n\"\"\"\nThen the pod is called redis",
         "fails (ended with exit code 1)",
@@ -37,7 +55,10 @@ const KINDS: [(&str, &str); 13] = [
 fn each_kind_of_failure_has_a_title_and_the_evidence_has_the_whole_report() {
     let mut feature = "Feature: Shop\n".to_owned();
     for (number, (steps, _)) in KINDS.iter().enumerate() {
-        let _ = writeln!(feature, "@SHOP-{number}\nRule: Tea is served\nScenario: a cup\nGiven Redis runs\n{steps}");
+        let _ = writeln!(
+            feature,
+            "@SHOP-{number}\nRule: Tea is served\nScenario: a cup\nGiven Redis runs\n{steps}"
+        );
     }
     let repository = shop("");
     repository.write(&[("features/shop.feature", &feature)]);
@@ -48,13 +69,27 @@ fn each_kind_of_failure_has_a_title_and_the_evidence_has_the_whole_report() {
     let report: serde_json::Value = serde_json::from_str(&read("report.json")).expect("JSON");
     let problems = report["problems"].as_array().expect("problems");
     for (number, (_, expected)) in KINDS.iter().enumerate() {
-        let problem = problems.iter().find(|problem| problem["guarantees"][0] == format!("SHOP-{number}")).expect("a problem");
-        assert!(problem["title"].as_str().is_some_and(|title| title.contains(expected)), "{expected}: {problems:#?}");
+        let problem = problems
+            .iter()
+            .find(|problem| problem["guarantees"][0] == format!("SHOP-{number}"))
+            .expect("a problem");
+        assert!(
+            problem["title"].as_str().is_some_and(|title| title.contains(expected)),
+            "{expected}: {problems:#?}"
+        );
     }
 
-    assert!(!answer.stdout.contains("MOVED elsewhere"), "the last problem has only a line: {}", answer.stdout);
+    assert!(
+        !answer.stdout.contains("MOVED elsewhere"),
+        "the last problem has only a line: {}",
+        answer.stdout
+    );
     for name in ["report.txt", "report.html"] {
-        assert!(read(&format!(".redis-conformance/evidence/latest/{name}")).contains("its last output: MOVED elsewhere"), "{name}");
+        assert!(
+            read(&format!(".redis-conformance/evidence/latest/{name}"))
+                .contains("its last output: MOVED elsewhere"),
+            "{name}"
+        );
     }
 }
 
@@ -64,7 +99,10 @@ fn each_kind_of_failure_has_a_title_and_the_evidence_has_the_whole_report() {
 fn a_loss_after_a_procedure_points_into_the_runbook(#[case] later: &str, #[case] is_blamed: bool) {
     let procedure = "Given Redis runs\nAnd clients have written keys\nWhen the runbook's \"tidy\" procedure is run";
     let repository = shop(&format!("{procedure}\n{later}Then no acknowledged writes are lost"));
-    repository.write(&[("k8s/README.md", "# Shop\n\n```bash\n# runbook: tidy\nkubectl exec redis -- redis-cli flushall\n```\n")]);
+    repository.write(&[(
+        "k8s/README.md",
+        "# Shop\n\n```bash\n# runbook: tidy\nkubectl exec redis -- redis-cli flushall\n```\n",
+    )]);
     let answer = repository.run("verify shop");
     answer.is(1, &["300 of 300 acknowledged writes are lost"]);
     for words in ["After the runbook's tidy, 300 of 300", "README.md:4"] {
@@ -86,9 +124,17 @@ fn a_run_without_a_problem_leaves_no_report() {
 #[case("mail-worker", "REDIS_URL", 1)]
 #[case("mail", "CELERY_BROKER_URL", 1)]
 #[case("web", "CACHE_URL", 0)]
-fn workers_that_did_not_run_are_mentioned_once(#[case] name: &str, #[case] variable: &str, #[case] mentions: usize) {
-    let application = format!("{name}: {{image: example.org/shop:1, environment: {{{variable}: 'redis://redis:6379'}}}}");
-    let compose = format!("services:\n  redis: {{image: 'redis:7', restart: always}}\n  {application}\n");
-    let answer = Repository::of(&[("compose.yaml", &compose)]).run("verify . --event container-killed");
+fn workers_that_did_not_run_are_mentioned_once(
+    #[case] name: &str,
+    #[case] variable: &str,
+    #[case] mentions: usize,
+) {
+    let application = format!(
+        "{name}: {{image: example.org/shop:1, environment: {{{variable}: 'redis://redis:6379'}}}}"
+    );
+    let compose =
+        format!("services:\n  redis: {{image: 'redis:7', restart: always}}\n  {application}\n");
+    let answer =
+        Repository::of(&[("compose.yaml", &compose)]).run("verify . --event container-killed");
     assert_eq!(answer.output.matches("--run-applications").count(), mentions, "{}", answer.output);
 }

@@ -33,7 +33,9 @@ fn lucky() -> Repository {
 
 #[test]
 fn the_new_pod_of_a_rollout_loads_before_the_old_one_saves() {
-    Repository::of(&[("redis.yaml", OVERLAP)]).run("verify . --event rollout").is(1, &["error[pods-overlap]"]);
+    Repository::of(&[("redis.yaml", OVERLAP)])
+        .run("verify . --event rollout")
+        .is(1, &["error[pods-overlap]"]);
 }
 
 #[rstest::rstest]
@@ -55,6 +57,9 @@ fn a_lucky_scenario_holds_in_part() {
     let feature = "Feature: F\n@SHOP-1\nRule: R\nScenario: s\nGiven Redis runs\nAnd clients have written keys\n\
         When Redis is rolled out\nThen no acknowledged writes are lost\n";
     let repository = lucky();
-    repository.write(&[("redis-conformance.yaml", "systems: {shop: {features: f.feature, manifests: k8s}}\n"), ("f.feature", feature)]);
+    repository.write(&[
+        ("redis-conformance.yaml", "systems: {shop: {features: f.feature, manifests: k8s}}\n"),
+        ("f.feature", feature),
+    ]);
     repository.run("verify shop --strict").is(4, &["SHOP-1 in part", "pods-overlap"]);
 }

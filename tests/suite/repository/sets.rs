@@ -11,10 +11,21 @@ const CREATE: &str = "redis-cli --cluster create a:6379 b:6379 c:6379 --cluster-
 
 fn sentinel_set() -> Repository {
     let single = |name: &str| {
-        format!("{{apiVersion: v1, kind: Pod, metadata: {{name: {name}}}, spec: {{containers: [{{name: a, image: 'redis:7'}}]}}}}")
+        format!(
+            "{{apiVersion: v1, kind: Pod, metadata: {{name: {name}}}, spec: {{containers: [{{name: a, image: 'redis:7'}}]}}}}"
+        )
     };
-    let repository = Repository::of(&[("redis.yaml", REDIS), ("script.yaml", SCRIPT), ("watch/sentinels.yaml", SENTINELS)]);
-    repository.write(&[("copy.yaml", REDIS), ("other.yaml", SCRIPT), ("cache.yaml", &single("cache")), ("queue.yaml", &single("queue"))]);
+    let repository = Repository::of(&[
+        ("redis.yaml", REDIS),
+        ("script.yaml", SCRIPT),
+        ("watch/sentinels.yaml", SENTINELS),
+    ]);
+    repository.write(&[
+        ("copy.yaml", REDIS),
+        ("other.yaml", SCRIPT),
+        ("cache.yaml", &single("cache")),
+        ("queue.yaml", &single("queue")),
+    ]);
     repository
 }
 
@@ -23,13 +34,16 @@ fn compose(options: [&str; 3], more: &str) -> Repository {
     let mut text = "volumes: {data-a: {}, data-b: {}, data-c: {}}\nservices:\n".to_owned();
     for (name, options) in ["a", "b", "c"].into_iter().zip(options) {
         let command = format!("--appendonly yes --repl-diskless-sync-delay 0 {options}");
-        text += &format!("  {name}: {{image: 'redis:7.0', restart: always, volumes: ['data-{name}:/data'], command: {command}}}\n");
+        text += &format!(
+            "  {name}: {{image: 'redis:7.0', restart: always, volumes: ['data-{name}:/data'], command: {command}}}\n"
+        );
     }
     Repository::of(&[("compose.yaml", &format!("{text}  {more}\n"))])
 }
 
 fn cluster(setup: Option<&str>) -> Repository {
-    let service = setup.map(|script| format!("join: {{image: 'redis:7.0', command: [sh, -c, {script:?}]}}"));
+    let service =
+        setup.map(|script| format!("join: {{image: 'redis:7.0', command: [sh, -c, {script:?}]}}"));
     compose(["--cluster-enabled yes --cluster-node-timeout 2000"; 3], &service.unwrap_or_default())
 }
 
@@ -40,7 +54,12 @@ fn add_system(repository: &Repository, manifests: &str, steps: &str) {
 }
 
 fn column(list: &Value, field: &str) -> String {
-    list.as_array().expect("a list").iter().filter_map(|entry| entry[field].as_str()).collect::<Vec<_>>().join(" ")
+    list.as_array()
+        .expect("a list")
+        .iter()
+        .filter_map(|entry| entry[field].as_str())
+        .collect::<Vec<_>>()
+        .join(" ")
 }
 
 #[rstest]
@@ -65,29 +84,53 @@ fn objects_without_a_namespace_get_that_of_their_owner(#[case] flags: &str, #[ca
 #[case::a_folder("a", true)]
 #[case::a_stated_namespace("a --release-namespace default", false)]
 #[case::a_kustomization("b", false)]
-fn check_names_the_object_that_lacks_the_namespace_of_its_servers(#[case] arguments: &str, #[case] is_assumed: bool) {
+fn check_names_the_object_that_lacks_the_namespace_of_its_servers(
+    #[case] arguments: &str,
+    #[case] is_assumed: bool,
+) {
     let text = "apiVersion: apps/v1\nkind: StatefulSet\nmetadata: {name: jobs, namespace: ops}
 spec:\n  serviceName: jobs\n  selector: {matchLabels: {app: jobs}}
   template: {metadata: {labels: {app: jobs}}, spec: {containers: [{name: redis, image: 'redis:7'}]}}
 ---\napiVersion: v1\nkind: Service\nmetadata: {name: jobs}\nspec: {clusterIP: None, selector: {app: jobs}, ports: [{port: 6379}]}\n";
-    let repository = Repository::of(&[("a/r.yaml", text), ("b/r.yaml", text), ("b/kustomization.yaml", "resources: [r.yaml]\n")]);
+    let repository = Repository::of(&[
+        ("a/r.yaml", text),
+        ("b/r.yaml", text),
+        ("b/kustomization.yaml", "resources: [r.yaml]\n"),
+    ]);
     let answer = repository.run(&format!("check {arguments}"));
     assert!(answer.output.contains("StatefulSet ops/jobs"), "{}", answer.output);
-    assert_eq!(answer.output.contains("Service jobs states no namespace"), is_assumed, "{}", answer.output);
+    assert_eq!(
+        answer.output.contains("Service jobs states no namespace"),
+        is_assumed,
+        "{}",
+        answer.output
+    );
 }
 
 #[test]
 fn a_system_may_list_plain_manifests() {
     let repository = sentinel_set();
-    add_system(&repository, "[redis.yaml, script.yaml]", "Given the manifests\nThen no object exposes Redis outside the cluster");
+    add_system(
+        &repository,
+        "[redis.yaml, script.yaml]",
+        "Given the manifests\nThen no object exposes Redis outside the cluster",
+    );
     repository.run("verify own").is(0, &["assuming the namespace depot"]);
 }
 
 #[rstest]
 #[case::once("$master 6379", "$master 6379", true)]
 #[case::with_a_default("$master 6379", "${master:-stock-0.stock} 6379", false)]
-#[case::with_a_wait("master=", "until redis-cli -h stock-1.stock ping; do sleep 1; done; master=", false)]
-fn check_predicts_a_sentinel_that_asks_too_early(#[case] from: &str, #[case] to: &str, #[case] is_predicted: bool) {
+#[case::with_a_wait(
+    "master=",
+    "until redis-cli -h stock-1.stock ping; do sleep 1; done; master=",
+    false
+)]
+fn check_predicts_a_sentinel_that_asks_too_early(
+    #[case] from: &str,
+    #[case] to: &str,
+    #[case] is_predicted: bool,
+) {
     let repository = sentinel_set();
     repository.write(&[("watch/sentinels.yaml", &SENTINELS.replace(from, to))]);
     let answer = repository.run("check redis.yaml script.yaml watch");
@@ -97,31 +140,62 @@ fn check_predicts_a_sentinel_that_asks_too_early(#[case] from: &str, #[case] to:
 #[rstest]
 #[case::alike("--replicaof a 6379", "", "3 scenarios")]
 #[case::other_settings("--replicaof a 6379 --appendfsync no", "", "4 scenarios")]
-#[case::a_client_of_its_own("--replicaof a 6379", "web: {image: web, environment: {REDIS_URL: 'redis://c:6379'}}", "4 scenarios")]
+#[case::a_client_of_its_own(
+    "--replicaof a 6379",
+    "web: {image: web, environment: {REDIS_URL: 'redis://c:6379'}}",
+    "4 scenarios"
+)]
 #[case::unrelated("", "", "6 scenarios")]
-fn only_a_member_that_differs_has_its_own_events(#[case] options: &str, #[case] more: &str, #[case] count: &str) {
-    compose(["", "--replicaof a 6379", options], more).run("verify . --event failover,container-killed --dry-run").is(0, &[count]);
+fn only_a_member_that_differs_has_its_own_events(
+    #[case] options: &str,
+    #[case] more: &str,
+    #[case] count: &str,
+) {
+    compose(["", "--replicaof a 6379", options], more)
+        .run("verify . --event failover,container-killed --dry-run")
+        .is(0, &[count]);
 }
 
 #[rstest]
 #[case::absent("", true)]
-#[case::present("{apiVersion: v1, kind: ConfigMap, metadata: {name: conf}, data: {redis.conf: appendonly yes}}", false)]
+#[case::present(
+    "{apiVersion: v1, kind: ConfigMap, metadata: {name: conf}, data: {redis.conf: appendonly yes}}",
+    false
+)]
 fn the_dry_run_names_a_config_file_that_no_file_holds(#[case] more: &str, #[case] is_named: bool) {
     let container = "{name: a, image: 'redis:7', args: [/conf/redis.conf], volumeMounts: [{name: conf, mountPath: /conf}]}";
-    let spec = format!("{{containers: [{container}], volumes: [{{name: conf, configMap: {{name: conf}}}}]}}");
-    let pod = format!("{{apiVersion: v1, kind: Pod, metadata: {{name: redis}}, spec: {spec}}}\n---\n{more}");
+    let spec = format!(
+        "{{containers: [{container}], volumes: [{{name: conf, configMap: {{name: conf}}}}]}}"
+    );
+    let pod = format!(
+        "{{apiVersion: v1, kind: Pod, metadata: {{name: redis}}, spec: {spec}}}\n---\n{more}"
+    );
     let answer = Repository::of(&[("redis.yaml", &pod)]).run("verify redis.yaml --dry-run");
-    assert_eq!(answer.output.contains("is in a ConfigMap or Secret that no file holds"), is_named, "{}", answer.output);
+    assert_eq!(
+        answer.output.contains("is in a ConfigMap or Secret that no file holds"),
+        is_named,
+        "{}",
+        answer.output
+    );
 }
 
 #[rstest]
 #[case::before_6_2("redis:6.0", true)]
 #[case::since_6_2("redis:6.2", false)]
-fn the_dry_run_names_an_option_that_the_image_of_a_sentinel_lacks(#[case] image: &str, #[case] is_named: bool) {
+fn the_dry_run_names_an_option_that_the_image_of_a_sentinel_lacks(
+    #[case] image: &str,
+    #[case] is_named: bool,
+) {
     let script = "echo sentinel resolve-hostnames yes >/tmp/s; echo sentinel monitor m a 6379 1 >>/tmp/s; exec redis-sentinel /tmp/s";
-    let repository = compose([""; 3], &format!("watch: {{image: '{image}', command: [sh, -c, '{script}']}}"));
+    let repository =
+        compose([""; 3], &format!("watch: {{image: '{image}', command: [sh, -c, '{script}']}}"));
     let answer = repository.run("verify . --dry-run");
-    assert_eq!(answer.output.contains("too old for `resolve-hostnames`"), is_named, "{}", answer.output);
+    assert_eq!(
+        answer.output.contains("too old for `resolve-hostnames`"),
+        is_named,
+        "{}",
+        answer.output
+    );
 }
 
 #[rstest]
@@ -149,7 +223,9 @@ fn only_the_line_for_the_whole_project_names_no_service() {
 #[test]
 #[ignore = "slow: runs a Redis Cluster"]
 fn a_cluster_passes_down_and_up_only_assuming_its_addresses() {
-    cluster(Some(CREATE)).run("verify . --event all-pods-deleted --format json").is(0, &["after `down` and `up` Docker may give"]);
+    cluster(Some(CREATE))
+        .run("verify . --event all-pods-deleted --format json")
+        .is(0, &["after `down` and `up` Docker may give"]);
 }
 
 #[test]
@@ -157,24 +233,42 @@ fn a_cluster_passes_down_and_up_only_assuming_its_addresses() {
 fn a_cluster_that_up_would_form_again_gets_no_error() {
     let repository = cluster(Some(CREATE));
     repository.shell("sed -i 's/volumes: .[^ ]*data.., //' compose.yaml").passes();
-    repository.run("verify . --event all-pods-deleted --format json").is(4, &["only in Docker does `up` form it again"]);
-    repository.run("verify . --event container-killed,all-pods-deleted").is(0, &["all-pods-deleted"]);
+    repository
+        .run("verify . --event all-pods-deleted --format json")
+        .is(4, &["only in Docker does `up` form it again"]);
+    repository
+        .run("verify . --event container-killed,all-pods-deleted")
+        .is(0, &["all-pods-deleted"]);
 }
 
 #[test]
 fn the_heading_names_the_file_of_its_redis() {
     let pod = "{apiVersion: v1, kind: Pod, metadata: {name: redis}, spec: {volumes: [{name: conf, configMap: {name: conf}}], containers: [\
         {name: a, image: 'redis:7.0', args: [/conf/redis.conf], volumeMounts: [{name: conf, mountPath: /conf}]}]}}";
-    let conf =
-        |value: &str| format!("{{apiVersion: v1, kind: ConfigMap, metadata: {{name: conf}}, data: {{redis.conf: appendonly {value}}}}}");
-    let repository = Repository::of(&[("redis.yaml", pod), ("on.yaml", &conf("yes")), ("off.yaml", &conf("no"))]);
-    let answer = repository.run("verify redis.yaml on.yaml off.yaml --event container-terminated -v");
-    assert!(answer.output.contains("Pod default/redis in redis.yaml, deployed with on.yaml\n"), "{}", answer.output);
+    let conf = |value: &str| {
+        format!(
+            "{{apiVersion: v1, kind: ConfigMap, metadata: {{name: conf}}, data: {{redis.conf: appendonly {value}}}}}"
+        )
+    };
+    let repository = Repository::of(&[
+        ("redis.yaml", pod),
+        ("on.yaml", &conf("yes")),
+        ("off.yaml", &conf("no")),
+    ]);
+    let answer =
+        repository.run("verify redis.yaml on.yaml off.yaml --event container-terminated -v");
+    assert!(
+        answer.output.contains("Pod default/redis in redis.yaml, deployed with on.yaml\n"),
+        "{}",
+        answer.output
+    );
 }
 
 #[test]
 fn a_set_up_that_names_each_node_adds_no_run() {
-    cluster(Some(CREATE)).run("verify . --event container-killed --dry-run").is(0, &["1 scenario;"]);
+    cluster(Some(CREATE))
+        .run("verify . --event container-killed --dry-run")
+        .is(0, &["1 scenario;"]);
 }
 
 #[test]
@@ -182,34 +276,64 @@ fn a_set_up_that_names_each_node_adds_no_run() {
 fn a_required_failover_counts_for_the_whole_set() {
     let repository = compose(["", "--replicaof a 6379", "--replicaof a 6379 --appendfsync no"], "");
     repository.write(&[("redis-conformance.yaml", "limits: {.: {require: [failover]}}")]);
-    let answer = repository.run("verify . --event failover,container-terminated --require failover --format json");
-    answer.is(0, &["in the place of b", "the others are never restarted alone", "\"failover_under\": \"Deployment default/a\""]);
+    let answer = repository
+        .run("verify . --event failover,container-terminated --require failover --format json");
+    answer.is(
+        0,
+        &[
+            "in the place of b",
+            "the others are never restarted alone",
+            "\"failover_under\": \"Deployment default/a\"",
+        ],
+    );
 }
 
 #[rstest]
 #[case::a_race("down-after-milliseconds", 0, "start-order")]
 #[case::broken_in_any_order("down-after-seconds", 1, "down-after-seconds")]
 #[ignore = "slow: starts Sentinels twice"]
-fn sentinels_that_fail_start_again_after_redis(#[case] setting: &str, #[case] exit: i32, #[case] words: &str) {
+fn sentinels_that_fail_start_again_after_redis(
+    #[case] setting: &str,
+    #[case] exit: i32,
+    #[case] words: &str,
+) {
     let repository = sentinel_set();
-    repository.write(&[("watch/sentinels.yaml", &SENTINELS.replace("down-after-milliseconds", setting))]);
+    repository
+        .write(&[("watch/sentinels.yaml", &SENTINELS.replace("down-after-milliseconds", setting))]);
     let answer = repository.run("verify redis.yaml --with script.yaml --with watch --event container-terminated --format json");
     answer.is(exit, &[words]);
-    assert_eq!(column(&answer.json()["findings"], "id").contains("start-order"), exit == 0, "{}", answer.output);
+    assert_eq!(
+        column(&answer.json()["findings"], "id").contains("start-order"),
+        exit == 0,
+        "{}",
+        answer.output
+    );
 }
 
 #[rstest]
 #[case::formed(Some(CREATE), 0, "")]
 #[case::by_hand(None, 0, "cluster-not-formed")]
-#[case::too_few_nodes(Some("redis-cli --cluster create a:6379 b:6379 c:6379 --cluster-replicas 1 --cluster-yes"), 1, "cluster-not-formed")]
-#[case::a_line_break(Some("redis-cli --cluster create\na:6379 b:6379 c:6379 --cluster-yes"), 1, "cluster-command-cut")]
+#[case::too_few_nodes(
+    Some("redis-cli --cluster create a:6379 b:6379 c:6379 --cluster-replicas 1 --cluster-yes"),
+    1,
+    "cluster-not-formed"
+)]
+#[case::a_line_break(
+    Some("redis-cli --cluster create\na:6379 b:6379 c:6379 --cluster-yes"),
+    1,
+    "cluster-command-cut"
+)]
 #[case::a_fixed_address(
     Some("redis-cli --cluster create a:6379 b:6379 c:6379 127.0.0.1:6379"),
     4,
     "cluster-not-formed client-host-not-found"
 )]
 #[ignore = "slow: runs a Redis Cluster"]
-fn a_set_up_that_fails_is_the_finding(#[case] setup: Option<&str>, #[case] exit: i32, #[case] id: &str) {
+fn a_set_up_that_fails_is_the_finding(
+    #[case] setup: Option<&str>,
+    #[case] exit: i32,
+    #[case] id: &str,
+) {
     let answer = cluster(setup).run("verify . --event container-terminated --format json");
     answer.is(exit, &["\"acknowledged\": 900"]);
     assert_eq!(column(&answer.json()["findings"], "id"), id, "{}", answer.output);
@@ -219,10 +343,22 @@ fn a_set_up_that_fails_is_the_finding(#[case] setup: Option<&str>, #[case] exit:
 #[rstest]
 #[case::by_the_files(Some(CREATE), 0, "OWN-1")]
 #[case::by_the_run(None, 4, "the run formed the Cluster")]
-#[case::after_a_failure(Some("redis-cli --cluster create a:6379 b:6379 --cluster-yes"), 1, "error[cluster-not-formed]")]
-#[case::after_a_failure_in_doubt(Some("redis-cli --cluster create a:6379 b:6379 127.0.0.1:6379"), 4, "warning[cluster-not-formed]")]
+#[case::after_a_failure(
+    Some("redis-cli --cluster create a:6379 b:6379 --cluster-yes"),
+    1,
+    "error[cluster-not-formed]"
+)]
+#[case::after_a_failure_in_doubt(
+    Some("redis-cli --cluster create a:6379 b:6379 127.0.0.1:6379"),
+    4,
+    "warning[cluster-not-formed]"
+)]
 #[ignore = "slow: runs a Redis Cluster"]
-fn a_rule_about_forming_holds_only_if_the_files_do_it(#[case] setup: Option<&str>, #[case] exit: i32, #[case] words: &str) {
+fn a_rule_about_forming_holds_only_if_the_files_do_it(
+    #[case] setup: Option<&str>,
+    #[case] exit: i32,
+    #[case] words: &str,
+) {
     let repository = cluster(setup);
     let steps = "Given Redis runs\nWhen \"CLUSTER INFO\" is sent to Redis\nThen the field \"cluster_size\" of the answer is 3";
     add_system(&repository, "compose.yaml", steps);
@@ -230,14 +366,22 @@ fn a_rule_about_forming_holds_only_if_the_files_do_it(#[case] setup: Option<&str
 }
 
 #[rstest]
-#[case::by_role("Given Redis runs", "\"INFO replication\" is sent to each master", "the field \"connected_slaves\" of each answer is 0")]
+#[case::by_role(
+    "Given Redis runs",
+    "\"INFO replication\" is sent to each master",
+    "the field \"connected_slaves\" of each answer is 0"
+)]
 #[case::beside_another_redis(
     "Given Redis \"cache\" runs",
     "\"CLUSTER INFO\" is sent to Redis \"a\"",
     "the field \"cluster_size\" of the answer is 3"
 )]
 #[ignore = "slow: runs a Redis Cluster"]
-fn a_layout_that_the_run_chose_earns_no_tick(#[case] given: &str, #[case] when: &str, #[case] then: &str) {
+fn a_layout_that_the_run_chose_earns_no_tick(
+    #[case] given: &str,
+    #[case] when: &str,
+    #[case] then: &str,
+) {
     let cache = if given.contains("cache") { "cache: {image: 'redis:7.0'}" } else { "" };
     let repository = compose(["--cluster-enabled yes --cluster-node-timeout 2000"; 3], cache);
     add_system(&repository, "compose.yaml", &format!("{given}\nWhen {when}\nThen {then}"));
@@ -247,12 +391,20 @@ fn a_layout_that_the_run_chose_earns_no_tick(#[case] given: &str, #[case] when: 
 #[test]
 #[ignore = "slow: runs a Redis Cluster"]
 fn a_node_that_does_not_join_is_not_tested() {
-    let node = |name: &str| format!("  {name}: {{image: 'redis:7.0', restart: always, command: --appendonly yes --cluster-enabled yes}}\n");
+    let node = |name: &str| {
+        format!(
+            "  {name}: {{image: 'redis:7.0', restart: always, command: --appendonly yes --cluster-enabled yes}}\n"
+        )
+    };
     let script = "redis-cli --cluster create a:6379 b:6379 c:6379 --cluster-yes || redis-cli --cluster create a:6379 b:6379 d:6379";
     let nodes = ["a", "b", "c", "d"].map(node).concat();
-    let project = format!("services:\n{nodes}  join: {{image: 'redis:7.0', command: [sh, -c, {script:?}]}}\n");
+    let project = format!(
+        "services:\n{nodes}  join: {{image: 'redis:7.0', command: [sh, -c, {script:?}]}}\n"
+    );
     let repository = Repository::of(&[("compose.yaml", &project)]);
-    repository.run("verify . --event container-terminated --format json").is(4, &["does not have this node"]);
+    repository
+        .run("verify . --event container-terminated --format json")
+        .is(4, &["does not have this node"]);
 }
 
 #[test]
@@ -263,27 +415,48 @@ fn a_job_that_gave_up_before_the_nodes_were_up_runs_again() {
     let job = "{apiVersion: batch/v1, kind: Job, metadata: {name: join}, spec: {backoffLimit: 0, template: {spec: {restartPolicy: Never, \
         containers: [{name: a, image: 'redis:7.0', command: [sh, -c, \
         'redis-cli --cluster create stock-0.stock:6379 stock-1.stock:6379 stock-2.stock:6379 --cluster-yes']}]}}}}";
-    let repository = Repository::of(&[("a.yaml", &REDIS.replace("replicas: 2", "replicas: 3")), ("b.yaml", script), ("c.yaml", job)]);
-    repository.run("verify . --event container-terminated").is(0, &["warning[start-order]", "Job default/join"]);
+    let repository = Repository::of(&[
+        ("a.yaml", &REDIS.replace("replicas: 2", "replicas: 3")),
+        ("b.yaml", script),
+        ("c.yaml", job),
+    ]);
+    repository
+        .run("verify . --event container-terminated")
+        .is(0, &["warning[start-order]", "Job default/join"]);
 
     // One file leaves its owner no choice of order.
     repository.shell("(echo ---; cat c.yaml) >> a.yaml && rm c.yaml").passes();
-    repository.run("verify . --event container-terminated").is(1, &["error[start-order]", "keeps all 900 writes"]);
+    repository
+        .run("verify . --event container-terminated")
+        .is(1, &["error[start-order]", "keeps all 900 writes"]);
 }
 
 #[rstest]
-#[case::of_the_node("hostPath: {path: /srv/watch}", 4, "/conf/sentinel.conf is expected on the volume conf (hostPath /srv/watch)")]
-#[case::of_a_share("nfs: {server: nas, path: /watch}", 4, "/conf/sentinel.conf is expected on the volume conf (nfs)")]
+#[case::of_the_node(
+    "hostPath: {path: /srv/watch}",
+    4,
+    "/conf/sentinel.conf is expected on the volume conf (hostPath /srv/watch)"
+)]
+#[case::of_a_share(
+    "nfs: {server: nas, path: /watch}",
+    4,
+    "/conf/sentinel.conf is expected on the volume conf (nfs)"
+)]
 #[case::of_the_pod("emptyDir: {}", 1, "error[container-does-not-start]")]
 #[ignore = "slow: waits for a Sentinel that crash-loops"]
-fn a_missing_file_is_a_fault_only_on_a_volume_that_the_manifests_fill(#[case] source: &str, #[case] exit: i32, #[case] words: &str) {
+fn a_missing_file_is_a_fault_only_on_a_volume_that_the_manifests_fill(
+    #[case] source: &str,
+    #[case] exit: i32,
+    #[case] words: &str,
+) {
     let yaml = "
 {apiVersion: v1, kind: Pod, metadata: {name: redis}, spec: {containers: [{name: a, image: 'redis:7.0'}]}}
 ---
 {apiVersion: v1, kind: Pod, metadata: {name: watch}, spec: {volumes: [{name: conf, SOURCE}], containers: [
   {name: a, image: 'redis:7.0', volumeMounts: [{name: conf, mountPath: /conf}],
    command: [sh, -c, 'touch /tmp/started; exec redis-sentinel /conf/sentinel.conf']}]}}";
-    let answer = Repository::of(&[("redis.yaml", &yaml.replace("SOURCE", source))]).run("verify redis.yaml --event container-killed");
+    let answer = Repository::of(&[("redis.yaml", &yaml.replace("SOURCE", source))])
+        .run("verify redis.yaml --event container-killed");
     answer.is(exit, &[words]);
     assert_eq!(answer.output.contains("error["), exit == 1, "{}", answer.output);
     assert!(!answer.output.contains("Writes are lost because Sentinel"), "{}", answer.output);
@@ -293,12 +466,21 @@ fn a_missing_file_is_a_fault_only_on_a_volume_that_the_manifests_fill(#[case] so
 #[case::verify("verify redis.yaml --event container-killed", Some(4))]
 #[case::check("check redis.yaml", Some(4))]
 #[case::dry_run("verify redis.yaml --dry-run", None)]
-fn a_redis_whose_config_file_is_on_the_node_is_not_tested(#[case] command: &str, #[case] exit: Option<i32>) {
+fn a_redis_whose_config_file_is_on_the_node_is_not_tested(
+    #[case] command: &str,
+    #[case] exit: Option<i32>,
+) {
     let yaml = "
 {apiVersion: v1, kind: Pod, metadata: {name: redis}, spec: {volumes: [{name: conf, hostPath: {path: /srv/redis.conf}}], containers: [
   {name: a, image: 'redis:7.0', args: [/etc/redis.conf, --appendonly, 'no'], volumeMounts: [{name: conf, mountPath: /etc/redis.conf}]}]}}";
     let answer = Repository::of(&[("redis.yaml", yaml)]).run(command);
-    assert!(answer.output.contains("/etc/redis.conf is expected on the volume conf (hostPath /srv/redis.conf)"), "{}", answer.output);
+    assert!(
+        answer
+            .output
+            .contains("/etc/redis.conf is expected on the volume conf (hostPath /srv/redis.conf)"),
+        "{}",
+        answer.output
+    );
     if let Some(exit) = exit {
         answer.is(exit, &["--with FILE"]);
     }
@@ -311,6 +493,7 @@ fn a_pass_says_that_a_volume_of_the_node_started_empty() {
 {apiVersion: v1, kind: Pod, metadata: {name: redis}, spec: {volumes: [{name: conf, hostPath: {path: /srv/redis}}], containers: [
   {name: a, image: 'redis:7.0', volumeMounts: [{name: conf, mountPath: /conf}],
    command: [sh, -c, 'cp /conf/redis.conf /tmp/r.conf; echo port 6379 >> /tmp/r.conf; exec redis-server /tmp/r.conf']}]}}";
-    let answer = Repository::of(&[("redis.yaml", yaml)]).run("verify redis.yaml --event container-killed");
+    let answer =
+        Repository::of(&[("redis.yaml", yaml)]).run("verify redis.yaml --event container-killed");
     answer.is(0, &["Assumed", "the volume conf (hostPath /srv/redis) of Pod"]);
 }

@@ -3,37 +3,65 @@
 use super::Repository;
 use rstest::rstest;
 
-const SINGLE: &str = include_str!("../../../fixtures/repositories/restore-passes-with-nothing-lost/redis.yaml");
-const REPLICATED: &str = include_str!("../../../fixtures/repositories/service-refuses-most-writes/redis.yaml");
+const SINGLE: &str =
+    include_str!("../../../fixtures/repositories/restore-passes-with-nothing-lost/redis.yaml");
+const REPLICATED: &str =
+    include_str!("../../../fixtures/repositories/service-refuses-most-writes/redis.yaml");
 
 /// A system with one guarantee of one scenario.
 fn system(manifests: &str, steps: &str) -> Repository {
-    let feature = format!("Feature: Ticks\n@OWN-1\nRule: It holds\nScenario: it is tried\n{steps}\n");
+    let feature =
+        format!("Feature: Ticks\n@OWN-1\nRule: It holds\nScenario: it is tried\n{steps}\n");
     let config = "systems: {own: {features: own.feature, manifests: redis.yaml}}\n";
-    Repository::of(&[("redis.yaml", manifests), ("own.feature", &feature), ("redis-conformance.yaml", config)])
+    Repository::of(&[
+        ("redis.yaml", manifests),
+        ("own.feature", &feature),
+        ("redis-conformance.yaml", config),
+    ])
 }
 
 #[rstest]
 #[case::no_fault("Then every acknowledged write is still there", 4, "nothing happened to Redis")]
 #[case::a_fault("When Redis is killed\nThen every acknowledged write is still there", 0, "✓ OWN-1")]
-#[case::nothing_to_count("Then no two Redis run on the same node", 4, "there was no second Redis pod")]
-#[case::data_never_gone("When Redis is killed\nThen the restore brings back every acknowledged write", 4, "the data was never gone")]
-fn a_check_without_its_premise_is_not_tested(#[case] steps: &str, #[case] exit: i32, #[case] words: &str) {
-    system(SINGLE, &format!("Given Redis runs\nAnd clients have written keys\n{steps}")).run("verify own").is(exit, &[words]);
+#[case::nothing_to_count(
+    "Then no two Redis run on the same node",
+    4,
+    "there was no second Redis pod"
+)]
+#[case::data_never_gone(
+    "When Redis is killed\nThen the restore brings back every acknowledged write",
+    4,
+    "the data was never gone"
+)]
+fn a_check_without_its_premise_is_not_tested(
+    #[case] steps: &str,
+    #[case] exit: i32,
+    #[case] words: &str,
+) {
+    system(SINGLE, &format!("Given Redis runs\nAnd clients have written keys\n{steps}"))
+        .run("verify own")
+        .is(exit, &[words]);
 }
 
 #[test]
 fn a_finding_of_the_observation_is_linked_from_the_line_of_the_guarantee() {
-    let answer = system(REPLICATED, "Given Redis runs\nThen Redis answers \"PING\" with \"PONG\"").run("verify own --guarantee OWN-1");
+    let answer = system(REPLICATED, "Given Redis runs\nThen Redis answers \"PING\" with \"PONG\"")
+        .run("verify own --guarantee OWN-1");
     answer.is(0, &["⚠ OWN-1", "warning [1]", "READONLY"]);
 }
 
 #[rstest]
 #[case::stays_away("Then Redis recovers within 5 seconds", 1)]
-#[case::until_it_is_healed("When the fault is healed\nThen Redis recovers within 60 seconds\nAnd no acknowledged writes are lost", 0)]
+#[case::until_it_is_healed(
+    "When the fault is healed\nThen Redis recovers within 60 seconds\nAnd no acknowledged writes are lost",
+    0
+)]
 fn a_stopped_redis(#[case] steps: &str, #[case] exit: i32) {
-    let steps = format!("Given Redis runs\nAnd clients have written keys\nWhen Redis is stopped\n{steps}");
-    system(SINGLE, &steps).run("verify own").is(exit, &[if exit == 0 { "✓ OWN-1" } else { "✗ OWN-1" }]);
+    let steps =
+        format!("Given Redis runs\nAnd clients have written keys\nWhen Redis is stopped\n{steps}");
+    system(SINGLE, &steps)
+        .run("verify own")
+        .is(exit, &[if exit == 0 { "✓ OWN-1" } else { "✗ OWN-1" }]);
 }
 
 #[test]
@@ -46,18 +74,25 @@ kubectl rollout status -n $NAMESPACE $WORKLOAD
 kubectl wait --for=delete -n $NAMESPACE $WORKLOAD --timeout=120s
 """
 Then Redis answers "PING" with "PONG""#;
-    let answer = system(&SINGLE.replace("--appendfsync", "--appendfsyn"), steps).run("verify own --guarantee OWN-1");
+    let answer = system(&SINGLE.replace("--appendfsync", "--appendfsyn"), steps)
+        .run("verify own --guarantee OWN-1");
     answer.is(1, &["error[misspelt-setting]", "blocked by [1]: OWN-1"]);
     assert!(!answer.output.contains("[2] "), "{}", answer.output);
 }
 
 #[test]
 fn a_failed_start_is_an_error_and_the_run_goes_on_with_a_repaired_copy() {
-    let repository =
-        system(&SINGLE.replace("--appendfsync", "--appendfsyn"), "Given Redis runs\nThen Redis answers \"PING\" with \"PONG\"");
+    let repository = system(
+        &SINGLE.replace("--appendfsync", "--appendfsyn"),
+        "Given Redis runs\nThen Redis answers \"PING\" with \"PONG\"",
+    );
     repository.commit();
     let answer = repository.run("verify own");
     answer.is(1, &["error[misspelt-setting]", "OWN-1  It holds", "on a repaired copy"]);
-    assert!(answer.output[answer.stdout.len()..].starts_with("predicted: redis.yaml:"), "{}", answer.output);
+    assert!(
+        answer.output[answer.stdout.len()..].starts_with("predicted: redis.yaml:"),
+        "{}",
+        answer.output
+    );
     repository.shell("git diff --quiet").passes();
 }

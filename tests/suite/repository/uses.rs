@@ -3,7 +3,8 @@
 use super::Repository;
 use rstest::rstest;
 
-const DEVELOPMENT: &str = "services:\n  web: {build: .}\n  redis: {image: 'redis:7', ports: ['127.0.0.1:6379:6379']}\n";
+const DEVELOPMENT: &str =
+    "services:\n  web: {build: .}\n  redis: {image: 'redis:7', ports: ['127.0.0.1:6379:6379']}\n";
 const SNAPSHOTS: &str = "services:\n  redis: {image: 'redis:7', restart: always, command: --save 30 1, volumes: ['./data:/data']}\n";
 const TEMPORARY: &str = "apiVersion: apps/v1
 kind: Deployment
@@ -29,11 +30,16 @@ fn ids_in(list: &str, repository: &Repository, command: &str) -> Vec<String> {
 
 #[rstest]
 #[ignore = "slow: several runs for each case"]
-fn a_chosen_loss_is_reported_and_is_a_finding_only_on_request(#[values(DEVELOPMENT, SNAPSHOTS)] compose: &str) {
-    let (repository, verify) = (Repository::of(&[("compose.yaml", compose)]), "verify --event container-killed");
+fn a_chosen_loss_is_reported_and_is_a_finding_only_on_request(
+    #[values(DEVELOPMENT, SNAPSHOTS)] compose: &str,
+) {
+    let (repository, verify) =
+        (Repository::of(&[("compose.yaml", compose)]), "verify --event container-killed");
     repository.run(verify).is(0, &["LOSES all 300 writes", "which passes because"]);
     assert_eq!(ids(&repository, verify), [""; 0]);
-    assert!(ids(&repository, &format!("{verify} --all-findings")).contains(&"snapshot-only".to_owned()));
+    assert!(
+        ids(&repository, &format!("{verify} --all-findings")).contains(&"snapshot-only".to_owned())
+    );
     repository.run(&format!("{verify} --require container-killed")).is(1, &["[snapshot-only]"]);
     repository.write(&[("redis-conformance.yaml", "uses: {redis: queue}\n")]);
     repository.run(verify).is(1, &["error[snapshot-only]"]);
@@ -44,22 +50,31 @@ fn a_chosen_loss_is_reported_and_is_a_finding_only_on_request(#[values(DEVELOPME
 #[case::rare_snapshots(SNAPSHOTS.replace("30 1", "900 1"))]
 #[case::snapshots_of_many_changes(SNAPSHOTS.replace("30 1", "60 10000"))]
 fn any_other_loss_of_unknown_use_is_a_hint_whose_cause_is_shown(#[case] compose: String) {
-    Repository::of(&[("compose.yaml", &compose)])
-        .run("verify --event container-killed")
-        .is(0, &["Writes are lost because appendonly is off", "Advice: Run", "1 hint (snapshot-only)"]);
+    Repository::of(&[("compose.yaml", &compose)]).run("verify --event container-killed").is(
+        0,
+        &["Writes are lost because appendonly is off", "Advice: Run", "1 hint (snapshot-only)"],
+    );
 }
 
 #[test]
 fn the_loss_of_a_queue_is_a_finding() {
-    let compose = DEVELOPMENT.replace("build: .", "build: ., environment: {CELERY_BROKER_URL: 'redis://redis'}");
-    Repository::of(&[("compose.yaml", &compose)]).run("verify --event container-killed").is(0, &["warning[snapshot-only]"]);
+    let compose = DEVELOPMENT
+        .replace("build: .", "build: ., environment: {CELERY_BROKER_URL: 'redis://redis'}");
+    Repository::of(&[("compose.yaml", &compose)])
+        .run("verify --event container-killed")
+        .is(0, &["warning[snapshot-only]"]);
 }
 
 #[test]
 fn a_redis_of_unknown_use_gets_one_hint_for_its_losses() {
-    let (repository, verify) = (Repository::of(&[("redis.yaml", TEMPORARY)]), "verify --event container-killed,pod-deleted");
+    let (repository, verify) = (
+        Repository::of(&[("redis.yaml", TEMPORARY)]),
+        "verify --event container-killed,pod-deleted",
+    );
     assert_eq!(ids_in("hints", &repository, verify), ["data-on-temporary-volume"]);
-    repository.run(&format!("{verify} --all-findings")).is(0, &["[data-on-temporary-volume]", "[snapshot-only]"]);
+    repository
+        .run(&format!("{verify} --all-findings"))
+        .is(0, &["[data-on-temporary-volume]", "[snapshot-only]"]);
 }
 
 #[rstest]
@@ -67,15 +82,31 @@ fn a_redis_of_unknown_use_gets_one_hint_for_its_losses() {
 #[case("queue", "--maxmemory 0", "hints")]
 #[case("queue", "--maxmemory-policy volatile-lru", "findings")]
 #[case("cache", "", "findings")]
-fn unbounded_memory_matters_if_redis_is_meant_to_fill_up(#[case] kind: &str, #[case] setting: &str, #[case] list: &str) {
+fn unbounded_memory_matters_if_redis_is_meant_to_fill_up(
+    #[case] kind: &str,
+    #[case] setting: &str,
+    #[case] list: &str,
+) {
     let compose = SNAPSHOTS.replace("--save 30 1", &format!("--appendonly yes {setting}"));
-    let repository = Repository::of(&[("compose.yaml", &compose), ("redis-conformance.yaml", &format!("uses: {{redis: {kind}}}\n"))]);
+    let repository = Repository::of(&[
+        ("compose.yaml", &compose),
+        ("redis-conformance.yaml", &format!("uses: {{redis: {kind}}}\n")),
+    ]);
     assert_eq!(ids_in(list, &repository, "check"), ["memory-unbounded"]);
 }
 
 #[rstest]
 fn a_low_memory_request_matters_unless_redis_is_a_cache(#[values("cache", "queue")] kind: &str) {
-    let redis = TEMPORARY.replace("volumeMounts", "args: [--maxmemory, 64mb], resources: {requests: {memory: 32Mi}}, volumeMounts");
-    let repository = Repository::of(&[("redis.yaml", &redis), ("redis-conformance.yaml", &format!("uses: {{redis: {kind}}}\n"))]);
-    assert_eq!(ids(&repository, "check").contains(&"memory-request-below-maxmemory".to_owned()), kind == "queue");
+    let redis = TEMPORARY.replace(
+        "volumeMounts",
+        "args: [--maxmemory, 64mb], resources: {requests: {memory: 32Mi}}, volumeMounts",
+    );
+    let repository = Repository::of(&[
+        ("redis.yaml", &redis),
+        ("redis-conformance.yaml", &format!("uses: {{redis: {kind}}}\n")),
+    ]);
+    assert_eq!(
+        ids(&repository, "check").contains(&"memory-request-below-maxmemory".to_owned()),
+        kind == "queue"
+    );
 }

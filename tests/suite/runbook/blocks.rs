@@ -13,9 +13,16 @@ const SECONDS: Duration = Duration::from_secs(20);
 async fn a_block_that_fails_names_its_line_in_the_document() {
     let lab = Lab::new();
     let output = lab.within(SECONDS, "echo one\nfalse\necho two").await;
-    assert_eq!((output.ended, output.failed_line, output.stdout.as_str()), (Ended::Code(1), Some(5), "one\n"));
+    assert_eq!(
+        (output.ended, output.failed_line, output.stdout.as_str()),
+        (Ended::Code(1), Some(5), "one\n")
+    );
     let output = lab.within(SECONDS, "echo \"$UNSET\"").await;
-    assert!(output.stderr.starts_with("test.md: line 4: UNSET: unbound variable"), "{}", output.stderr);
+    assert!(
+        output.stderr.starts_with("test.md: line 4: UNSET: unbound variable"),
+        "{}",
+        output.stderr
+    );
     let output = lab.within(SECONDS, "false | true").await;
     assert_eq!(output.ended, Ended::Code(1));
 }
@@ -23,16 +30,28 @@ async fn a_block_that_fails_names_its_line_in_the_document() {
 #[tokio::test]
 async fn calls_of_kubectl_are_kept_with_their_ends() {
     let lab = Lab::new();
-    let output = lab.within(SECONDS, "kubectl get pods -n mcp\nkubectl get pod none -n mcp || true").await;
+    let output =
+        lab.within(SECONDS, "kubectl get pods -n mcp\nkubectl get pod none -n mcp || true").await;
     assert!(output.succeeded());
-    let calls: Vec<_> = output.calls.iter().map(|call| (call.argv.join(" "), call.code, call.stderr.as_str())).collect();
+    let calls: Vec<_> = output
+        .calls
+        .iter()
+        .map(|call| (call.argv.join(" "), call.code, call.stderr.as_str()))
+        .collect();
     let words = "Error from server (NotFound): pods \"none\" not found\n";
     let transcript = output.transcript();
     assert!(
-        transcript.starts_with("ended with exit code 0 after ") && transcript.contains("--- kubectl\nkubectl get pods -n mcp → 0 after "),
+        transcript.starts_with("ended with exit code 0 after ")
+            && transcript.contains("--- kubectl\nkubectl get pods -n mcp → 0 after "),
         "{transcript}"
     );
-    assert_eq!(calls, [(String::from("get pods -n mcp"), Some(0), ""), (String::from("get pod none -n mcp"), Some(1), words)]);
+    assert_eq!(
+        calls,
+        [
+            (String::from("get pods -n mcp"), Some(0), ""),
+            (String::from("get pod none -n mcp"), Some(1), words)
+        ]
+    );
 }
 
 #[tokio::test]
@@ -56,7 +75,10 @@ async fn what_a_block_leaves_running_in_the_background_is_ended() {
 #[tokio::test]
 async fn a_dropped_run_leaves_no_process_and_no_directory() {
     let lab = Lab::new();
-    let run = tokio::time::timeout(Duration::from_millis(500), lab.within(SECONDS, "echo $$ > child\nsleep 300"));
+    let run = tokio::time::timeout(
+        Duration::from_millis(500),
+        lab.within(SECONDS, "echo $$ > child\nsleep 300"),
+    );
     assert!(run.await.is_err());
     is_gone(&lab.path().join("child")).await;
     assert_eq!(fs::read_dir(lab.path().join("room")).expect("the room").count(), 0);
@@ -67,9 +89,16 @@ async fn is_gone(file: &Path) {
     let pid = fs::read_to_string(file).expect("it was begun");
     let look = || async {
         let stat = fs::read_to_string(format!("/proc/{}/stat", pid.trim())).unwrap_or_default();
-        Ok::<_, TimedOut>(if stat.is_empty() || stat.contains(") Z ") { Look::Ready(()) } else { Look::NotYet(stat) })
+        Ok::<_, TimedOut>(if stat.is_empty() || stat.contains(") Z ") {
+            Look::Ready(())
+        } else {
+            Look::NotYet(stat)
+        })
     };
-    Until::within(Duration::from_secs(30)).met("the process to be gone", look).await.expect("it is ended");
+    Until::within(Duration::from_secs(30))
+        .met("the process to be gone", look)
+        .await
+        .expect("it is ended");
 }
 
 #[tokio::test]
@@ -86,9 +115,15 @@ async fn a_step_left_out_is_said_in_the_output() {
     let lab = Lab::new();
     let text = "```bash\n# runbook: two\necho one\necho two\n```\n";
     let document = Document::parse(text, Path::new("two.md"));
-    let block = document.block("two").expect("it is there").skip_line("says two", |line| line.contains("two") && !line.contains('#'));
+    let block = document
+        .block("two")
+        .expect("it is there")
+        .skip_line("says two", |line| line.contains("two") && !line.contains('#'));
     let output = lab.block(&block.expect("one line"), SECONDS).await;
-    assert_eq!((output.stdout.as_str(), output.edits.as_slice()), ("one\n", &["two.md:4: left out: echo two".to_owned()][..]));
+    assert_eq!(
+        (output.stdout.as_str(), output.edits.as_slice()),
+        ("one\n", &["two.md:4: left out: echo two".to_owned()][..])
+    );
 }
 
 #[tokio::test]
@@ -110,7 +145,8 @@ async fn outside_a_runbook_our_kubectl_says_what_it_is() {
 async fn every_command_of_our_own_runbooks_is_mapped() {
     let systems = Path::new(env!("CARGO_MANIFEST_DIR")).join("k8s");
     let mut tried = 0;
-    for system in fs::read_dir(&systems).expect("k8s").map(|entry| entry.expect("a system").path()) {
+    for system in fs::read_dir(&systems).expect("k8s").map(|entry| entry.expect("a system").path())
+    {
         let Ok(document) = Document::read(&system.join("README.md")) else { continue };
         for block in document.blocks.iter().filter(|block| block.id.is_some()) {
             let mut lab = Lab::new();
@@ -120,9 +156,17 @@ async fn every_command_of_our_own_runbooks_is_mapped() {
             let mut all = block.clone();
             all.text.insert_str(0, "set +e; ");
             let output = lab.block(&all, SECONDS).await;
-            let refused: Vec<_> = output.calls.iter().filter(|call| matches!(call.trouble, Some(Trouble::NotCarriedOut(_)))).collect();
+            let refused: Vec<_> = output
+                .calls
+                .iter()
+                .filter(|call| matches!(call.trouble, Some(Trouble::NotCarriedOut(_))))
+                .collect();
             assert!(refused.is_empty(), "{}: {refused:?}", block.place);
-            assert!(!output.calls.is_empty() && !matches!(output.ended, Ended::OutOfTime(_)), "{}: {output:?}", block.place);
+            assert!(
+                !output.calls.is_empty() && !matches!(output.ended, Ended::OutOfTime(_)),
+                "{}: {output:?}",
+                block.place
+            );
             tried += output.calls.len();
         }
     }
@@ -130,7 +174,13 @@ async fn every_command_of_our_own_runbooks_is_mapped() {
 }
 
 async fn copy(folder: &Path, into: &Path) {
-    let copied = tokio::process::Command::new("cp").arg("-r").arg(folder).arg(into).stdin(Stdio::null()).status().await;
+    let copied = tokio::process::Command::new("cp")
+        .arg("-r")
+        .arg(folder)
+        .arg(into)
+        .stdin(Stdio::null())
+        .status()
+        .await;
     assert!(copied.expect("cp").success());
 }
 

@@ -3,7 +3,10 @@
 use async_trait::async_trait;
 use redis_conformance::{
     manifest::{Object, ObjectKey},
-    target::{Applied, Attached, Capability, ContainerRef, ExecOutput, Kill, Process, Target, TargetError, Unsupported},
+    target::{
+        Applied, Attached, Capability, ContainerRef, ExecOutput, Kill, Process, Target,
+        TargetError, Unsupported,
+    },
     wait,
 };
 use serde_json::{Value, json};
@@ -30,7 +33,12 @@ pub(super) struct Fake {
 impl Fake {
     /// One Deployment `redis` in `mcp` with its pod, claim and Service, and a StatefulSet `redis` in `aikernel` whose pod has two containers.
     pub(super) fn new() -> Self {
-        let fake = Self { objects: Arc::default(), changes: watch::Sender::new(0), logs: Arc::default(), dry: false };
+        let fake = Self {
+            objects: Arc::default(),
+            changes: watch::Sender::new(0),
+            logs: Arc::default(),
+            dry: false,
+        };
         let labels = json!({ "app": "redis" });
         fake.put(json!({
             "apiVersion": "apps/v1", "kind": "Deployment", "metadata": { "name": "redis", "namespace": "mcp" },
@@ -70,7 +78,10 @@ impl Fake {
 
     /// Lets a container, `pod/container`, have written something.
     pub(super) fn writes(&self, container: &str, previous: bool, text: &str) {
-        self.logs.lock().expect("no panic").insert((container.to_owned(), previous), text.to_owned());
+        self.logs
+            .lock()
+            .expect("no panic")
+            .insert((container.to_owned(), previous), text.to_owned());
     }
 
     /// Puts an object in, with the server's own fields, and lets controllers act.
@@ -95,14 +106,23 @@ impl Fake {
     /// A pod of a StatefulSet has its number for a name, which a new one gets only when the old one is gone.
     fn reconcile_stateful_sets(&self) {
         for mut set in self.of("StatefulSet") {
-            let (namespace, name) = (set["metadata"]["namespace"].clone(), set["metadata"]["name"].as_str().unwrap_or_default().to_owned());
+            let (namespace, name) = (
+                set["metadata"]["namespace"].clone(),
+                set["metadata"]["name"].as_str().unwrap_or_default().to_owned(),
+            );
             let wanted = set["spec"]["replicas"].as_u64().unwrap_or(1);
             let status = json!({ "replicas": wanted, "readyReplicas": wanted, "currentReplicas": wanted, "updatedReplicas": wanted });
             if set["status"] != status {
                 set["status"] = status;
                 return self.put(set);
             }
-            let pod = |number: u64| self.object("Pod", namespace.as_str().unwrap_or_default(), &format!("{name}-{number}"));
+            let pod = |number: u64| {
+                self.object(
+                    "Pod",
+                    namespace.as_str().unwrap_or_default(),
+                    &format!("{name}-{number}"),
+                )
+            };
             if let Some(missing) = (0..wanted).find(|number| pod(*number).is_none()) {
                 return self.put(json!({
                     "apiVersion": "v1", "kind": "Pod",
@@ -111,7 +131,9 @@ impl Fake {
                     "status": { "phase": "Running", "conditions": [{ "type": "Ready", "status": "True" }] },
                 }));
             }
-            let beyond = (wanted..).map_while(pod).find(|pod| pod["metadata"].get("deletionTimestamp").is_none());
+            let beyond = (wanted..)
+                .map_while(pod)
+                .find(|pod| pod["metadata"].get("deletionTimestamp").is_none());
             if let Some(pod) = beyond {
                 return self.kill(&key(&pod));
             }
@@ -121,12 +143,22 @@ impl Fake {
     fn reconcile_deployments(&self) {
         let deployments: Vec<Value> = self.of("Deployment");
         for mut deployment in deployments {
-            let (namespace, name) =
-                (deployment["metadata"]["namespace"].clone(), deployment["metadata"]["name"].as_str().unwrap_or_default().to_owned());
-            let wanted = usize::try_from(deployment["spec"]["replicas"].as_u64().unwrap_or(1)).expect("small");
-            let pods: Vec<_> =
-                self.of("Pod").into_iter().filter(|pod| pod["metadata"]["ownerReferences"][0]["name"] == name.as_str()).collect();
-            let living: Vec<_> = pods.iter().filter(|pod| pod["metadata"].get("deletionTimestamp").is_none()).cloned().collect();
+            let (namespace, name) = (
+                deployment["metadata"]["namespace"].clone(),
+                deployment["metadata"]["name"].as_str().unwrap_or_default().to_owned(),
+            );
+            let wanted = usize::try_from(deployment["spec"]["replicas"].as_u64().unwrap_or(1))
+                .expect("small");
+            let pods: Vec<_> = self
+                .of("Pod")
+                .into_iter()
+                .filter(|pod| pod["metadata"]["ownerReferences"][0]["name"] == name.as_str())
+                .collect();
+            let living: Vec<_> = pods
+                .iter()
+                .filter(|pod| pod["metadata"].get("deletionTimestamp").is_none())
+                .cloned()
+                .collect();
             let status = json!({ "replicas": wanted, "updatedReplicas": wanted, "availableReplicas": wanted, "readyReplicas": wanted });
             if deployment["status"] != status {
                 deployment["status"] = status;
@@ -153,11 +185,21 @@ impl Fake {
     }
 
     fn of(&self, kind: &str) -> Vec<Value> {
-        self.objects.lock().expect("no panic").values().filter(|object| object["kind"] == kind).cloned().collect()
+        self.objects
+            .lock()
+            .expect("no panic")
+            .values()
+            .filter(|object| object["kind"] == kind)
+            .cloned()
+            .collect()
     }
 
     pub(super) fn object(&self, kind: &str, namespace: &str, name: &str) -> Option<Value> {
-        let key = ObjectKey { kind: kind.to_owned(), namespace: namespace.to_owned(), name: name.to_owned() };
+        let key = ObjectKey {
+            kind: kind.to_owned(),
+            namespace: namespace.to_owned(),
+            name: name.to_owned(),
+        };
         self.objects.lock().expect("no panic").get(&key).cloned()
     }
 
@@ -178,7 +220,11 @@ impl Fake {
 
 fn key(object: &Value) -> ObjectKey {
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-    ObjectKey { kind: text(&object["kind"]), namespace: text(&object["metadata"]["namespace"]), name: text(&object["metadata"]["name"]) }
+    ObjectKey {
+        kind: text(&object["kind"]),
+        namespace: text(&object["metadata"]["namespace"]),
+        name: text(&object["metadata"]["name"]),
+    }
 }
 
 fn merge(into: &mut Value, patch: &Value) {
@@ -195,7 +241,11 @@ fn merge(into: &mut Value, patch: &Value) {
 }
 
 fn unsupported<T>(what: &str) -> Result<T, TargetError> {
-    Err(Unsupported { capability: Capability::Field(what.to_owned()), reason: String::from("a fake cannot") }.into())
+    Err(Unsupported {
+        capability: Capability::Field(what.to_owned()),
+        reason: String::from("a fake cannot"),
+    }
+    .into())
 }
 
 #[async_trait]
@@ -220,15 +270,18 @@ impl Target for Fake {
                 let name = object.str_at("/spec/containers/0/name").unwrap_or_default();
                 let running = json!({ "name": name, "ready": true, "restartCount": 0, "state": { "running": {} } });
                 let ended = json!({ "name": name, "ready": false, "restartCount": 0, "state": { "terminated": { "exitCode": 3, "reason": "Error" } } });
-                let status = if object.at("/spec/containers/0/args").is_some() { ended } else { running };
-                after["status"] =
-                    json!({ "phase": "Running", "conditions": [{ "type": "Ready", "status": "True" }], "containerStatuses": [status] });
+                let status =
+                    if object.at("/spec/containers/0/args").is_some() { ended } else { running };
+                after["status"] = json!({ "phase": "Running", "conditions": [{ "type": "Ready", "status": "True" }], "containerStatuses": [status] });
             }
             if Some(&after) != before.as_ref() {
                 self.put(after);
             }
         }
-        Ok(Applied { remarks: vec![String::from("rights are not enforced here")], ..Applied::default() })
+        Ok(Applied {
+            remarks: vec![String::from("rights are not enforced here")],
+            ..Applied::default()
+        })
     }
 
     async fn get(&self, key: &ObjectKey) -> Result<Option<Value>, TargetError> {
@@ -239,7 +292,9 @@ impl Target for Fake {
         Ok(self
             .of(kind)
             .into_iter()
-            .filter(|object| namespace.is_none_or(|namespace| object["metadata"]["namespace"] == namespace))
+            .filter(|object| {
+                namespace.is_none_or(|namespace| object["metadata"]["namespace"] == namespace)
+            })
             .collect())
     }
 
@@ -271,20 +326,37 @@ impl Target for Fake {
     }
 
     /// Runs the command on this machine: paths "in the container" are a test's own directory.
-    async fn exec(&self, container: &ContainerRef, command: &[&str], stdin: &[u8]) -> Result<ExecOutput, TargetError> {
+    async fn exec(
+        &self,
+        container: &ContainerRef,
+        command: &[&str],
+        stdin: &[u8],
+    ) -> Result<ExecOutput, TargetError> {
         if self.dry {
             return Ok(ExecOutput { code: 0, stdout: Vec::new(), stderr: Vec::new() });
         }
         let mut program = Command::new(command[0]);
-        program.args(&command[1..]).env("CONTAINER", &container.container).env("POD", &container.pod).kill_on_drop(true);
+        program
+            .args(&command[1..])
+            .env("CONTAINER", &container.container)
+            .env("POD", &container.pod)
+            .kill_on_drop(true);
         program.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
-        let mut program = program.spawn().map_err(|error| TargetError::broken("starting a command", error))?;
+        let mut program =
+            program.spawn().map_err(|error| TargetError::broken("starting a command", error))?;
         let mut input = program.stdin.take().expect("piped");
         // A command that reads nothing may be gone already.
         let _taken = input.write_all(stdin).await;
         drop(input);
-        let output = program.wait_with_output().await.map_err(|error| TargetError::broken("following a command", error))?;
-        Ok(ExecOutput { code: output.status.code().unwrap_or(255), stdout: output.stdout, stderr: output.stderr })
+        let output = program
+            .wait_with_output()
+            .await
+            .map_err(|error| TargetError::broken("following a command", error))?;
+        Ok(ExecOutput {
+            code: output.status.code().unwrap_or(255),
+            stdout: output.stdout,
+            stderr: output.stderr,
+        })
     }
 
     async fn attach(&self, _: &ContainerRef, _: &[&str]) -> Result<Attached, TargetError> {
@@ -293,7 +365,14 @@ impl Target for Fake {
 
     async fn logs(&self, container: &ContainerRef, previous: bool) -> Result<Vec<u8>, TargetError> {
         let name = format!("{}/{}", container.pod, container.container);
-        Ok(self.logs.lock().expect("no panic").get(&(name, previous)).cloned().unwrap_or_default().into_bytes())
+        Ok(self
+            .logs
+            .lock()
+            .expect("no panic")
+            .get(&(name, previous))
+            .cloned()
+            .unwrap_or_default()
+            .into_bytes())
     }
 
     async fn process(&self, _: &ContainerRef) -> Result<Process, TargetError> {

@@ -31,7 +31,9 @@ impl Lab {
     }
 
     async fn block(&self, block: &Block, limit: Duration) -> RunbookOutput {
-        let runbook = Runbook::new(self.path().join("room")).expect("a room").with_program(env!("CARGO_BIN_EXE_redis-conformance"));
+        let runbook = Runbook::new(self.path().join("room"))
+            .expect("a room")
+            .with_program(env!("CARGO_BIN_EXE_redis-conformance"));
         let env = BTreeMap::from([(String::from("LAB"), self.path().display().to_string())]);
         runbook.run(block, self.fake.clone(), self.path(), &env, limit).await.expect("it runs")
     }
@@ -39,7 +41,13 @@ impl Lab {
     /// Runs a script that succeeds; its standard output.
     async fn out(&self, script: &str) -> String {
         let output = self.within(Duration::from_secs(20), script).await;
-        assert!(output.succeeded(), "{:?} of {script}\n{}\n{}", output.ended, output.stdout, output.stderr);
+        assert!(
+            output.succeeded(),
+            "{:?} of {script}\n{}\n{}",
+            output.ended,
+            output.stdout,
+            output.stderr
+        );
         output.stdout
     }
 

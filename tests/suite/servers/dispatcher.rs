@@ -21,7 +21,9 @@ fn dispatcher(redis: u16, settings: &[(&str, &str)]) -> (Running, u16) {
         .spawn()
         .expect("the dispatcher");
     let child = Running(child);
-    until("the dispatcher to be ready", || http(port, "GET", "/readyz", "").is_some_and(|(status, _)| status == 200));
+    until("the dispatcher to be ready", || {
+        http(port, "GET", "/readyz", "").is_some_and(|(status, _)| status == 200)
+    });
     (child, port)
 }
 
@@ -43,20 +45,34 @@ fn submit(port: u16, milliseconds: u64) -> (String, String) {
 }
 
 fn submit_steps(port: u16, steps: u32, milliseconds: u64) -> (String, String) {
-    let (status, body) = http(port, "POST", "/jobs", &format!("{{\"steps\":{steps},\"duration_ms\":{milliseconds}}}")).expect("an answer");
+    let (status, body) = http(
+        port,
+        "POST",
+        "/jobs",
+        &format!("{{\"steps\":{steps},\"duration_ms\":{milliseconds}}}"),
+    )
+    .expect("an answer");
     assert_eq!(status, 201, "{body}");
     let job: serde_json::Value = serde_json::from_str(&body).expect("JSON");
-    (job["id"].as_str().expect("an id").to_owned(), job["stream"].as_str().expect("a stream").to_owned())
+    (
+        job["id"].as_str().expect("an id").to_owned(),
+        job["stream"].as_str().expect("a stream").to_owned(),
+    )
 }
 
 fn job_becomes(port: u16, id: &str, state: &str) {
     until(&format!("job {id} to be {state}"), || {
-        http(port, "GET", &format!("/jobs/{id}"), "").is_some_and(|(_, body)| body.contains(&format!("\"state\":\"{state}\"")))
+        http(port, "GET", &format!("/jobs/{id}"), "")
+            .is_some_and(|(_, body)| body.contains(&format!("\"state\":\"{state}\"")))
     });
 }
 
 fn cli(port: u16, words: &[&str]) -> String {
-    let output = Command::new("redis-cli").args(["-p", &port.to_string()]).args(words).output().expect("redis-cli");
+    let output = Command::new("redis-cli")
+        .args(["-p", &port.to_string()])
+        .args(words)
+        .output()
+        .expect("redis-cli");
     String::from_utf8(output.stdout).expect("text").trim().to_owned()
 }
 
@@ -96,7 +112,9 @@ fn a_job_whose_stream_redis_has_lost_is_reported_and_a_later_one_is_done() {
     let (id, _) = submit(web, 600_000);
     job_becomes(web, &id, "running");
     drop(first);
-    until("the dispatcher to see it", || http(web, "GET", "/readyz", "").is_some_and(|(status, _)| status == 503));
+    until("the dispatcher to see it", || {
+        http(web, "GET", "/readyz", "").is_some_and(|(status, _)| status == 503)
+    });
     let _second = redis(port, folder.path(), &["--save", ""]);
     job_becomes(web, &id, "lost");
     let (id, _) = submit(web, 50);
@@ -113,7 +131,8 @@ fn without_reconnecting_it_never_learns_what_became_of_the_job() {
     job_becomes(web, &id, "running");
     drop(first);
     let _second = redis(port, folder.path(), &["--save", ""]);
-    let (status, body) = http(web, "POST", "/jobs", "{\"steps\":1,\"duration_ms\":1}").expect("an answer");
+    let (status, body) =
+        http(web, "POST", "/jobs", "{\"steps\":1,\"duration_ms\":1}").expect("an answer");
     assert_eq!(status, 503, "{body}");
     job_becomes(web, &id, "running");
 }

@@ -23,5 +23,10 @@ fn nobody_sees_buckets_without_the_key() {
     write!(stream, "GET / HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n").expect("sent");
     let mut answer = String::new();
     stream.read_to_string(&mut answer).expect("an answer");
-    assert!(answer.starts_with("HTTP/1.1 403") && answer.contains("AccessDenied") && !answer.contains("letters"), "{answer}");
+    assert!(
+        answer.starts_with("HTTP/1.1 403")
+            && answer.contains("AccessDenied")
+            && !answer.contains("letters"),
+        "{answer}"
+    );
 }

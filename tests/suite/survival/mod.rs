@@ -47,15 +47,21 @@ fn verify(manifests: &str, arguments: &[&str]) -> (Value, Option<i32>) {
         .current_dir(folder.path())
         .output()
         .expect("the program");
-    let report =
-        serde_json::from_slice(&output.stdout).unwrap_or_else(|error| panic!("{error}: {}", String::from_utf8_lossy(&output.stderr)));
+    let report = serde_json::from_slice(&output.stdout)
+        .unwrap_or_else(|error| panic!("{error}: {}", String::from_utf8_lossy(&output.stderr)));
     (report, output.status.code())
 }
 
 /// The fate at each event, in the order of the names of the events.
 fn fates(report: &Value) -> Vec<(String, String)> {
-    let results = report["survival"][0]["results"].as_object().unwrap_or_else(|| panic!("{report:#}"));
-    results.iter().map(|(event, result)| (event.clone(), result["fate"].as_str().unwrap_or_default().to_owned())).collect()
+    let results =
+        report["survival"][0]["results"].as_object().unwrap_or_else(|| panic!("{report:#}"));
+    results
+        .iter()
+        .map(|(event, result)| {
+            (event.clone(), result["fate"].as_str().unwrap_or_default().to_owned())
+        })
+        .collect()
 }
 
 #[rstest]
@@ -73,7 +79,8 @@ fn each_event_has_a_fate_and_each_loss_a_cause(
     #[case] code: i32,
 ) {
     // With a rolling update, two Redis would write to the claim and sometimes lose data.
-    let manifests = deployment(arguments, volume, path).replace("\n---", "\n  strategy: {type: Recreate}\n---");
+    let manifests =
+        deployment(arguments, volume, path).replace("\n---", "\n  strategy: {type: Recreate}\n---");
     let (report, exit) = verify(&manifests, &[]);
     let events = [
         "container-killed",
@@ -85,8 +92,11 @@ fn each_event_has_a_fate_and_each_loss_a_cause(
         "node-rebooted",
         "rollout",
     ];
-    let mut expected: Vec<(String, String)> =
-        events.into_iter().zip(expected).map(|(event, fate)| (event.to_owned(), fate.to_owned())).collect();
+    let mut expected: Vec<(String, String)> = events
+        .into_iter()
+        .zip(expected)
+        .map(|(event, fate)| (event.to_owned(), fate.to_owned()))
+        .collect();
     let mut seen = fates(&report);
     expected.sort();
     seen.sort();
@@ -98,12 +108,17 @@ fn each_event_has_a_fate_and_each_loss_a_cause(
 
 #[test]
 fn a_redis_that_ends_at_its_start_is_quoted_at_once() {
-    let (report, exit) = verify(&deployment("--apendonly, 'yes'", EMPTY, "/data"), &["--event", "pod-deleted"]);
+    let (report, exit) =
+        verify(&deployment("--apendonly, 'yes'", EMPTY, "/data"), &["--event", "pod-deleted"]);
     assert_eq!(fates(&report), [("pod-deleted".to_owned(), "never-starts".to_owned())]);
     let told = report["survival"][0]["causes"][0]["text"].as_str().unwrap_or_default();
     assert!(told.contains("apendonly"), "{told}");
     assert_eq!(exit, Some(1));
-    assert!(report["run"]["took_ms"].as_u64().is_some_and(|took| took < 30_000), "a crash loop ends the wait: {}", report["run"]);
+    assert!(
+        report["run"]["took_ms"].as_u64().is_some_and(|took| took < 30_000),
+        "a crash loop ends the wait: {}",
+        report["run"]
+    );
 }
 
 #[rstest]
@@ -120,14 +135,28 @@ fn what_is_required_decides_the_exit_code(#[case] event: &str, #[case] code: i32
 #[test]
 fn a_feature_can_name_each_end() {
     let folder = tempfile::tempdir().expect("a folder");
-    let write = |file: &str, text: &str| fs::write(folder.path().join(file), text).expect("written");
+    let write =
+        |file: &str, text: &str| fs::write(folder.path().join(file), text).expect("written");
     write("redis.yaml", &deployment(AOF, CLAIM, "/data"));
     write("ends.feature", include_str!("ends.feature"));
-    write("redis-conformance.yaml", "systems: {ends: {features: ends.feature, manifests: redis.yaml}}");
-    let output = Command::new(env!("CARGO_BIN_EXE_redis-conformance")).args(["verify", "ends"]).current_dir(folder.path()).output();
+    write(
+        "redis-conformance.yaml",
+        "systems: {ends: {features: ends.feature, manifests: redis.yaml}}",
+    );
+    let output = Command::new(env!("CARGO_BIN_EXE_redis-conformance"))
+        .args(["verify", "ends"])
+        .current_dir(folder.path())
+        .output();
     let output = output.expect("the program");
-    let told = format!("{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
-    assert!(output.status.success() && told.contains("1 guarantee: 1 holds · 4 scenarios"), "{told}");
+    let told = format!(
+        "{}{}",
+        String::from_utf8_lossy(&output.stdout),
+        String::from_utf8_lossy(&output.stderr)
+    );
+    assert!(
+        output.status.success() && told.contains("1 guarantee: 1 holds · 4 scenarios"),
+        "{told}"
+    );
 }
 
 /// Master and replicas are workloads of their own. The master's pod comes back empty, after Sentinels have chosen another one.
@@ -135,28 +164,55 @@ fn a_feature_can_name_each_end() {
 #[ignore = "slow: runs Sentinels"]
 fn the_master_that_sentinels_chose_is_asked_and_not_the_old_one() {
     let (report, exit) = verify(include_str!("master-alone.yaml"), &["--event", "pod-deleted"]);
-    let master = report["survival"].as_array().into_iter().flatten().find(|redis| redis["redis"] == "StatefulSet default/redis-master");
+    let master = report["survival"]
+        .as_array()
+        .into_iter()
+        .flatten()
+        .find(|redis| redis["redis"] == "StatefulSet default/redis-master");
     let result = &master.unwrap_or_else(|| panic!("{report:#}"))["results"]["pod-deleted"];
-    assert_eq!((result["fate"].as_str(), result["acknowledged"].as_u64(), exit), (Some("keeps"), Some(300), Some(0)), "{report:#}");
+    assert_eq!(
+        (result["fate"].as_str(), result["acknowledged"].as_u64(), exit),
+        (Some("keeps"), Some(300), Some(0)),
+        "{report:#}"
+    );
 }
 
 #[rstest]
 #[case::in_a_loop("until no-such-tool; do sleep 0.1; done", "not-tried", 4)]
 #[case::once("no-such-tool; sleep 3", "keeps", 0)]
 #[ignore = "slow: waits for an init container"]
-fn a_tool_that_a_stand_in_lacks_is_not_blamed_on_the_manifests(#[case] script: &str, #[case] fate: &str, #[case] code: i32) {
-    let init = format!("initContainers: [{{name: wait, image: busybox, command: [sh, -c, '{script}']}}]\n      containers:");
-    let (report, exit) = verify(&deployment(AOF, CLAIM, "/data").replace("containers:", &init), &["--event", "container-killed"]);
+fn a_tool_that_a_stand_in_lacks_is_not_blamed_on_the_manifests(
+    #[case] script: &str,
+    #[case] fate: &str,
+    #[case] code: i32,
+) {
+    let init = format!(
+        "initContainers: [{{name: wait, image: busybox, command: [sh, -c, '{script}']}}]\n      containers:"
+    );
+    let (report, exit) = verify(
+        &deployment(AOF, CLAIM, "/data").replace("containers:", &init),
+        &["--event", "container-killed"],
+    );
     assert_eq!((fates(&report)[0].1.as_str(), exit), (fate, Some(code)), "{report:#}");
-    assert_eq!(report.to_string().contains("no-such-tool: not found, at redis.yaml:9"), fate == "not-tried", "{report:#}");
+    assert_eq!(
+        report.to_string().contains("no-such-tool: not found, at redis.yaml:9"),
+        fate == "not-tried",
+        "{report:#}"
+    );
 }
 
 #[rstest]
 #[case::a_module(AOF, "--loadmodule, /usr/local/lib/redis/modules/no-such.so")]
 #[ignore = "slow: waits for a probe"]
-#[case::a_tool_of_a_probe("image:", "startupProbe: {exec: {command: [sh, -c, no-such]}, periodSeconds: 1}\n        image:")]
+#[case::a_tool_of_a_probe(
+    "image:",
+    "startupProbe: {exec: {command: [sh, -c, no-such]}, periodSeconds: 1}\n        image:"
+)]
 fn what_only_the_image_may_have_is_not_tested(#[case] from: &str, #[case] to: &str) {
-    let (report, exit) = verify(&deployment(AOF, CLAIM, "/data").replace(from, to), &["--event", "container-killed"]);
+    let (report, exit) = verify(
+        &deployment(AOF, CLAIM, "/data").replace(from, to),
+        &["--event", "container-killed"],
+    );
     assert_eq!((fates(&report)[0].1.as_str(), exit), ("not-tried", Some(4)), "{report:#}");
     assert!(report["findings"][0]["text"].to_string().contains("no-such"), "{report:#}");
 }
@@ -169,33 +225,67 @@ fn what_only_the_image_may_have_is_not_tested(#[case] from: &str, #[case] to: &s
 #[ignore = "slow: runs Sentinels"]
 #[case::sentinels_behind_a_proxy("haproxy", "EVENTS-2", &["passed"; 3])]
 #[case::events_that_cannot_happen("control-single", "EVENTS-2", &["skipped"; 3])]
-fn every_event_works_in_a_feature_of_the_user(#[case] set: &str, #[case] guarantee: &str, #[case] expected: &[&str]) {
+fn every_event_works_in_a_feature_of_the_user(
+    #[case] set: &str,
+    #[case] guarantee: &str,
+    #[case] expected: &[&str],
+) {
     let (folder, root) = (tempfile::tempdir().expect("a folder"), env!("CARGO_MANIFEST_DIR"));
-    let config =
-        format!("systems: {{own: {{features: {root}/tests/suite/survival/events.feature, manifests: {root}/fixtures/survival/{set}}}}}");
+    let config = format!(
+        "systems: {{own: {{features: {root}/tests/suite/survival/events.feature, manifests: {root}/fixtures/survival/{set}}}}}"
+    );
     fs::write(folder.path().join("redis-conformance.yaml"), config).expect("written");
     let mut program = Command::new(env!("CARGO_BIN_EXE_redis-conformance"));
-    let output = program.args(["verify", "own", "--guarantee", guarantee, "--format", "json"]).current_dir(folder.path()).output();
-    let report: Value = serde_json::from_slice(&output.expect("the program").stdout).expect("a report");
+    let output = program
+        .args(["verify", "own", "--guarantee", guarantee, "--format", "json"])
+        .current_dir(folder.path())
+        .output();
+    let report: Value =
+        serde_json::from_slice(&output.expect("the program").stdout).expect("a report");
     let scenarios = report["guarantees"][0]["scenarios"].as_array().expect("scenarios");
-    let outcomes: Vec<_> = scenarios.iter().filter_map(|scenario| scenario["outcome"].as_str()).collect();
+    let outcomes: Vec<_> =
+        scenarios.iter().filter_map(|scenario| scenario["outcome"].as_str()).collect();
     assert_eq!(
         outcomes,
         expected,
         "{:#?}",
-        scenarios.iter().map(|scenario| (&scenario["message"], &scenario["reason"])).collect::<Vec<_>>()
+        scenarios
+            .iter()
+            .map(|scenario| (&scenario["message"], &scenario["reason"]))
+            .collect::<Vec<_>>()
     );
 }
 
 #[rstest]
 #[case::a_failover_of_a_single_redis("", "", "failover", "is a single Redis")]
-#[case::too_many_pods("  selector:", "  replicas: 5000\n  selector:", "pod-deleted", "asks for 5000 pods (redis.yaml:5")]
+#[case::too_many_pods(
+    "  selector:",
+    "  replicas: 5000\n  selector:",
+    "pod-deleted",
+    "asks for 5000 pods (redis.yaml:5"
+)]
 #[case::only_sentinels(AOF, "redis-sentinel, /data/sentinel.conf", "failover", "only Sentinels")]
-#[case::a_master_in_no_file(AOF, "--replicaof, elsewhere, '6379'", "pod-deleted", "follows elsewhere")]
-fn what_cannot_be_tested_is_not_tried_with_a_reason(#[case] from: &str, #[case] to: &str, #[case] event: &str, #[case] reason: &str) {
-    let (report, exit) = verify(&deployment(AOF, EMPTY, "/data").replacen(from, to, 1), &["--event", event]);
+#[case::a_master_in_no_file(
+    AOF,
+    "--replicaof, elsewhere, '6379'",
+    "pod-deleted",
+    "follows elsewhere"
+)]
+fn what_cannot_be_tested_is_not_tried_with_a_reason(
+    #[case] from: &str,
+    #[case] to: &str,
+    #[case] event: &str,
+    #[case] reason: &str,
+) {
+    let (report, exit) =
+        verify(&deployment(AOF, EMPTY, "/data").replacen(from, to, 1), &["--event", event]);
     assert_eq!((fates(&report)[0].1.as_str(), exit), ("not-tried", Some(4)), "{report:#}");
-    assert!(report["survival"][0]["results"][event]["reason"].as_str().is_some_and(|text| text.contains(reason)), "{report:#}");
+    assert!(
+        report["survival"][0]["results"][event]["reason"]
+            .as_str()
+            .is_some_and(|text| text.contains(reason)),
+        "{report:#}"
+    );
 }
 
 #[rstest]
@@ -206,7 +296,8 @@ fn a_limit_range_is_applied(#[case] namespace: &str, #[case] limit: &str, #[case
     let range = format!(
         "{{apiVersion: v1, kind: LimitRange, metadata: {{name: l, namespace: {namespace}}}, spec: {{limits: [{{type: Container, {limit}}}]}}}}"
     );
-    let redis = deployment(AOF, EMPTY, "/data").replace("image:", "resources: {requests: {memory: 64Mi}}\n        image:");
+    let redis = deployment(AOF, EMPTY, "/data")
+        .replace("image:", "resources: {requests: {memory: 64Mi}}\n        image:");
     let (report, _) = verify(&format!("{redis}---\n{range}"), &["--event", "container-killed"]);
     assert_eq!(fates(&report)[0].1, fate, "{report:#}");
 }
@@ -216,16 +307,29 @@ fn a_limit_range_is_applied(#[case] namespace: &str, #[case] limit: &str, #[case
 #[case("pod-deleted", "--max-outage=60s", None)]
 #[case("pod-deleted", "--max-loss=1s", Some("loss-too-large"))]
 #[case("container-killed", "--max-loss=3s", None)]
-fn a_limit_that_is_exceeded_is_an_error(#[case] event: &str, #[case] limit: &str, #[case] error: Option<&str>) {
+fn a_limit_that_is_exceeded_is_an_error(
+    #[case] event: &str,
+    #[case] limit: &str,
+    #[case] error: Option<&str>,
+) {
     let (report, exit) = verify(&deployment(AOF, EMPTY, "/data"), &["--event", event, limit]);
-    let found = report["findings"].as_array().into_iter().flatten().find(|finding| finding["severity"] == "error");
-    assert_eq!((found.and_then(|finding| finding["id"].as_str()), exit), (error, Some(i32::from(error.is_some()))), "{report:#}");
+    let found = report["findings"]
+        .as_array()
+        .into_iter()
+        .flatten()
+        .find(|finding| finding["severity"] == "error");
+    assert_eq!(
+        (found.and_then(|finding| finding["id"].as_str()), exit),
+        (error, Some(i32::from(error.is_some()))),
+        "{report:#}"
+    );
 }
 
 #[test]
 fn a_volume_at_etc_does_not_hide_the_resolver() {
     let init = "initContainers: [{name: i, image: redis:7, command: [grep, nameserver, /etc/resolv.conf], volumeMounts: [{name: data, mountPath: /etc}]}]";
-    let manifests = deployment(AOF, EMPTY, "/data").replace("containers:", &format!("{init}\n      containers:"));
+    let manifests = deployment(AOF, EMPTY, "/data")
+        .replace("containers:", &format!("{init}\n      containers:"));
     let (report, exit) = verify(&manifests, &["--event", "container-killed"]);
     assert_eq!(exit, Some(0), "{report:#}");
 }
@@ -234,10 +338,19 @@ fn a_volume_at_etc_does_not_hide_the_resolver() {
 #[test]
 #[ignore = "slow: runs Sentinels"]
 fn a_replica_with_a_fixed_master_is_found_before_the_second_crash() {
-    let (report, exit) = verify(include_str!("../../../fixtures/survival/monitor-by-name/redis.yaml"), &["--event", "failover"]);
+    let (report, exit) = verify(
+        include_str!("../../../fixtures/survival/monitor-by-name/redis.yaml"),
+        &["--event", "failover"],
+    );
     let crashes = report["survival"][0]["results"]["failover"]["failovers"].as_array();
-    let crashes = crashes.map(|faults| faults.iter().filter(|fault| fault["fault"].to_string().contains("crashes")).count());
-    assert_eq!((report["findings"][0]["id"].as_str(), crashes, exit), (Some("replica-follows-old-master"), Some(1), Some(1)), "{report:#}");
+    let crashes = crashes.map(|faults| {
+        faults.iter().filter(|fault| fault["fault"].to_string().contains("crashes")).count()
+    });
+    assert_eq!(
+        (report["findings"][0]["id"].as_str(), crashes, exit),
+        (Some("replica-follows-old-master"), Some(1), Some(1)),
+        "{report:#}"
+    );
 }
 
 #[rstest]
@@ -245,8 +358,20 @@ fn a_replica_with_a_fixed_master_is_found_before_the_second_crash() {
 #[case::that_write_their_file_once("[ -e /data/sentinel.conf ] || cat >", 0)]
 #[ignore = "slow: rolls five pods"]
 fn a_rollout_restarts_the_sentinels_of_another_workload(#[case] write: &str, #[case] exit: i32) {
-    let (report, code) = verify(&include_str!("sentinels-apart.yaml").replace("cat >>", write), &["--event", "rollout"]);
-    let errors = report["findings"].as_array().expect("findings").iter().filter(|finding| finding["severity"] == "error");
+    let (report, code) = verify(
+        &include_str!("sentinels-apart.yaml").replace("cat >>", write),
+        &["--event", "rollout"],
+    );
+    let errors = report["findings"]
+        .as_array()
+        .expect("findings")
+        .iter()
+        .filter(|finding| finding["severity"] == "error");
     let subjects: Vec<&Value> = errors.map(|error| &error["subject"]).collect();
-    assert!(code == Some(exit) && subjects.iter().all(|subject| *subject == "StatefulSet default/sentinel"), "{:#}", report["findings"]);
+    assert!(
+        code == Some(exit)
+            && subjects.iter().all(|subject| *subject == "StatefulSet default/sentinel"),
+        "{:#}",
+        report["findings"]
+    );
 }

@@ -39,16 +39,24 @@ impl Certificate {
     /// An X.509 v1 certificate, as `openssl x509 -req` makes it before OpenSSL 3.2, or one with `CA:TRUE`.
     pub(crate) fn by_openssl(is_ca: bool) -> Self {
         let folder = tempfile::tempdir().expect("a folder");
-        let signing = if is_ca { "-x509" } else { "-out csr && openssl x509 -req -in csr -signkey key" };
-        let script = format!("openssl req -newkey rsa:2048 -nodes -keyout key -subj /CN=redis {signing} -out pem");
-        let output = std::process::Command::new("sh").args(["-c", &script]).current_dir(folder.path()).output().expect("a shell");
+        let signing =
+            if is_ca { "-x509" } else { "-out csr && openssl x509 -req -in csr -signkey key" };
+        let script = format!(
+            "openssl req -newkey rsa:2048 -nodes -keyout key -subj /CN=redis {signing} -out pem"
+        );
+        let output = std::process::Command::new("sh")
+            .args(["-c", &script])
+            .current_dir(folder.path())
+            .output()
+            .expect("a shell");
         assert!(output.status.success(), "{output:?}");
         let read = |name: &str| std::fs::read_to_string(folder.path().join(name)).expect("written");
         Self { pem: read("pem"), key: read("key") }
     }
 
     pub(crate) fn new() -> Self {
-        let certified = rcgen::generate_simple_self_signed([Self::NAME.to_owned()]).expect("a certificate");
+        let certified =
+            rcgen::generate_simple_self_signed([Self::NAME.to_owned()]).expect("a certificate");
         Self { pem: certified.cert.pem(), key: certified.signing_key.serialize_pem() }
     }
 }
@@ -88,11 +96,27 @@ impl Redis {
     async fn answers(&mut self) -> bool {
         let port = self.port.to_string();
         let always = ["--bind", "127.0.0.1", "--save", "", "--daemonize", "no"];
-        let files =
-            ["--tls-cert-file", "tls.crt", "--tls-key-file", "tls.key", "--tls-ca-cert-file", "tls.crt", "--tls-auth-clients", "no"];
-        let listens: &[&str] = if self.certificate.is_some() { &["--port", "0", "--tls-port", &port] } else { &["--port", &port] };
+        let files = [
+            "--tls-cert-file",
+            "tls.crt",
+            "--tls-key-file",
+            "tls.key",
+            "--tls-ca-cert-file",
+            "tls.crt",
+            "--tls-auth-clients",
+            "no",
+        ];
+        let listens: &[&str] = if self.certificate.is_some() {
+            &["--port", "0", "--tls-port", &port]
+        } else {
+            &["--port", &port]
+        };
         // A Sentinel needs a file for its state.
-        let state = self.args.iter().any(|arg| arg == "--sentinel").then(|| self.folder.path().join("sentinel.conf"));
+        let state = self
+            .args
+            .iter()
+            .any(|arg| arg == "--sentinel")
+            .then(|| self.folder.path().join("sentinel.conf"));
         if let Some(state) = &state {
             std::fs::write(state, "").expect("written");
         }
@@ -107,7 +131,8 @@ impl Redis {
             .kill_on_drop(true)
             .spawn()
             .expect("redis-server is installed");
-        let (client, endpoint) = (agent().await, Endpoint { verify: Verify::Ca, ..self.endpoint() });
+        let (client, endpoint) =
+            (agent().await, Endpoint { verify: Verify::Ca, ..self.endpoint() });
         let child = std::cell::RefCell::new(child);
         let answers = Until::within(Duration::from_secs(20))
             .met::<_, TimedOut, _>("Redis to answer", || async {
@@ -116,8 +141,13 @@ impl Redis {
                 }
                 // Its own id, lest another server on that port be taken for it.
                 let id = child.borrow().id();
-                let reply = client.command(&endpoint, &["INFO", "server"]).await.expect("the agent lives").to_string();
-                let is_it = id.is_some_and(|id| reply.contains(&format!("process_id:{id}\\r"))) || reply.contains("NOAUTH");
+                let reply = client
+                    .command(&endpoint, &["INFO", "server"])
+                    .await
+                    .expect("the agent lives")
+                    .to_string();
+                let is_it = id.is_some_and(|id| reply.contains(&format!("process_id:{id}\\r")))
+                    || reply.contains("NOAUTH");
                 Ok(if is_it { Look::Ready(true) } else { Look::NotYet(reply) })
             })
             .await
@@ -127,13 +157,20 @@ impl Redis {
     }
 
     pub(crate) fn endpoint(&self) -> Endpoint {
-        let trusted = |certificate: &Certificate| Tls { authority: certificate.pem.clone(), name: Some(Certificate::NAME.into()) };
-        Endpoint { tls: self.certificate.as_ref().map(trusted), ..Endpoint::new("127.0.0.1", self.port) }
+        let trusted = |certificate: &Certificate| Tls {
+            authority: certificate.pem.clone(),
+            name: Some(Certificate::NAME.into()),
+        };
+        Endpoint {
+            tls: self.certificate.as_ref().map(trusted),
+            ..Endpoint::new("127.0.0.1", self.port)
+        }
     }
 
     pub(crate) fn signal(&self, signal: Signal) {
         let id = self.child.as_ref().and_then(Child::id).expect("it runs");
-        signal::kill(Pid::from_raw(i32::try_from(id).expect("a process id")), signal).expect("it is ours");
+        signal::kill(Pid::from_raw(i32::try_from(id).expect("a process id")), signal)
+            .expect("it is ours");
     }
 
     /// Ends it and waits for its end.
@@ -178,7 +215,10 @@ pub(crate) async fn agent() -> Agent {
         .kill_on_drop(true)
         .spawn()
         .expect("the agent starts");
-    let (stdin, stdout) = (child.stdin.take().expect("its input"), child.stdout.take().expect("its output"));
-    let client = Client::over(Attached { stdin: Box::pin(stdin), stdout: Box::pin(stdout) }).await.expect("the agent greets");
+    let (stdin, stdout) =
+        (child.stdin.take().expect("its input"), child.stdout.take().expect("its output"));
+    let client = Client::over(Attached { stdin: Box::pin(stdin), stdout: Box::pin(stdout) })
+        .await
+        .expect("the agent greets");
     Agent { client, child }
 }

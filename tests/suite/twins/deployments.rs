@@ -6,7 +6,8 @@ use std::{fs, process::Command};
 
 /// The YAML for a call such as `route(redis ; 6379)`.
 fn part(call: &str) -> String {
-    let (name, arguments) = call.strip_suffix(')').and_then(|call| call.split_once('(')).expect("a call");
+    let (name, arguments) =
+        call.strip_suffix(')').and_then(|call| call.split_once('(')).expect("a call");
     let mut parts = include_str!("deployment_parts.yaml").split("--- # ");
     let part = parts.find(|part| part.starts_with(&format!("{name}:"))).expect("a known part");
 
@@ -22,19 +23,25 @@ fn part(call: &str) -> String {
 fn verify(steps: &str, parts: &str) -> Value {
     let folder = tempfile::tempdir().expect("a folder");
     let manifests = parts.split(" + ").map(part).collect::<Vec<_>>().join("---\n");
-    let feature = format!("Feature: F\n@A-1\nRule: R\nScenario: s\n{}\n", steps.replace(" / ", "\n"));
+    let feature =
+        format!("Feature: F\n@A-1\nRule: R\nScenario: s\n{}\n", steps.replace(" / ", "\n"));
     let config = "systems: {own: {features: own.feature, manifests: all.yaml}}".to_owned();
-    for (name, text) in [("all.yaml", manifests), ("own.feature", feature), ("redis-conformance.yaml", config)] {
+    for (name, text) in
+        [("all.yaml", manifests), ("own.feature", feature), ("redis-conformance.yaml", config)]
+    {
         fs::write(folder.path().join(name), text).expect("written");
     }
 
     let mut program = Command::new(env!("CARGO_BIN_EXE_redis-conformance"));
-    program.args(["verify", "own", "--guarantee", "A-1", "--format", "json"]).env("REDIS_CONFORMANCE_WITHOUT_REGISTRY", "1");
+    program
+        .args(["verify", "own", "--guarantee", "A-1", "--format", "json"])
+        .env("REDIS_CONFORMANCE_WITHOUT_REGISTRY", "1");
     if steps.contains("its applications run") {
         program.arg("--run-applications");
     }
     let output = program.current_dir(&folder).output().expect("the program");
-    let report: Value = serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("{}", String::from_utf8_lossy(&output.stderr)));
+    let report: Value = serde_json::from_slice(&output.stdout)
+        .unwrap_or_else(|_| panic!("{}", String::from_utf8_lossy(&output.stderr)));
     report["guarantees"][0].clone()
 }
 
@@ -56,11 +63,16 @@ fn run_group(group: &str) {
             continue;
         }
         let Some(steps) = steps else { continue };
-        let [expected, words, parts] = text.split('|').map(str::trim).collect::<Vec<_>>()[..] else { panic!("line {line}") };
+        let [expected, words, parts] = text.split('|').map(str::trim).collect::<Vec<_>>()[..]
+        else {
+            panic!("line {line}")
+        };
 
         let guarantee = verify(steps, parts);
         if verdict(&guarantee) != expected || !guarantee.to_string().contains(words) {
-            wrong.push(format!("deployments.txt:{line}: expected {expected} and {words:?}: {guarantee}"));
+            wrong.push(format!(
+                "deployments.txt:{line}: expected {expected} and {words:?}: {guarantee}"
+            ));
         }
         tried += 1;
     }

@@ -18,7 +18,12 @@ const SHARDS: &str = "shards/compose.yaml";
 #[case(12, "single.yaml", ("DEL, \"tally:old\"", "FLUSHDB"), "(nil) (nil)")]
 #[case(13, "single.yaml", ("> 500", "> 5000"), "MailPilesUp")]
 #[case(14, "single.yaml", ("\"600 1\"", "\"\""), "save")]
-fn a_promise_holds_until_it_is_broken(#[case] number: u8, #[case] file: &str, #[case] change: (&str, &str), #[case] seen: &str) {
+fn a_promise_holds_until_it_is_broken(
+    #[case] number: u8,
+    #[case] file: &str,
+    #[case] change: (&str, &str),
+    #[case] seen: &str,
+) {
     try_promise(number, file, change, seen);
 }
 
@@ -28,16 +33,29 @@ fn a_promise_holds_until_it_is_broken(#[case] number: u8, #[case] file: &str, #[
 #[case(5, ("--appendonly yes", "--appendonly yes --cluster-replica-no-failover yes"), "master")]
 #[case(6, ("timeout 2000", "timeout 15000"), "has not recovered after 8.0 s")]
 #[ignore = "slow: runs a Redis Cluster"]
-fn a_promise_of_a_cluster_holds_until_it_is_broken(#[case] number: u8, #[case] change: (&str, &str), #[case] seen: &str) {
+fn a_promise_of_a_cluster_holds_until_it_is_broken(
+    #[case] number: u8,
+    #[case] change: (&str, &str),
+    #[case] seen: &str,
+) {
     try_promise(number, SHARDS, change, seen);
 }
 
 /// The file's name begins with that of its system.
 fn try_promise(number: u8, file: &str, (from, to): (&str, &str), seen: &str) {
     let (folder, guarantee) = (tempfile::tempdir().expect("a folder"), format!("P-{number}"));
-    let copy = Command::new("cp").arg("-a").arg(format!("{ROOT}/tests/suite/vocabulary/promises/.")).arg(folder.path()).status();
+    let copy = Command::new("cp")
+        .arg("-a")
+        .arg(format!("{ROOT}/tests/suite/vocabulary/promises/."))
+        .arg(folder.path())
+        .status();
     assert!(copy.expect("cp").success());
-    let verify = || Report::in_folder(folder.path(), &[file.split(['/', '.']).next().expect("a system"), "--guarantee", &guarantee]);
+    let verify = || {
+        Report::in_folder(
+            folder.path(),
+            &[file.split(['/', '.']).next().expect("a system"), "--guarantee", &guarantee],
+        )
+    };
     verify().stands(&["holds"]);
 
     let text = fs::read_to_string(folder.path().join(file)).expect("the file");
@@ -46,5 +64,8 @@ fn try_promise(number: u8, file: &str, (from, to): (&str, &str), seen: &str) {
     let report = verify();
     report.stands(&["violated"]);
     let scenario = report.scenarios().next().expect("a scenario");
-    assert!(scenario["message"].as_str().is_some_and(|message| message.contains(seen)), "{scenario:#}");
+    assert!(
+        scenario["message"].as_str().is_some_and(|message| message.contains(seen)),
+        "{scenario:#}"
+    );
 }

@@ -15,7 +15,11 @@ const FOLDER: &str = "tests/suite/vocabulary/topologies";
 #[rstest]
 #[case("single", "tests/suite/vocabulary/promises/single.yaml", "redis")]
 #[case("compose", "tests/suite/vocabulary/topologies/compose.yaml", "redis")]
-fn requests_and_checks_work_on_one_redis(#[case] topology: &str, #[case] manifests: &str, #[case] service: &str) {
+fn requests_and_checks_work_on_one_redis(
+    #[case] topology: &str,
+    #[case] manifests: &str,
+    #[case] service: &str,
+) {
     try_on(topology, manifests, service, &["--guarantee", "ALL-1"]);
 }
 
@@ -26,55 +30,106 @@ fn requests_and_checks_work_on_one_redis(#[case] topology: &str, #[case] manifes
 #[case("cluster", "fixtures/survival/cluster-six/redis.yaml", "redis")]
 #[case("compose", "tests/suite/vocabulary/topologies/compose.yaml", "redis")]
 #[ignore = "slow: runs many scenarios in real time"]
-fn each_general_step_works_or_says_why_not(#[case] topology: &str, #[case] manifests: &str, #[case] service: &str) {
+fn each_general_step_works_or_says_why_not(
+    #[case] topology: &str,
+    #[case] manifests: &str,
+    #[case] service: &str,
+) {
     try_on(topology, manifests, service, &[]);
 }
 
 fn try_on(topology: &str, manifests: &str, service: &str, arguments: &[&str]) {
-    let (folder, feature) =
-        (tempfile::tempdir().expect("a folder"), read(&format!("{FOLDER}/general.feature")).replace("SERVICE", service));
-    let (file, others) =
-        if topology == "compose" { ("compose.yaml", String::new()) } else { ("redis.yaml", read(&format!("{FOLDER}/others.yaml"))) };
+    let (folder, feature) = (
+        tempfile::tempdir().expect("a folder"),
+        read(&format!("{FOLDER}/general.feature")).replace("SERVICE", service),
+    );
+    let (file, others) = if topology == "compose" {
+        ("compose.yaml", String::new())
+    } else {
+        ("redis.yaml", read(&format!("{FOLDER}/others.yaml")))
+    };
     let config = format!(
         "images: {{'registry.example/notes:1': {ROOT}/tests/suite/application/notes.py}}
 systems: {{own: {{features: own.feature, manifests: {file}, with: {ROOT}/{FOLDER}/alerts.yaml, variants: {{same: {{manifests: {file}}}}}}}}}"
     );
-    let manifests = if others.is_empty() { read(manifests) } else { format!("{}---\n{others}", read(manifests)) };
-    for (name, text) in [(file, &manifests), ("own.feature", &feature), ("redis-conformance.yaml", &config)] {
+    let manifests = if others.is_empty() {
+        read(manifests)
+    } else {
+        format!("{}---\n{others}", read(manifests))
+    };
+    for (name, text) in
+        [(file, &manifests), ("own.feature", &feature), ("redis-conformance.yaml", &config)]
+    {
         fs::write(folder.path().join(name), text).expect("written");
     }
     let report = Report::in_folder(folder.path(), &[&["own"], arguments].concat());
     let written = Feature::parse(&feature, GherkinEnv::default()).expect("a feature");
     let reason = |name: &Value| {
-        let scenario = written.rules.iter().flat_map(|rule| &rule.scenarios).find(|scenario| *name == scenario.name)?;
-        let mut lines = scenario.description.as_deref()?.lines().filter_map(|line| line.trim().split_once(": "));
-        lines.find(|(topologies, _)| topologies.split(", ").any(|named| named == topology)).map(|(_, reason)| reason)
+        let scenario = written
+            .rules
+            .iter()
+            .flat_map(|rule| &rule.scenarios)
+            .find(|scenario| *name == scenario.name)?;
+        let mut lines = scenario
+            .description
+            .as_deref()?
+            .lines()
+            .filter_map(|line| line.trim().split_once(": "));
+        lines
+            .find(|(topologies, _)| topologies.split(", ").any(|named| named == topology))
+            .map(|(_, reason)| reason)
     };
     let is_expected = |scenario: &&Value| match reason(&scenario["scenario"]) {
-        Some(reason) => scenario["outcome"] != "passed" && format!("{}{}", scenario["reason"], scenario["message"]).contains(reason),
+        Some(reason) => {
+            scenario["outcome"] != "passed"
+                && format!("{}{}", scenario["reason"], scenario["message"]).contains(reason)
+        }
         None => scenario["outcome"] == "passed",
     };
     let wrong: Vec<_> = report.scenarios().filter(|scenario| !is_expected(scenario)).collect();
-    let wrong: Vec<_> =
-        wrong.iter().map(|scenario| ["scenario", "outcome", "step", "reason", "message"].map(|key| scenario[key].to_string())).collect();
+    let wrong: Vec<_> = wrong
+        .iter()
+        .map(|scenario| {
+            ["scenario", "outcome", "step", "reason", "message"]
+                .map(|key| scenario[key].to_string())
+        })
+        .collect();
     assert!(wrong.is_empty() && report.scenarios().count() > 10, "{wrong:#?}");
 }
 
 #[test]
 fn the_table_has_each_general_step() {
-    let listed = Command::new(env!("CARGO_BIN_EXE_redis-conformance")).args(["steps", "--format", "json"]).output().expect("the program");
+    let listed = Command::new(env!("CARGO_BIN_EXE_redis-conformance"))
+        .args(["steps", "--format", "json"])
+        .output()
+        .expect("the program");
     let listed: Value = serde_json::from_slice(&listed.stdout).expect("JSON");
-    let document = Document::read(&Path::new(ROOT).join(FOLDER).join("general.feature")).expect("a feature");
+    let document =
+        Document::read(&Path::new(ROOT).join(FOLDER).join("general.feature")).expect("a feature");
     let (functions, all) = (World::collection(), phrases());
-    let steps = document.guarantees.iter().flat_map(|guarantee| &guarantee.scenarios).flat_map(|scenario| &scenario.steps);
+    let steps = document
+        .guarantees
+        .iter()
+        .flat_map(|guarantee| &guarantee.scenarios)
+        .flat_map(|scenario| &scenario.steps);
     let locations = steps.filter_map(|step| functions.find(step).ok()??.2);
     let used: Vec<&str> = locations
         .filter_map(|at| {
-            all.iter().find(|phrase| phrase.place.line == u64::from(at.line) && phrase.place.file.as_path() == Path::new(at.path))
+            all.iter().find(|phrase| {
+                phrase.place.line == u64::from(at.line)
+                    && phrase.place.file.as_path() == Path::new(at.path)
+            })
         })
         .map(|phrase| phrase.expression.as_str())
         .collect();
-    let general = listed["steps"].as_array().expect("steps").iter().filter_map(|step| step["expression"].as_str());
+    let general = listed["steps"]
+        .as_array()
+        .expect("steps")
+        .iter()
+        .filter_map(|step| step["expression"].as_str());
     assert!(general.clone().count() > 30);
-    assert_eq!(general.filter(|expression| !used.contains(expression)).collect::<Vec<_>>(), [""; 0]);
+    assert_eq!(
+        general.filter(|expression| !used.contains(expression)).collect::<Vec<_>>(),
+        [""; 0]
+    );
 }

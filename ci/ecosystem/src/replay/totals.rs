@@ -15,11 +15,16 @@ impl Totals {
     /// The numbers of false passes, false blocks and errors.
     fn faults(&self) -> [usize; 3] {
         let errors = self.0.iter().filter(|(_, code)| !WITH_REPORT.contains(code)).count();
-        [self.count(Label::Harmful, 0), self.count(Label::Harmless, 1) + self.count(Label::Unrelated, 1), errors]
+        [
+            self.count(Label::Harmful, 0),
+            self.count(Label::Harmless, 1) + self.count(Label::Unrelated, 1),
+            errors,
+        ]
     }
 
     pub(super) fn missed_goals(&self) -> Vec<&'static str> {
-        let goals = self.faults().into_iter().zip(["no false pass", "no false block", "no error of gate"]);
+        let goals =
+            self.faults().into_iter().zip(["no false pass", "no false block", "no error of gate"]);
         goals.filter(|(faults, _)| *faults > 0).map(|(_, goal)| goal).collect()
     }
 }
@@ -27,12 +32,20 @@ impl Totals {
 impl fmt::Display for Totals {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(out, "model-labelled  passed  blocked  not tested")?;
-        for (name, label) in [("harmful", Label::Harmful), ("harmless", Label::Harmless), ("unrelated", Label::Unrelated)] {
+        for (name, label) in [
+            ("harmful", Label::Harmful),
+            ("harmless", Label::Harmless),
+            ("unrelated", Label::Unrelated),
+        ] {
             let [passed, blocked, untested] = WITH_REPORT.map(|code| self.count(label, code));
             writeln!(out, "{name:14}{passed:8}{blocked:9}{untested:12}")?;
         }
         let [passes, blocks, errors] = self.faults();
-        writeln!(out, "commits: {}, false passes: {passes}, false blocks: {blocks}, errors: {errors}", self.0.len())
+        writeln!(
+            out,
+            "commits: {}, false passes: {passes}, false blocks: {blocks}, errors: {errors}",
+            self.0.len()
+        )
     }
 }
 
@@ -49,7 +62,11 @@ mod tests {
     #[case(Label::Harmless, 1, Some("no false block"))]
     #[case(Label::Unrelated, 1, Some("no false block"))]
     #[case(Label::Unrelated, 124, Some("no error of gate"))]
-    fn an_exit_code_is_judged_by_the_label(#[case] label: Label, #[case] code: i32, #[case] missed: Option<&str>) {
+    fn an_exit_code_is_judged_by_the_label(
+        #[case] label: Label,
+        #[case] code: i32,
+        #[case] missed: Option<&str>,
+    ) {
         assert_eq!(Totals(vec![(label, code)]).missed_goals(), Vec::from_iter(missed));
     }
 }

@@ -17,11 +17,16 @@ use std::{
 
 /// The file of `$(cat /etc/auth/file)`, or the variable of `$(NAME)`, `${NAME}` and `$NAME`. The `$x` in `pa$x` is part of a password.
 static REFERENCE: LazyLock<Regex> = LazyLock::new(|| {
-    expression(r"(?:\$\(|`)(?:cat |< ?)\S*/([-.0-9A-Z_a-z]+)|(?:^\\?\$+|\$[({])([A-Z_a-z][0-9A-Z_a-z]*)|\$([A-Z_][0-9A-Z_]{2,})")
+    expression(
+        r"(?:\$\(|`)(?:cat |< ?)\S*/([-.0-9A-Z_a-z]+)|(?:^\\?\$+|\$[({])([A-Z_a-z][0-9A-Z_a-z]*)|\$([A-Z_][0-9A-Z_]{2,})",
+    )
 });
 /// Logs are long and read often: only lines with one of these are searched.
 static HINT: LazyLock<Regex> = LazyLock::new(|| {
-    expression(&format!(r"(?i-u){}|(?:api|access)[-_]?key|user |@| -a |[0-9]{{3}}:[0-9]+:", usual_words(CREDENTIALS).join("|")))
+    expression(&format!(
+        r"(?i-u){}|(?:api|access)[-_]?key|user |@| -a |[0-9]{{3}}:[0-9]+:",
+        usual_words(CREDENTIALS).join("|")
+    ))
 });
 
 /// The values seen so far that may be passwords.
@@ -40,26 +45,37 @@ impl Search {
         match value {
             Value::String(text) => self.field(name, text),
             // A variable never refers to a number in JSON.
-            Value::Number(number) if confidence(name) > Confidence::None => self.add(name, &number.to_string()),
+            Value::Number(number) if confidence(name) > Confidence::None => {
+                self.add(name, &number.to_string())
+            }
             Value::Array(items) => {
                 self.arguments(items.iter());
                 items.iter().for_each(|item| self.value(name, item));
             }
             Value::Object(fields) => {
                 // Comparing a few keys is faster than hashing one.
-                let field = |name: &str| fields.iter().find(|(key, _)| *key == name).map_or(&Value::Null, |(_, field)| field);
+                let field = |name: &str| {
+                    fields
+                        .iter()
+                        .find(|(key, _)| *key == name)
+                        .map_or(&Value::Null, |(_, field)| field)
+                };
                 // A variable or an HTTP header has its name beside its value.
                 let variable = field("name").as_str().unwrap_or(name);
                 if let Some(key) = field("valueFrom")["configMapKeyRef"]["key"].as_str() {
                     self.add(variable, &format!("$(cat /{key})"));
                 }
-                if let (Some(command), Some(args)) = (field("command").as_array(), field("args").as_array()) {
+                if let (Some(command), Some(args)) =
+                    (field("command").as_array(), field("args").as_array())
+                {
                     self.arguments(command.iter().chain(args));
                 }
                 let kind = field("kind").as_str();
                 for (key, field) in fields {
                     match (kind, key.as_str()) {
-                        (Some("Secret"), "data" | "stringData") => self.entries(field, key == "data", true),
+                        (Some("Secret"), "data" | "stringData") => {
+                            self.entries(field, key == "data", true)
+                        }
                         (_, "binaryData") => self.entries(field, true, false),
                         (_, "value") => self.value(variable, field),
                         _ => self.value(key, field),
@@ -73,7 +89,8 @@ impl Search {
     fn entries(&mut self, entries: &Value, is_base64: bool, is_secret: bool) {
         for (key, entry) in entries.as_object().into_iter().flatten() {
             let Some(text) = scalar(entry) else { continue };
-            let decoded = is_base64.then(|| STANDARD.decode(text.replace(['\r', '\n'], "")).ok()).flatten();
+            let decoded =
+                is_base64.then(|| STANDARD.decode(text.replace(['\r', '\n'], "")).ok()).flatten();
             // A password that was not encoded by mistake is still one.
             let bytes = decoded.unwrap_or_else(|| text.into_bytes());
             if let Ok(text) = std::str::from_utf8(&bytes) {
@@ -86,7 +103,8 @@ impl Search {
     fn arguments<'v>(&mut self, items: impl Iterator<Item = &'v Value>) {
         let words: Vec<String> = items.filter_map(scalar).collect();
         if words.len() > 1 {
-            self.candidates.extend(candidates(&words.iter().map(String::as_str).collect::<Vec<_>>()));
+            self.candidates
+                .extend(candidates(&words.iter().map(String::as_str).collect::<Vec<_>>()));
         }
     }
 
@@ -115,20 +133,33 @@ impl Search {
     }
 
     fn add(&mut self, name: &str, value: &str) {
-        self.candidates.push(Candidate { name: name.to_owned(), value: value.to_owned(), confidence: confidence(name) });
+        self.candidates.push(Candidate {
+            name: name.to_owned(),
+            value: value.to_owned(),
+            confidence: confidence(name),
+        });
     }
 
     /// The candidates that are passwords.
     pub(super) fn passwords(self) -> Vec<Candidate> {
-        let names: HashSet<String> = self.candidates.iter().map(|candidate| candidate.name.clone()).collect();
-        let (mut found, mut others): (Vec<_>, Vec<_>) =
-            self.candidates.into_iter().partition(|candidate| candidate.confidence == Confidence::Strong);
+        let names: HashSet<String> =
+            self.candidates.iter().map(|candidate| candidate.name.clone()).collect();
+        let (mut found, mut others): (Vec<_>, Vec<_>) = self
+            .candidates
+            .into_iter()
+            .partition(|candidate| candidate.confidence == Confidence::Strong);
         let (mut next, mut followed) = (0, BTreeSet::new());
         while let Some(Candidate { name, value, confidence }) = found.get(next).cloned() {
-            found.extend(defaults(&value).into_iter().map(|value| Candidate { name: name.clone(), value, confidence }));
+            found.extend(defaults(&value).into_iter().map(|value| Candidate {
+                name: name.clone(),
+                value,
+                confidence,
+            }));
             // Of a command, only a file that it prints is the password; its arguments are not.
             let most = if value.contains(' ') { 1 } else { usize::MAX };
-            for (_, [name]) in REFERENCE.captures_iter(&value).take(most).map(|groups| groups.extract()) {
+            for (_, [name]) in
+                REFERENCE.captures_iter(&value).take(most).map(|groups| groups.extract())
+            {
                 if followed.insert(name.to_owned()) {
                     found.extend(others.extract_if(.., |other| other.name == name));
                 }
@@ -136,10 +167,14 @@ impl Search {
             next += 1;
         }
         for weak in others.into_iter().filter(|other| other.confidence == Confidence::Weak) {
-            let values = defaults(&weak.value).into_iter().chain([weak.value.clone()]).filter(|value| looks_generated(value));
+            let values = defaults(&weak.value)
+                .into_iter()
+                .chain([weak.value.clone()])
+                .filter(|value| looks_generated(value));
             found.extend(values.map(|value| Candidate { value, ..weak.clone() }));
         }
-        let is_variable = |value: &str| value.strip_prefix('$').is_some_and(|name| names.contains(name));
+        let is_variable =
+            |value: &str| value.strip_prefix('$').is_some_and(|name| names.contains(name));
         found.retain(|candidate| is_literal(&candidate.value) && !is_variable(&candidate.value));
         found
     }
@@ -148,12 +183,18 @@ impl Search {
 /// The passwords in a log or a message. Such text is full of sentences about passwords, so plain words do not count.
 pub(super) fn in_output(text: &str) -> impl Iterator<Item = String> {
     // A server in a loop repeats its lines with other time stamps.
-    static STAMP: LazyLock<Regex> = LazyLock::new(|| expression("^[0-9]+:[A-Z] [0-9]+ [A-Za-z]{3} [0-9 :.]+"));
+    static STAMP: LazyLock<Regex> =
+        LazyLock::new(|| expression("^[0-9]+:[A-Z] [0-9]+ [A-Za-z]{3} [0-9 :.]+"));
     let mut seen = std::collections::HashSet::new();
-    let lines =
-        text.lines().filter(move |line| HINT.is_match(line) && seen.insert(&line[STAMP.find(line).map_or(0, |stamp| stamp.end())..]));
-    let named = lines.flat_map(|line| candidates(&[line])).filter(|candidate| candidate.confidence > Confidence::None);
-    named.map(|candidate| candidate.value).filter(|value| looks_generated(value) && is_literal(value))
+    let lines = text.lines().filter(move |line| {
+        HINT.is_match(line) && seen.insert(&line[STAMP.find(line).map_or(0, |stamp| stamp.end())..])
+    });
+    let named = lines
+        .flat_map(|line| candidates(&[line]))
+        .filter(|candidate| candidate.confidence > Confidence::None);
+    named
+        .map(|candidate| candidate.value)
+        .filter(|value| looks_generated(value) && is_literal(value))
 }
 
 fn scalar(value: &Value) -> Option<String> {

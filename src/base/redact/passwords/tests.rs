@@ -118,11 +118,17 @@ const FIELDS: &[&str] = &[
 
 fn fields(yaml: &str, password: &str) -> Value {
     let escaped = json!(password).to_string();
-    serde_json::from_str(&embedded(yaml).expect("YAML").to_string().replace('§', &escaped[1..escaped.len() - 1])).expect("JSON")
+    serde_json::from_str(
+        &embedded(yaml).expect("YAML").to_string().replace('§', &escaped[1..escaped.len() - 1]),
+    )
+    .expect("JSON")
 }
 
 fn sources(password: &str) -> impl Iterator<Item = Value> {
-    TEXTS.iter().map(|text| json!({"file": text.replace('§', password)})).chain(FIELDS.iter().map(|yaml| fields(yaml, password)))
+    TEXTS
+        .iter()
+        .map(|text| json!({"file": text.replace('§', password)}))
+        .chain(FIELDS.iter().map(|yaml| fields(yaml, password)))
 }
 
 fn knowing(object: &Value) -> Redactor {
@@ -133,7 +139,8 @@ fn knowing(object: &Value) -> Redactor {
 
 /// The same text for the same seed.
 fn random(seed: usize, pieces: &[&str], length: usize) -> String {
-    let numbers = std::iter::successors(Some(seed + 1), |number| Some(number * 48_271 % 0x7fff_ffff));
+    let numbers =
+        std::iter::successors(Some(seed + 1), |number| Some(number * 48_271 % 0x7fff_ffff));
     numbers.skip(2).take(length).map(|number| pieces[number % pieces.len()]).collect()
 }
 
@@ -159,7 +166,10 @@ fn a_password_in_source_code_is_hidden_and_the_code_stays() {
         "<property value=\"§\" name=\"password\"/>",
     ];
     for line in lines {
-        assert_eq!(Redactor::default().source(&line.replace('§', "open sesame")), line.replace('§', REDACTED));
+        assert_eq!(
+            Redactor::default().source(&line.replace('§', "open sesame")),
+            line.replace('§', REDACTED)
+        );
     }
 }
 
@@ -167,27 +177,35 @@ fn a_password_in_source_code_is_hidden_and_the_code_stays() {
 fn a_password_that_is_an_ordinary_word_is_hidden_only_where_it_is_the_password() {
     let wrong = sources("restart").filter(|source| {
         let redactor = knowing(source);
-        redactor.json(source.clone()).to_string().contains("restart") || redactor.text("after a restart").contains(REDACTED)
+        redactor.json(source.clone()).to_string().contains("restart")
+            || redactor.text("after a restart").contains(REDACTED)
     });
     assert_eq!(wrong.map(|source| source.to_string()).collect::<Vec<_>>(), [""; 0]);
 }
 
 #[test]
 fn any_characters_may_be_in_a_password() {
-    let pieces = ["a", "Z", "7", " ", "\"", "'", "\\", "$", "#", "@", ":", "/", ";", ",", "=", "%", "é", ">", "&", ")"];
+    let pieces = [
+        "a", "Z", "7", " ", "\"", "'", "\\", "$", "#", "@", ":", "/", ";", ",", "=", "%", "é", ">",
+        "&", ")",
+    ];
     for seed in 0..40 {
         let password = format!("Qx{}Jv", random(seed, &pieces, 8));
         let file = json!({"file": format!("requirepass {}\n", json!(password))});
         for source in FIELDS.iter().map(|yaml| fields(yaml, &password)).chain([file]) {
             let written = knowing(&source).json(json!([source, password])).to_string();
-            assert!(!written.contains("Qx") && !written.contains("Jv"), "{source} became {written}");
+            assert!(
+                !written.contains("Qx") && !written.contains("Jv"),
+                "{source} became {written}"
+            );
         }
     }
 }
 
 #[test]
 fn no_text_before_a_password_hides_it() {
-    let pieces: Vec<&str> = TEXTS.iter().flat_map(|text| text.split_inclusive([' ', '"', '=', ':'])).collect();
+    let pieces: Vec<&str> =
+        TEXTS.iter().flat_map(|text| text.split_inclusive([' ', '"', '=', ':'])).collect();
     for seed in 0..200 {
         let text = format!("{}.\nrequirepass opensesame\n", random(seed, &pieces, 12));
         assert_eq!(knowing(&json!(text)).text("opensesame"), REDACTED, "{text}");
@@ -235,7 +253,9 @@ fn a_password_is_hidden_as_programs_decode_and_print_it() {
 #[test]
 fn a_log_gives_away_generated_passwords_and_keeps_its_words() {
     let redactor = Redactor::default();
-    redactor.learn_from_output(b">>> 'requirepass \"c0mputed-at-start\" \"x\"'\npassword: missing\nAUTH refused");
+    redactor.learn_from_output(
+        b">>> 'requirepass \"c0mputed-at-start\" \"x\"'\npassword: missing\nAUTH refused",
+    );
     assert_eq!(redactor.text("c0mputed-at-start missing refused"), "[redacted] missing refused");
 }
 
@@ -269,7 +289,10 @@ fn the_whole_value_is_hidden_and_what_follows_it_stays() {
         ("redis://:§@a:6379,redis://app:§@b:6379/0", "12/open se@same"),
     ];
     for (line, password) in lines {
-        assert_eq!(Redactor::default().source(&line.replace('§', password)), line.replace('§', REDACTED));
+        assert_eq!(
+            Redactor::default().source(&line.replace('§', password)),
+            line.replace('§', REDACTED)
+        );
     }
 }
 
@@ -283,5 +306,8 @@ fn a_password_is_hidden_as_programs_cut_it() {
 #[test]
 fn source_lines_keep_the_words_that_the_objects_use() {
     let redactor = knowing(&json!({"image": "getorchard/web"}));
-    assert_eq!(redactor.source("image: getorchard/web\npassword: orchard"), "image: getorchard/web\npassword: [redacted]");
+    assert_eq!(
+        redactor.source("image: getorchard/web\npassword: orchard"),
+        "image: getorchard/web\npassword: [redacted]"
+    );
 }

@@ -23,15 +23,27 @@ pub(super) fn compare(sets: &mut [Set], sides: &mut [Side<'_>; 2], diff: &Diff) 
     let configs = sides.each_ref().map(|side| side.config.clone());
     let mut added = ManifestSet::default();
     for file in diff.edited.iter().filter(|file| !is_example(Path::new(""), file)) {
-        let known: BTreeSet<ObjectKey> = objects_in(sides[0].version, file).iter().map(Object::key).collect();
-        added.objects.extend(objects_in(sides[1].version, file).into_iter().filter(|object| !known.contains(&object.key())));
+        let known: BTreeSet<ObjectKey> =
+            objects_in(sides[0].version, file).iter().map(Object::key).collect();
+        added.objects.extend(
+            objects_in(sides[1].version, file)
+                .into_iter()
+                .filter(|object| !known.contains(&object.key())),
+        );
     }
     for set in sets.iter_mut().filter(|set| set.rules.is_none()) {
         let [Some(old), Some(new)] = &set.states else { continue };
         let (old, new) = (View::of(&mut sides[0], old), View::of(&mut sides[1], new));
         let pair = Pair::of(old, new, Uses::of(set, &configs).caches, &added);
         let mut losses: Vec<Loss> = Vec::new();
-        for loss in [data::losses(&pair), references::losses(&pair), ways::losses(&pair), effect::losses(&pair)].concat() {
+        for loss in [
+            data::losses(&pair),
+            references::losses(&pair),
+            ways::losses(&pair),
+            effect::losses(&pair),
+        ]
+        .concat()
+        {
             if losses.iter().all(|known| known.finding.text != loss.finding.text) {
                 losses.push(loss);
             }

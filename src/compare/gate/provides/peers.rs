@@ -25,8 +25,12 @@ impl Admitted {
         }
 
         let own = json!({ "matchLabels": { NAMESPACE_NAME: namespace } });
-        let namespaces = if peer["namespaceSelector"].is_null() { &own } else { &peer["namespaceSelector"] };
-        self.pods.push([requirements("pod", &peer["podSelector"]), requirements("namespace", namespaces)].concat());
+        let namespaces =
+            if peer["namespaceSelector"].is_null() { &own } else { &peer["namespaceSelector"] };
+        self.pods.push(
+            [requirements("pod", &peer["podSelector"]), requirements("namespace", namespaces)]
+                .concat(),
+        );
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -39,7 +43,8 @@ impl Admitted {
             return self.anyone;
         }
 
-        other.pods.iter().all(|peer| self.covers_pods(peer)) && other.blocks.iter().all(|block| self.covers_block(block))
+        other.pods.iter().all(|peer| self.covers_pods(peer))
+            && other.blocks.iter().all(|block| self.covers_block(block))
     }
 
     /// Searches, label by label, for a pod that meets `wanted` and none of its own peers.
@@ -48,7 +53,8 @@ impl Admitted {
             return true;
         }
 
-        let mut open: Vec<Vec<Vec<&Value>>> = vec![self.pods.iter().map(|peer| peer.iter().collect()).collect()];
+        let mut open: Vec<Vec<Vec<&Value>>> =
+            vec![self.pods.iter().map(|peer| peer.iter().collect()).collect()];
         for _ in 0..MOST_CASES {
             let Some(peers) = open.pop() else { return true };
             let Some(shortest) = peers.iter().min_by_key(|peer| peer.len()) else { return false };
@@ -56,7 +62,12 @@ impl Admitted {
             let key = json::text(next, "/key");
             for label in distinct_labels(key, peers.iter().flatten().copied().chain(wanted)) {
                 if remaining(wanted.iter(), key, &label).is_some() {
-                    open.push(peers.iter().filter_map(|peer| remaining(peer.iter().copied(), key, &label)).collect());
+                    open.push(
+                        peers
+                            .iter()
+                            .filter_map(|peer| remaining(peer.iter().copied(), key, &label))
+                            .collect(),
+                    );
                 }
             }
         }
@@ -70,28 +81,47 @@ impl Admitted {
         }
 
         let is_v6 = |block: &Value| json::text(block, "/cidr").contains(':');
-        let own: Vec<&Value> = self.blocks.iter().filter(|block| is_v6(block) == is_v6(wanted)).collect();
-        let written = own.iter().copied().chain([wanted]).flat_map(|block| json::list(block, "/except").iter().chain([&block["cidr"]]));
-        let ends = written.filter_map(addresses).flat_map(|range| [*range.start(), range.end().saturating_add(1)]);
-        ends.filter(|address| has_address(wanted, *address)).all(|address| own.iter().any(|block| has_address(block, address)))
+        let own: Vec<&Value> =
+            self.blocks.iter().filter(|block| is_v6(block) == is_v6(wanted)).collect();
+        let written = own
+            .iter()
+            .copied()
+            .chain([wanted])
+            .flat_map(|block| json::list(block, "/except").iter().chain([&block["cidr"]]));
+        let ends = written
+            .filter_map(addresses)
+            .flat_map(|range| [*range.start(), range.end().saturating_add(1)]);
+        ends.filter(|address| has_address(wanted, *address))
+            .all(|address| own.iter().any(|block| has_address(block, address)))
     }
 }
 
 /// A selector as expressions, with the `scope` before each key.
 fn requirements(scope: &str, selector: &Value) -> Vec<Value> {
-    let requirement =
-        |key: &str, operator: &str, values| json!({ "key": format!("{scope} {key}"), "operator": operator, "values": values });
-    let mut all: Vec<Value> =
-        json::map(selector, "/matchLabels").iter().map(|(key, value)| requirement(key, "In", json!([value]))).collect();
+    let requirement = |key: &str, operator: &str, values| json!({ "key": format!("{scope} {key}"), "operator": operator, "values": values });
+    let mut all: Vec<Value> = json::map(selector, "/matchLabels")
+        .iter()
+        .map(|(key, value)| requirement(key, "In", json!([value])))
+        .collect();
     for expression in json::list(selector, "/matchExpressions") {
-        all.push(requirement(json::text(expression, "/key"), json::text(expression, "/operator"), expression["values"].clone()));
+        all.push(requirement(
+            json::text(expression, "/key"),
+            json::text(expression, "/operator"),
+            expression["values"].clone(),
+        ));
     }
     all
 }
 
 /// The label with each value that the requirements name, with another one, and without the label.
-fn distinct_labels<'v>(key: &str, requirements: impl Iterator<Item = &'v Value>) -> Vec<Map<String, Value>> {
-    let named = requirements.filter(|one| one["key"] == key).flat_map(|one| json::list(one, "/values")).cloned();
+fn distinct_labels<'v>(
+    key: &str,
+    requirements: impl Iterator<Item = &'v Value>,
+) -> Vec<Map<String, Value>> {
+    let named = requirements
+        .filter(|one| one["key"] == key)
+        .flat_map(|one| json::list(one, "/values"))
+        .cloned();
     let mut all = vec![Map::new()];
     for value in named.chain([json!("any other value")]) {
         let label = Map::from_iter([(key.to_owned(), value)]);
@@ -103,7 +133,11 @@ fn distinct_labels<'v>(key: &str, requirements: impl Iterator<Item = &'v Value>)
 }
 
 /// The requirements on other keys; `None` if the label fails one.
-fn remaining<'v>(requirements: impl Iterator<Item = &'v Value>, key: &str, label: &Map<String, Value>) -> Option<Vec<&'v Value>> {
+fn remaining<'v>(
+    requirements: impl Iterator<Item = &'v Value>,
+    key: &str,
+    label: &Map<String, Value>,
+) -> Option<Vec<&'v Value>> {
     let (decided, others): (Vec<_>, Vec<_>) = requirements.partition(|one| one["key"] == key);
     decided.iter().all(|one| selector::meets(one, label)).then_some(others)
 }
@@ -130,7 +164,8 @@ mod tests {
     use proptest::prelude::*;
 
     const WEB: &str = "{podSelector: {matchLabels: {app: web}}}";
-    const BOTH: &str = "{podSelector: {matchExpressions: [{key: app, operator: In, values: [web, job]}]}}";
+    const BOTH: &str =
+        "{podSelector: {matchExpressions: [{key: app, operator: In, values: [web, job]}]}}";
 
     fn admitted(peers: &str) -> Admitted {
         let mut all = Admitted::default();
@@ -150,8 +185,15 @@ mod tests {
     #[case::label_of_a_namespace(WEB, &WEB.replace("pod", "namespace"), [false, false])]
     #[case::no_exception("{ipBlock: {cidr: 10.0.0.0/8, except: [10.1.0.0/16]}}", "{ipBlock: {cidr: 10.0.0.0/8}}", [true, false])]
     #[case::another_family("{ipBlock: {cidr: 10.0.0.0/8}}", "{ipBlock: {cidr: '::/0'}}", [false, false])]
-    fn peers_are_compared_by_what_they_admit(#[case] old: &str, #[case] new: &str, #[case] expected: [bool; 2]) {
-        assert_eq!([admitted(new).covers(&admitted(old)), admitted(old).covers(&admitted(new))], expected);
+    fn peers_are_compared_by_what_they_admit(
+        #[case] old: &str,
+        #[case] new: &str,
+        #[case] expected: [bool; 2],
+    ) {
+        assert_eq!(
+            [admitted(new).covers(&admitted(old)), admitted(old).covers(&admitted(new))],
+            expected
+        );
     }
 
     proptest! {

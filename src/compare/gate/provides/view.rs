@@ -40,11 +40,16 @@ impl<'s> View<'s> {
     pub(super) fn calls(&self) -> &[Call] {
         let containers = self.index.all.workloads().flat_map(|workload| workload.containers());
         let others = containers.filter(|container| !self.is_server(container));
-        self.calls.get_or_init(|| others.flat_map(|container| Call::all_of(&self.index, &container)).collect())
+        self.calls.get_or_init(|| {
+            others.flat_map(|container| Call::all_of(&self.index, &container)).collect()
+        })
     }
 
     fn is_server(&self, container: &Container<'_>) -> bool {
-        self.roles.servers().any(|server| server.id.pointer == container.pointer && server.id.workload == container.workload.object.key())
+        self.roles.servers().any(|server| {
+            server.id.pointer == container.pointer
+                && server.id.workload == container.workload.object.key()
+        })
     }
 
     pub(super) fn workload(&self, key: &ObjectKey) -> Option<Workload<'s>> {
@@ -72,21 +77,37 @@ pub(super) struct Pair<'s> {
 }
 
 impl<'s> Pair<'s> {
-    pub(super) fn of(old: View<'s>, new: View<'s>, caches: Vec<ObjectKey>, added: &'s ManifestSet) -> Self {
+    pub(super) fn of(
+        old: View<'s>,
+        new: View<'s>,
+        caches: Vec<ObjectKey>,
+        added: &'s ManifestSet,
+    ) -> Self {
         Self { counterparts: old.roles.counterparts(&new.roles), old, new, caches, added }
     }
 
     /// Each Redis that both versions have.
     pub(super) fn redis(&self) -> impl Iterator<Item = (&Redis, &Redis)> {
-        self.counterparts.iter().zip(&self.new.roles.redis).filter_map(|(old, new)| Some((&self.old.roles.redis[(*old)?], new)))
+        self.counterparts
+            .iter()
+            .zip(&self.new.roles.redis)
+            .filter_map(|(old, new)| Some((&self.old.roles.redis[(*old)?], new)))
     }
 
     /// Whether an object leaves this deployment for another file of the repository.
     pub(super) fn is_moved(&self, key: &ObjectKey) -> bool {
         let is_it = |other: ObjectKey| {
-            other.kind == key.kind && other.name == key.name && (other.namespace == key.namespace || other.namespace == "default")
+            other.kind == key.kind
+                && other.name == key.name
+                && (other.namespace == key.namespace || other.namespace == "default")
         };
         self.new.index.get(key).is_none()
-            && self.added.objects.iter().map(Object::key).chain(Maker::all_of(self.added).into_keys()).any(is_it)
+            && self
+                .added
+                .objects
+                .iter()
+                .map(Object::key)
+                .chain(Maker::all_of(self.added).into_keys())
+                .any(is_it)
     }
 }

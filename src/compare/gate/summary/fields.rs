@@ -29,8 +29,12 @@ impl<'v> Field<'v> {
         let [one, other] = children.as_slice() else { return None };
         match (one.values, other.values) {
             _ if !self.path.ends_with(']') => None,
-            ([Some(Value::Object(_)), None], [None, Some(Value::Object(_))]) => Some([one.name, other.name]),
-            ([None, Some(Value::Object(_))], [Some(Value::Object(_)), None]) => Some([other.name, one.name]),
+            ([Some(Value::Object(_)), None], [None, Some(Value::Object(_))]) => {
+                Some([one.name, other.name])
+            }
+            ([None, Some(Value::Object(_))], [Some(Value::Object(_)), None]) => {
+                Some([other.name, one.name])
+            }
             _ => None,
         }
     }
@@ -59,7 +63,11 @@ impl<'v> Field<'v> {
 
     fn entry(&self, key: &'v str) -> Self {
         Self {
-            path: if self.path.is_empty() { key.to_owned() } else { format!("{}.{key}", self.path) },
+            path: if self.path.is_empty() {
+                key.to_owned()
+            } else {
+                format!("{}.{key}", self.path)
+            },
             name: if key == "value" { self.name } else { key },
             pointers: self.pointers.each_ref().map(|above| pointer::join(above, key)),
             values: self.values.map(|value| value?.get(key)),
@@ -77,15 +85,24 @@ impl<'v> Field<'v> {
         let is_equal = |one: usize, other: usize| old[one] == new[other];
         let has_same_name = |one: usize, other: usize| name_of(&old[one]) == name_of(&new[other]);
         let is_renamed = |one: usize, other: usize| one == other && old.len() == new.len();
-        let likenesses: [&dyn Fn(usize, usize) -> bool; 3] = [&is_equal, &has_same_name, &is_renamed];
+        let likenesses: [&dyn Fn(usize, usize) -> bool; 3] =
+            [&is_equal, &has_same_name, &is_renamed];
         for is_alike in likenesses {
-            for (one, partner) in partners.iter_mut().enumerate().filter(|(_, partner)| partner.is_none()) {
-                *partner = open.iter().position(|other| is_alike(one, *other)).map(|position| open.remove(position));
+            for (one, partner) in
+                partners.iter_mut().enumerate().filter(|(_, partner)| partner.is_none())
+            {
+                *partner = open
+                    .iter()
+                    .position(|other| is_alike(one, *other))
+                    .map(|position| open.remove(position));
             }
         }
 
         let known = partners.into_iter().enumerate().map(|(one, partner)| [Some(one), partner]);
-        known.chain(open.into_iter().map(|added| [None, Some(added)])).map(|positions| self.item(positions)).collect()
+        known
+            .chain(open.into_iter().map(|added| [None, Some(added)]))
+            .map(|positions| self.item(positions))
+            .collect()
     }
 
     fn item(&self, positions: [Option<usize>; 2]) -> Self {
@@ -93,9 +110,15 @@ impl<'v> Field<'v> {
         let position = positions[0].or(positions[1]).unwrap_or_default();
         let name = values[0].or(values[1]).and_then(name_of);
         Self {
-            path: format!("{}[{}]", self.path, name.map_or_else(|| position.to_string(), str::to_owned)),
+            path: format!(
+                "{}[{}]",
+                self.path,
+                name.map_or_else(|| position.to_string(), str::to_owned)
+            ),
             name: name.unwrap_or(self.name),
-            pointers: [0, 1].map(|side| format!("{}/{}", self.pointers[side], positions[side].unwrap_or(position))),
+            pointers: [0, 1].map(|side| {
+                format!("{}/{}", self.pointers[side], positions[side].unwrap_or(position))
+            }),
             values,
         }
     }

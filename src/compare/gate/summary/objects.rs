@@ -50,13 +50,21 @@ impl ObjectEdit {
 }
 
 /// Those of the `redis` workloads come first, labels and annotations last.
-pub(super) fn edits(old: ManifestSet, new: ManifestSet, redis: &BTreeSet<String>, redactor: &Redactor) -> Vec<ObjectEdit> {
+pub(super) fn edits(
+    old: ManifestSet,
+    new: ManifestSet,
+    redis: &BTreeSet<String>,
+    redactor: &Redactor,
+) -> Vec<ObjectEdit> {
     let is_of_compose = new.objects.iter().any(Object::is_of_compose);
     let of_lives = life_edits(&old, &new);
     let sets = [old, new].map(without_name_hashes);
     let indexes = sets.each_ref().map(Index::of);
-    let mut keys: BTreeSet<ObjectKey> = sets.iter().flat_map(|set| &set.objects).map(Object::key).collect();
-    keys.retain(|key| indexes[0].get(key).map(|old| &old.json) != indexes[1].get(key).map(|new| &new.json));
+    let mut keys: BTreeSet<ObjectKey> =
+        sets.iter().flat_map(|set| &set.objects).map(Object::key).collect();
+    keys.retain(|key| {
+        indexes[0].get(key).map(|old| &old.json) != indexes[1].get(key).map(|new| &new.json)
+    });
     let explains_checksums = keys.iter().any(|key| holds_entries(&key.kind));
 
     let mut ranked = Vec::new();
@@ -65,9 +73,14 @@ pub(super) fn edits(old: ManifestSet, new: ManifestSet, redis: &BTreeSet<String>
         let Some(object) = objects[1].or(objects[0]) else { continue };
         let Some(subject) = subject(object, is_of_compose) else { continue };
         for field in written_fields(objects, explains_checksums) {
-            let rank = (field.pointers[1].contains("/metadata/"), !redis.contains(&key.to_string()));
+            let rank =
+                (field.pointers[1].contains("/metadata/"), !redis.contains(&key.to_string()));
             for text in describe(object, &field, is_of_compose, redactor) {
-                let places = [0, 1].map(|side| field.values[side].and(objects[side]).map(|one| one.place_of(&field.pointers[side])));
+                let places = [0, 1].map(|side| {
+                    field.values[side]
+                        .and(objects[side])
+                        .map(|one| one.place_of(&field.pointers[side]))
+                });
                 let origin = Some((key.kind.clone(), object.place.clone()));
                 ranked.push((rank, ObjectEdit { subject: subject.clone(), text, origin, places }));
             }
@@ -82,7 +95,11 @@ pub(super) fn edits(old: ManifestSet, new: ManifestSet, redis: &BTreeSet<String>
 fn life_edits(old: &ManifestSet, new: &ManifestSet) -> Vec<ObjectEdit> {
     let mut edits = Vec::new();
     for service in new.objects.iter().filter(|object| object.is_of_compose()) {
-        let (Some(before), Some(after)) = (old.get(&service.key()).and_then(Object::life), service.life()) else { continue };
+        let (Some(before), Some(after)) =
+            (old.get(&service.key()).and_then(Object::life), service.life())
+        else {
+            continue;
+        };
         let keys = [
             ("restart", before.restart != after.restart),
             ("depends_on", before.depends_on != after.depends_on),
@@ -90,7 +107,11 @@ fn life_edits(old: &ManifestSet, new: &ManifestSet) -> Vec<ObjectEdit> {
             ("extra_hosts", before.wiring.hosts != after.wiring.hosts),
         ];
         for (key, _) in keys.into_iter().filter(|(_, differs)| *differs) {
-            edits.push(ObjectEdit { subject: service.subject(), text: format!(": {key} is edited"), ..ObjectEdit::default() });
+            edits.push(ObjectEdit {
+                subject: service.subject(),
+                text: format!(": {key} is edited"),
+                ..ObjectEdit::default()
+            });
         }
     }
     edits
@@ -106,7 +127,8 @@ fn without_name_hashes(mut set: ManifestSet) -> ManifestSet {
     let mut names = BTreeMap::new();
     for object in set.objects.iter().filter(|object| holds_entries(object.kind())) {
         let Some((stem, suffix)) = object.name().rsplit_once('-') else { continue };
-        let is_hash = suffix.len() == 10 && suffix.chars().all(|letter| HASH_LETTERS.contains(letter));
+        let is_hash =
+            suffix.len() == 10 && suffix.chars().all(|letter| HASH_LETTERS.contains(letter));
         if is_hash && taken.insert(ObjectKey { name: stem.to_owned(), ..object.key() }) {
             names.insert(object.name().to_owned(), stem.to_owned());
         }
@@ -144,16 +166,24 @@ fn written_fields(objects: [Option<&Object>; 2], explains_checksums: bool) -> Ve
     };
 
     // The volume that an image declares is in no file.
-    fields.retain(|field| !field.values.into_iter().flatten().any(|value| value == CONTAINER_LAYER));
+    fields
+        .retain(|field| !field.values.into_iter().flatten().any(|value| value == CONTAINER_LAYER));
     // A bound file that only moved has not changed.
     fields.retain(|field| field.name != BOUND_PATH);
     if explains_checksums {
-        fields.retain(|field| !field.path.contains("annotations.checksum") || field.values.contains(&None));
+        fields.retain(|field| {
+            !field.path.contains("annotations.checksum") || field.values.contains(&None)
+        });
     }
     fields
 }
 
-fn describe(object: &Object, field: &Field<'_>, is_of_compose: bool, redactor: &Redactor) -> Vec<String> {
+fn describe(
+    object: &Object,
+    field: &Field<'_>,
+    is_of_compose: bool,
+    redactor: &Redactor,
+) -> Vec<String> {
     let verb = match field.values {
         [None, _] => "is added",
         [_, None] => "is removed",
@@ -164,7 +194,10 @@ fn describe(object: &Object, field: &Field<'_>, is_of_compose: bool, redactor: &
     }
 
     let at = &field.pointers[1];
-    let of_compose = COMPOSE_FIELDS.iter().find(|(part, _)| object.is_of_compose() && at.contains(*part)).map(|(_, name)| *name);
+    let of_compose = COMPOSE_FIELDS
+        .iter()
+        .find(|(part, _)| object.is_of_compose() && at.contains(*part))
+        .map(|(_, name)| *name);
     let name = match of_compose {
         Some(name @ ("image" | "command" | "entrypoint")) => name.to_owned(),
         Some(name) => return vec![format!(": {name} changed")],
@@ -174,7 +207,9 @@ fn describe(object: &Object, field: &Field<'_>, is_of_compose: bool, redactor: &
 
     let edits = match (field.replaced_block(), field.values.map(|value| words(value?))) {
         (Some([old, new]), _) => vec![format!("{old} → {new}")],
-        (_, [Some(old), Some(new)]) if !may_be_secret(object, field) => text::edits(&redactor.source(&old), &redactor.source(&new)),
+        (_, [Some(old), Some(new)]) if !may_be_secret(object, field) => {
+            text::edits(&redactor.source(&old), &redactor.source(&new))
+        }
         _ => Vec::new(),
     };
     if edits.is_empty() {
@@ -184,7 +219,8 @@ fn describe(object: &Object, field: &Field<'_>, is_of_compose: bool, redactor: &
 }
 
 fn short_path(path: &str) -> &str {
-    let prefixes = ["spec.jobTemplate.spec.template.spec.", "spec.template.spec.", "spec.", "data."];
+    let prefixes =
+        ["spec.jobTemplate.spec.template.spec.", "spec.template.spec.", "spec.", "data."];
     prefixes.iter().find_map(|prefix| path.strip_prefix(prefix)).unwrap_or(path)
 }
 
@@ -196,8 +232,15 @@ fn may_be_secret(object: &Object, field: &Field<'_>) -> bool {
     }
 
     // Any variable may hold a secret, whatever its name is.
-    let is_variable = at.contains("/env") || at.starts_with("/data/") && !field.name.contains(char::is_lowercase);
-    is_variable && !field.values.into_iter().flatten().filter_map(words).all(|value| is_switch(&value) || is_amount(&value))
+    let is_variable =
+        at.contains("/env") || at.starts_with("/data/") && !field.name.contains(char::is_lowercase);
+    is_variable
+        && !field
+            .values
+            .into_iter()
+            .flatten()
+            .filter_map(words)
+            .all(|value| is_switch(&value) || is_amount(&value))
 }
 
 /// `3`, `200h` or `64mb`.
@@ -225,7 +268,10 @@ mod tests {
         {name: DB_PASS, value: '4711'}]}], volumes: [{name: a, emptyDir: {}}]}}";
 
     fn differences(old: &ManifestSet, new: &ManifestSet, redactor: &Redactor) -> Vec<String> {
-        edits(old.clone(), new.clone(), &BTreeSet::new(), redactor).into_iter().map(|edit| edit.subject + &edit.text).collect()
+        edits(old.clone(), new.clone(), &BTreeSet::new(), redactor)
+            .into_iter()
+            .map(|edit| edit.subject + &edit.text)
+            .collect()
     }
 
     #[rstest::rstest]
@@ -238,8 +284,13 @@ mod tests {
     #[case("first-Word7", "other-Word8", "containers[a].args differs")]
     #[case("plain", "other", "containers[a].env[A].value differs")]
     #[case(", emptyDir: {}", "", "volumes[a].emptyDir is removed")]
-    fn a_difference_is_one_line_without_secrets(#[case] from: &str, #[case] to: &str, #[case] line: &str) {
-        let [old, new] = [POD, &POD.replace(from, to)].map(|text| ManifestSet::parse(text, "a.yaml").expect("a set"));
+    fn a_difference_is_one_line_without_secrets(
+        #[case] from: &str,
+        #[case] to: &str,
+        #[case] line: &str,
+    ) {
+        let [old, new] = [POD, &POD.replace(from, to)]
+            .map(|text| ManifestSet::parse(text, "a.yaml").expect("a set"));
         let redactor = Redactor::default();
         old.teach_secrets(&redactor);
         new.teach_secrets(&redactor);
@@ -252,15 +303,25 @@ mod tests {
     #[case("stop_grace_period: 20s", "service kv: stop_grace_period changed")]
     #[case("entrypoint: [redis-server]", "service kv: entrypoint is added")]
     #[tokio::test]
-    async fn a_compose_change_names_the_field_of_the_service(#[case] field: &str, #[case] line: &str) {
+    async fn a_compose_change_names_the_field_of_the_service(
+        #[case] field: &str,
+        #[case] line: &str,
+    ) {
         let folder = tempfile::tempdir().expect("a folder");
         let (file, mut sets) = (folder.path().join("compose.yaml"), Vec::new());
         for more in ["", field] {
-            std::fs::write(&file, format!("volumes:\n  kept:\nservices:\n  kv:\n    image: redis:7\n    {more}\n")).expect("written");
+            std::fs::write(
+                &file,
+                format!("volumes:\n  kept:\nservices:\n  kv:\n    image: redis:7\n    {more}\n"),
+            )
+            .expect("written");
             sets.push(ManifestSet::load(&file).await.expect("a set"));
         }
         let lines = differences(&sets[0], &sets[1], &Redactor::default());
-        assert!(lines.iter().any(|found| found == line) && !lines.concat().contains(['[', '/']), "{lines:?}");
+        assert!(
+            lines.iter().any(|found| found == line) && !lines.concat().contains(['[', '/']),
+            "{lines:?}"
+        );
     }
 
     #[tokio::test]
@@ -269,8 +330,11 @@ mod tests {
         let (file, mut sets) = (folder.path().join("compose.yaml"), Vec::new());
         for place in ["old", "new"] {
             std::fs::create_dir(folder.path().join(place)).expect("created");
-            std::fs::write(folder.path().join(place).join("redis.conf"), "appendonly yes\n").expect("written");
-            let service = format!("{{image: 'redis:7', command: /etc/redis.conf, volumes: ['./{place}/redis.conf:/etc/redis.conf']}}");
+            std::fs::write(folder.path().join(place).join("redis.conf"), "appendonly yes\n")
+                .expect("written");
+            let service = format!(
+                "{{image: 'redis:7', command: /etc/redis.conf, volumes: ['./{place}/redis.conf:/etc/redis.conf']}}"
+            );
             std::fs::write(&file, format!("services:\n  kv: {service}\n")).expect("written");
             sets.push(ManifestSet::load(&file).await.expect("a set"));
         }

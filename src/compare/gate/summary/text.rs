@@ -27,11 +27,16 @@ pub(super) fn edits(old: &str, new: &str) -> Vec<String> {
             None => others.push(differing_words(old, &[])),
         }
     }
-    replaced.into_iter().chain(others).chain(added.iter().map(|new| differing_words(&[], new))).collect()
+    replaced
+        .into_iter()
+        .chain(others)
+        .chain(added.iter().map(|new| differing_words(&[], new)))
+        .collect()
 }
 
 fn lines(text: &str) -> Vec<Vec<&str>> {
-    let lines = text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'));
+    let lines =
+        text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'));
     lines.map(|line| line.split_whitespace().collect()).collect()
 }
 
@@ -49,9 +54,15 @@ fn common_start(old: &[&str], new: &[&str]) -> usize {
 /// `--appendonly yes → no`: the words that differ, after the setting that they belong to.
 fn differing_words(old: &[&str], new: &[&str]) -> String {
     let start = common_start(old, new);
-    let end = old[start..].iter().rev().zip(new[start..].iter().rev()).take_while(|(old, new)| old == new).count();
+    let end = old[start..]
+        .iter()
+        .rev()
+        .zip(new[start..].iter().rev())
+        .take_while(|(old, new)| old == new)
+        .count();
     let [before, after] = [old, new].map(|words| &words[start..words.len() - end]);
-    let is_whole_option = [before, after].iter().all(|words| words.first().is_none_or(|word| word.starts_with("--")));
+    let is_whole_option =
+        [before, after].iter().all(|words| words.first().is_none_or(|word| word.starts_with("--")));
     if start == 0 || is_whole_option {
         return format!("{} → {}", shown(before), shown(after));
     }
@@ -59,7 +70,11 @@ fn differing_words(old: &[&str], new: &[&str]) -> String {
     let option = old[..start].iter().rposition(|word| word.starts_with("--")).unwrap_or(0);
     let from = option.max(start.saturating_sub(3));
     if before.is_empty() || after.is_empty() {
-        return format!("{} → {}", shown(&old[from..old.len() - end]), shown(&new[from..new.len() - end]));
+        return format!(
+            "{} → {}",
+            shown(&old[from..old.len() - end]),
+            shown(&new[from..new.len() - end])
+        );
     }
     format!("{} {} → {}", shown(&old[from..start]), shown(before), shown(after))
 }
@@ -79,8 +94,19 @@ mod tests {
 
     #[test]
     fn each_edited_line_of_a_file_is_shown() {
-        let edits = edits("# Safe.\nappendonly yes\nhz 10\nsave 60 1\nport 1\n", "save 60 1 5 9\nport 1\nappendonly no\ndir /a\n");
-        assert_eq!(edits, ["appendonly yes → no", "save 60 1 → save 60 1 5 9", "hz 10 → nothing", "nothing → dir /a"]);
+        let edits = edits(
+            "# Safe.\nappendonly yes\nhz 10\nsave 60 1\nport 1\n",
+            "save 60 1 5 9\nport 1\nappendonly no\ndir /a\n",
+        );
+        assert_eq!(
+            edits,
+            [
+                "appendonly yes → no",
+                "save 60 1 → save 60 1 5 9",
+                "hz 10 → nothing",
+                "nothing → dir /a"
+            ]
+        );
     }
 
     proptest! {

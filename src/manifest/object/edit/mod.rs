@@ -47,11 +47,14 @@ impl Edit {
     /// Sets a field of an object. Maps that are missing on the way are made.
     pub(crate) fn set(object: &Object, at: &str, value: impl Into<Value>) -> Self {
         let (mut known, mut keys) = (at, Vec::new());
-        while let Some((parent, key)) = known.rsplit_once('/').filter(|_| !object.places.contains_key(known)) {
+        while let Some((parent, key)) =
+            known.rsplit_once('/').filter(|_| !object.places.contains_key(known))
+        {
             keys.insert(0, pointer::unescape(key));
             known = parent;
         }
-        let is_entry = pointer::parent(known).is_none_or(|parent| object.at(parent).is_some_and(Value::is_array));
+        let is_entry = pointer::parent(known)
+            .is_none_or(|parent| object.at(parent).is_some_and(Value::is_array));
         Self::Set { place: object.place_of(known), is_entry, keys, value: value.into() }
     }
 
@@ -64,7 +67,12 @@ impl Edit {
     }
 
     pub(crate) fn replace(place: &Place, after: &str, from: &str, to: impl Into<String>) -> Self {
-        Self::Replace { place: place.clone(), after: after.into(), from: from.into(), to: to.into() }
+        Self::Replace {
+            place: place.clone(),
+            after: after.into(),
+            from: from.into(),
+            to: to.into(),
+        }
     }
 
     pub(crate) fn file(&self) -> Option<&Path> {
@@ -92,11 +100,16 @@ impl Edit {
         let style = Style::of(text, &syntax.documents);
         let (splice, changed) = match self {
             Self::Set { place, is_entry, keys, value } => {
-                let node = syntax.find(text, place, *is_entry).or_else(|| syntax.find(text, place, !is_entry))?;
+                let node = syntax
+                    .find(text, place, *is_entry)
+                    .or_else(|| syntax.find(text, place, !is_entry))?;
                 let splice = match keys.split_first() {
                     None => replaced(text, node, value, style),
                     Some((key, below)) => {
-                        let value = below.iter().rev().fold(value.clone(), |value, key| serde_json::json!({ key: value }));
+                        let value = below
+                            .iter()
+                            .rev()
+                            .fold(value.clone(), |value, key| serde_json::json!({ key: value }));
                         with_key(text, node, key, &value, style)?
                     }
                 };
@@ -104,19 +117,36 @@ impl Edit {
             }
             Self::Push { place, values } => {
                 let node = syntax.find(text, place, false)?;
-                (if node.is_list { with_entries(text, node, values, style)? } else { with_words(text, node, values)? }, node.range.clone())
+                (
+                    if node.is_list {
+                        with_entries(text, node, values, style)?
+                    } else {
+                        with_words(text, node, values)?
+                    },
+                    node.range.clone(),
+                )
             }
             Self::Prepend { place, values } => {
-                let list = syntax.find(text, place, false).filter(|node| node.is_list && !node.is_flow)?;
+                let list =
+                    syntax.find(text, place, false).filter(|node| node.is_list && !node.is_flow)?;
                 let (indent, colon) = (list.dash(text)?, list.key?.0);
                 let end = colon + text[colon..].find(['\r', '\n'])?;
-                let entries = values.iter().map(|value| format!("\n{:indent$}- {}", "", style.entry(value, indent + 2)));
+                let entries = values
+                    .iter()
+                    .map(|value| format!("\n{:indent$}- {}", "", style.entry(value, indent + 2)));
                 ((end..end, entries.collect()), list.range.clone())
             }
             Self::Replace { place, after, from, to } => {
                 let start = line_start(text, place.line)?;
-                let is_near = |(index, line): &(usize, &str)| *index < REACH || indentation(line) > indentation(&text[start..]);
-                let length: usize = text[start..].split_inclusive('\n').enumerate().take_while(is_near).map(|(_, line)| line.len()).sum();
+                let is_near = |(index, line): &(usize, &str)| {
+                    *index < REACH || indentation(line) > indentation(&text[start..])
+                };
+                let length: usize = text[start..]
+                    .split_inclusive('\n')
+                    .enumerate()
+                    .take_while(is_near)
+                    .map(|(_, line)| line.len())
+                    .sum();
                 let near = &text[start..start + length];
                 let behind = near.find(after)? + after.len();
                 let at = start + behind + near[behind..].find(from)?;
@@ -125,27 +155,49 @@ impl Edit {
             Self::Insert { place, lines } => {
                 let start = line_start(text, place.line)?;
                 let indent = &text[start..start + indentation(&text[start..])];
-                ((start..start, lines.iter().map(|line| format!("{indent}{line}\n")).collect()), start + indent.len()..start + indent.len())
+                (
+                    (start..start, lines.iter().map(|line| format!("{indent}{line}\n")).collect()),
+                    start + indent.len()..start + indent.len(),
+                )
             }
             Self::Remove { place } => {
                 let start = line_start(text, place.line)?;
                 let line = text[start..].split_inclusive('\n').next()?;
-                ((start..start + line.len(), String::new()), start + indentation(line)..start + indentation(line))
+                (
+                    (start..start + line.len(), String::new()),
+                    start + indentation(line)..start + indentation(line),
+                )
             }
             Self::Append { line, .. } => return Some(vec![at_end(text, line)]),
-            Self::Document { object, .. } => return Some(vec![at_end(text, &format!("---{}", style.fields(object, 0)))]),
-            Self::Merge { place, key, values } => return merge::splices(text, syntax, place, key, values),
-            Self::FirstOf(edits) => return edits.iter().find_map(|edit| edit.splices(text, syntax)),
+            Self::Document { object, .. } => {
+                return Some(vec![at_end(text, &format!("---{}", style.fields(object, 0)))]);
+            }
+            Self::Merge { place, key, values } => {
+                return merge::splices(text, syntax, place, key, values);
+            }
+            Self::FirstOf(edits) => {
+                return edits.iter().find_map(|edit| edit.splices(text, syntax));
+            }
         };
         Some(vec![splice]).filter(|_| !syntax.is_shared(&changed))
     }
 
     /// The text with all these edits; `None` if one of them does not fit, two overlap, or JSON would stop being JSON.
-    pub(crate) fn apply<'e>(text: &str, edits: impl IntoIterator<Item = &'e Self>) -> Option<String> {
+    pub(crate) fn apply<'e>(
+        text: &str,
+        edits: impl IntoIterator<Item = &'e Self>,
+    ) -> Option<String> {
         let (mark, text) = text.split_at(text.len() - text.trim_start_matches('\u{feff}').len());
         let syntax = Syntax::of(text);
-        let splices = edits.into_iter().map(|edit| edit.splices(text, &syntax)).collect::<Option<Vec<_>>>()?;
-        Some(mark.to_owned() + &spliced(text, splices.concat()).filter(|edited| !is_json(text) || is_json(edited))?)
+        let splices = edits
+            .into_iter()
+            .map(|edit| edit.splices(text, &syntax))
+            .collect::<Option<Vec<_>>>()?;
+        Some(
+            mark.to_owned()
+                + &spliced(text, splices.concat())
+                    .filter(|edited| !is_json(text) || is_json(edited))?,
+        )
     }
 }
 
@@ -167,23 +219,33 @@ fn at_end(text: &str, lines: &str) -> Splice {
 }
 
 fn replaced(text: &str, node: &Node, value: &Value, style: Style) -> Splice {
-    let is_block = !node.is_flow && !node.children.is_empty() || node.is_flow && style::has_script(value);
+    let is_block =
+        !node.is_flow && !node.children.is_empty() || node.is_flow && style::has_script(value);
     let end = text[..node.range.end].trim_end().len();
     let is_text = |colon: usize| text[colon..].trim_start().starts_with(['|', '>']);
     // A block scalar would take in a comment that follows.
     let ends_line = text[end..].lines().next().is_none_or(str::is_empty);
     match node.key {
-        Some((colon, _)) if value.is_string() && !ends_line && (is_block || node.range.is_empty()) && !is_text(colon) => {
+        Some((colon, _))
+            if value.is_string()
+                && !ends_line
+                && (is_block || node.range.is_empty())
+                && !is_text(colon) =>
+        {
             (colon..end.max(colon), format!(" {}", style.inline(value)))
         }
         Some((colon, indent)) if is_text(colon) => {
             let end = end + text[end..].find(['\r', '\n']).unwrap_or(0);
             with_comment(text, colon..end, style.after_key(value, indent))
         }
-        Some((colon, indent)) if is_block || node.range.is_empty() || ends_line && style::has_script(value) => {
+        Some((colon, indent))
+            if is_block || node.range.is_empty() || ends_line && style::has_script(value) =>
+        {
             with_comment(text, colon..end.max(colon), style.after_key(value, indent))
         }
-        None if is_block && !node.is_flow => (node.range.start..end, style.entry(value, node.indent())),
+        None if is_block && !node.is_flow => {
+            (node.range.start..end, style.entry(value, node.indent()))
+        }
         _ => (node.range.clone(), style.inline(value)),
     }
 }
@@ -201,28 +263,51 @@ fn with_key(text: &str, map: &Node, key: &str, value: &Value, style: Style) -> O
     if map.is_list || map.value_of(text, key).is_some() {
         return None;
     }
-    let has_flow = map.children.iter().any(|child| child.is_flow && !child.is_list && !child.children.is_empty());
+    let has_flow = map
+        .children
+        .iter()
+        .any(|child| child.is_flow && !child.is_list && !child.children.is_empty());
     let (in_line, field) = (style.inline_field(key, value), serde_json::json!({ key: value }));
     // People write short fields beside the plain values of a map, and lists of objects at its end.
     let is_short = !map.is_flow && map.indent() > 0 && !value[0].is_object();
-    let plain = map.children.iter().skip(1).step_by(2).rfind(|child| is_short && child.children.is_empty() && !child.is_flow);
+    let plain = map
+        .children
+        .iter()
+        .skip(1)
+        .step_by(2)
+        .rfind(|child| is_short && child.children.is_empty() && !child.is_flow);
     match (plain.or(map.children.last()), map.key) {
         (None, Some(_)) if map.range.is_empty() => Some(replaced(text, map, &field, style)),
         (None, _) => map.is_flow.then(|| (map.range.clone(), style.inline(&field))),
-        (Some(last), _) if map.is_flow => Some((last.range.end..last.range.end, format!(", {in_line}"))),
-        (Some(last), _) if has_flow && !style::has_script(&field) => Some(below(text, last, format!("\n{:1$}{in_line}", "", map.indent()))),
+        (Some(last), _) if map.is_flow => {
+            Some((last.range.end..last.range.end, format!(", {in_line}")))
+        }
+        (Some(last), _) if has_flow && !style::has_script(&field) => {
+            Some(below(text, last, format!("\n{:1$}{in_line}", "", map.indent())))
+        }
         (Some(last), _) => Some(below(text, last, style.fields(&field, map.indent()))),
     }
 }
 
 fn with_entries(text: &str, list: &Node, values: &[Value], style: Style) -> Option<Splice> {
-    let Some(last) = list.children.last() else { return Some((list.range.clone(), style.inline(&values.to_vec().into()))) };
+    let Some(last) = list.children.last() else {
+        return Some((list.range.clone(), style.inline(&values.to_vec().into())));
+    };
     if list.is_flow {
-        return Some((last.range.end..last.range.end, values.iter().map(|value| format!(", {}", style.inline(value))).collect()));
+        return Some((
+            last.range.end..last.range.end,
+            values.iter().map(|value| format!(", {}", style.inline(value))).collect(),
+        ));
     }
     let indent = list.dash(text)?;
-    let entry = |value: &Value| if last.is_flow { style.inline(value) } else { style.entry(value, indent + 2) };
-    Some(below(text, last, values.iter().map(|value| format!("\n{:indent$}- {}", "", entry(value))).collect()))
+    let entry = |value: &Value| {
+        if last.is_flow { style.inline(value) } else { style.entry(value, indent + 2) }
+    };
+    Some(below(
+        text,
+        last,
+        values.iter().map(|value| format!("\n{:indent$}- {}", "", entry(value))).collect(),
+    ))
 }
 
 /// Appends words to a command line: on a line of their own if it has several.
@@ -231,11 +316,19 @@ fn with_words(text: &str, node: &Node, words: &[Value]) -> Option<Splice> {
     if !node.children.is_empty() || node.is_flow || written.is_empty() || written.starts_with('*') {
         return None;
     }
-    let words = words.iter().map(|word| word.as_str().filter(|word| !word.is_empty())).collect::<Option<Vec<_>>>()?.join(" ");
+    let words = words
+        .iter()
+        .map(|word| word.as_str().filter(|word| !word.is_empty()))
+        .collect::<Option<Vec<_>>>()?
+        .join(" ");
     let end = node.range.start + written.len();
     let last_line = text[..end].rfind('\n').map_or(0, |at| at + 1);
     let is_on_own_line = node.key.is_some_and(|(colon, _)| colon <= last_line);
-    let separator = if is_on_own_line { format!("\n{:1$}", "", indentation(&text[last_line..])) } else { " ".into() };
+    let separator = if is_on_own_line {
+        format!("\n{:1$}", "", indentation(&text[last_line..]))
+    } else {
+        " ".into()
+    };
     let at = end - usize::from(node.is_quoted);
     Some((at..at, separator + &words))
 }
@@ -274,7 +367,10 @@ spec:
 ";
 
     fn read(text: &str) -> Object {
-        ManifestSet::parse(text, "pod.yaml").unwrap_or_else(|error| panic!("{error}: {text}")).objects.remove(0)
+        ManifestSet::parse(text, "pod.yaml")
+            .unwrap_or_else(|error| panic!("{error}: {text}"))
+            .objects
+            .remove(0)
     }
 
     fn values() -> impl Strategy<Value = Value> {
@@ -295,7 +391,12 @@ spec:
     }
 
     fn set(line: u64, column: u64, keys: &[&str], value: Value) -> Edit {
-        Edit::Set { place: at(line, column), is_entry: false, keys: keys.iter().map(ToString::to_string).collect(), value }
+        Edit::Set {
+            place: at(line, column),
+            is_entry: false,
+            keys: keys.iter().map(ToString::to_string).collect(),
+            value,
+        }
     }
 
     fn push(values: &[Value]) -> Edit {
@@ -330,7 +431,11 @@ spec:
     #[case::an_unindented_quote("a: 'x\ny'\nb: 1\n", set(1, 1, &[], json!(2)), "a: 2\nb: 1\n")]
     #[case::an_anchor_without_alias("a: &x\n  b: 1\n", set(2, 3, &[], json!(2)), "a: &x\n  b: 2\n")]
     #[case::beside_a_merge("a: &x {b: 1}\nc:\n  <<: *x\n", set(2, 1, &["b"], json!(2)), "a: &x {b: 1}\nc:\n  <<: *x\n  b: 2\n")]
-    fn an_edit_has_the_style_around_it(#[case] text: &str, #[case] edit: Edit, #[case] expected: &str) {
+    fn an_edit_has_the_style_around_it(
+        #[case] text: &str,
+        #[case] edit: Edit,
+        #[case] expected: &str,
+    ) {
         assert_eq!(Edit::apply(text, [&edit]).as_deref(), Some(expected));
     }
 

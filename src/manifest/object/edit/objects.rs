@@ -16,11 +16,25 @@ type Address = (usize, String);
 pub(crate) fn addressed(set: &ManifestSet) -> ManifestSet {
     let mut set = set.clone();
     for (index, object) in set.objects.iter_mut().enumerate() {
-        let address = |at: &str| Place { line: 1, column: 1, ..Place::of_file(format!("{index}{at}")) };
+        let address =
+            |at: &str| Place { line: 1, column: 1, ..Place::of_file(format!("{index}{at}")) };
         let mut open = vec![(String::new(), &object.json)];
         while let Some((at, value)) = open.pop() {
-            open.extend(value.as_object().into_iter().flatten().map(|(key, value)| (pointer::join(&at, key), value)));
-            open.extend(value.as_array().into_iter().flatten().enumerate().map(|(index, item)| (format!("{at}/{index}"), item)));
+            open.extend(
+                value
+                    .as_object()
+                    .into_iter()
+                    .flatten()
+                    .map(|(key, value)| (pointer::join(&at, key), value)),
+            );
+            open.extend(
+                value
+                    .as_array()
+                    .into_iter()
+                    .flatten()
+                    .enumerate()
+                    .map(|(index, item)| (format!("{at}/{index}"), item)),
+            );
             object.places.insert(at.clone(), address(&at));
         }
         object.place = address("");
@@ -41,7 +55,11 @@ impl Object {
 
     /// The text of a field, decoded if it is data of a Secret.
     pub(crate) fn text_at(&self, at: &str) -> Option<String> {
-        if self.is_encoded(at) { String::from_utf8(json::bytes(self.at(at)?)?).ok() } else { self.str_at(at).map(str::to_owned) }
+        if self.is_encoded(at) {
+            String::from_utf8(json::bytes(self.at(at)?)?).ok()
+        } else {
+            self.str_at(at).map(str::to_owned)
+        }
     }
 
     pub(in crate::manifest) fn set_text(&mut self, at: &str, text: String) {
@@ -85,8 +103,12 @@ impl Editor {
     fn apply(&mut self, edit: &Edit) -> Option<()> {
         match edit {
             Edit::Set { place, keys, value, .. } => self.set(address(place)?, keys, value),
-            Edit::Push { place, values } => self.list(place).map(|list| list.extend_from_slice(values)),
-            Edit::Prepend { place, values } => self.list(place).map(|list| *list = [&values[..], list].concat()),
+            Edit::Push { place, values } => {
+                self.list(place).map(|list| list.extend_from_slice(values))
+            }
+            Edit::Prepend { place, values } => {
+                self.list(place).map(|list| *list = [&values[..], list].concat())
+            }
             Edit::Replace { place, after, from, to } => self.replace(place, after, from, to),
             Edit::Insert { place, lines } => self.splice(address(place)?, |text| {
                 let start = start_of(text, place);
@@ -94,9 +116,14 @@ impl Editor {
             }),
             Edit::Remove { place } => self.splice(address(place)?, |text| {
                 let start = start_of(text, place);
-                Some((start..start + text[start..].split_inclusive('\n').next()?.len(), String::new()))
+                Some((
+                    start..start + text[start..].split_inclusive('\n').next()?.len(),
+                    String::new(),
+                ))
             }),
-            Edit::Append { place, line } => self.splice(address(place)?, |text| Some(at_end(text, line))),
+            Edit::Append { place, line } => {
+                self.splice(address(place)?, |text| Some(at_end(text, line)))
+            }
             Edit::Document { object, .. } => {
                 self.set.add(object.clone());
                 Some(())
@@ -133,15 +160,26 @@ impl Editor {
         let (index, at) = address(place)?;
         let behind = |text: &str, start: usize| {
             let behind = start + text[start..].find(after)? + after.len();
-            text[behind..].find(from).map(|found| (behind + found..behind + found + from.len(), to.to_owned()))
+            text[behind..]
+                .find(from)
+                .map(|found| (behind + found..behind + found + from.len(), to.to_owned()))
         };
         // A script may collect its arguments above the line that passes them.
-        self.splice((index, at.clone()), |text| behind(text, start_of(text, place)).or_else(|| behind(text, 0))).or_else(|| {
+        self.splice((index, at.clone()), |text| {
+            behind(text, start_of(text, place)).or_else(|| behind(text, 0))
+        })
+        .or_else(|| {
             let (list, item) = at.rsplit_once('/')?;
             let next = format!("{list}/{}", item.parse::<usize>().ok()? + 1);
-            let variables = self.set.objects.get(index)?.items_at(&format!("{}/env", pointer::parent(list)?));
-            let others: Vec<String> = [next].into_iter().chain(variables.map(|(at, _)| at + "/value")).collect();
-            others.into_iter().find_map(|at| self.splice((index, at), |text| (text == from).then(|| (0..text.len(), to.to_owned()))))
+            let variables =
+                self.set.objects.get(index)?.items_at(&format!("{}/env", pointer::parent(list)?));
+            let others: Vec<String> =
+                [next].into_iter().chain(variables.map(|(at, _)| at + "/value")).collect();
+            others.into_iter().find_map(|at| {
+                self.splice((index, at), |text| {
+                    (text == from).then(|| (0..text.len(), to.to_owned()))
+                })
+            })
         })
     }
 }

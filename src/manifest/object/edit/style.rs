@@ -14,8 +14,12 @@ pub(super) struct Style {
 
 impl Style {
     pub(super) fn of(text: &str, documents: &[Node]) -> Self {
-        let map = first(documents, &|node, key| (!node.is_list).then(|| node.indent().saturating_sub(key)));
-        let list = first(documents, &|node, key| Some(node.dash(text).filter(|_| node.is_list)?.saturating_sub(key)));
+        let map = first(documents, &|node, key| {
+            (!node.is_list).then(|| node.indent().saturating_sub(key))
+        });
+        let list = first(documents, &|node, key| {
+            Some(node.dash(text).filter(|_| node.is_list)?.saturating_sub(key))
+        });
         Self { map: map.unwrap_or(2).max(1), list: list.unwrap_or(2), is_json: is_json(text) }
     }
 
@@ -25,12 +29,18 @@ impl Style {
     }
 
     pub(super) fn inline_field(self, key: &str, value: &Value) -> String {
-        format!("{}: {}", if self.is_json { Value::from(key).to_string() } else { key.to_owned() }, self.inline(value))
+        format!(
+            "{}: {}",
+            if self.is_json { Value::from(key).to_string() } else { key.to_owned() },
+            self.inline(value)
+        )
     }
 
     /// The fields of a map, each on a new line.
     pub(super) fn fields(self, map: &Value, indent: usize) -> String {
-        let field = |(key, value): (&String, &Value)| format!("\n{:indent$}{key}:{}", "", self.after_key(value, indent));
+        let field = |(key, value): (&String, &Value)| {
+            format!("\n{:indent$}{key}:{}", "", self.after_key(value, indent))
+        };
         map.as_object().into_iter().flatten().map(field).collect()
     }
 
@@ -40,9 +50,10 @@ impl Style {
         match value {
             Value::Null => String::new(),
             Value::Object(fields) if !fields.is_empty() => self.fields(value, indent + self.map),
-            Value::Array(items) if !items.is_empty() => {
-                items.iter().map(|item| format!("\n{:dash$}- {}", "", self.entry(item, dash + 2))).collect()
-            }
+            Value::Array(items) if !items.is_empty() => items
+                .iter()
+                .map(|item| format!("\n{:dash$}- {}", "", self.entry(item, dash + 2)))
+                .collect(),
             _ => format!(" {}", self.entry(value, indent + self.map)),
         }
     }
@@ -50,10 +61,18 @@ impl Style {
     /// What follows the dash of a list entry whose text has this indentation.
     pub(super) fn entry(self, value: &Value, indent: usize) -> String {
         match value {
-            Value::Object(fields) if !fields.is_empty() => self.fields(value, indent).trim_start().to_owned(),
+            Value::Object(fields) if !fields.is_empty() => {
+                self.fields(value, indent).trim_start().to_owned()
+            }
             Value::String(text) if is_script(text) => {
-                let line = |line: &str| if line.is_empty() { "\n".into() } else { format!("\n{:indent$}{line}", "") };
-                format!("|{}{}", if text.ends_with('\n') { "" } else { "-" }, text.lines().map(line).collect::<String>())
+                let line = |line: &str| {
+                    if line.is_empty() { "\n".into() } else { format!("\n{:indent$}{line}", "") }
+                };
+                format!(
+                    "|{}{}",
+                    if text.ends_with('\n') { "" } else { "-" },
+                    text.lines().map(line).collect::<String>()
+                )
             }
             _ => flow(value),
         }
@@ -66,14 +85,20 @@ pub(super) fn is_json(text: &str) -> bool {
 
 /// The first answer for a block map or list below a key, given that key's indentation.
 fn first(nodes: &[Node], answer: &dyn Fn(&Node, usize) -> Option<usize>) -> Option<usize> {
-    let own = |node: &Node| answer(node, node.key.filter(|_| !node.is_flow && !node.children.is_empty())?.1);
+    let own = |node: &Node| {
+        answer(node, node.key.filter(|_| !node.is_flow && !node.children.is_empty())?.1)
+    };
     nodes.iter().find_map(|node| own(node).or_else(|| first(&node.children, answer)))
 }
 
 /// Whether a literal block scalar holds the text unchanged.
 fn is_script(text: &str) -> bool {
-    let is_plain = |line: &str| line.is_empty() || !line.trim().is_empty() && !line.contains(char::is_control);
-    text.contains('\n') && !text.starts_with([' ', '\n']) && !text.ends_with("\n\n") && text.split('\n').all(is_plain)
+    let is_plain =
+        |line: &str| line.is_empty() || !line.trim().is_empty() && !line.contains(char::is_control);
+    text.contains('\n')
+        && !text.starts_with([' ', '\n'])
+        && !text.ends_with("\n\n")
+        && text.split('\n').all(is_plain)
 }
 
 pub(super) fn has_script(value: &Value) -> bool {
@@ -92,11 +117,20 @@ fn flow(value: &Value) -> String {
             let word = text.replacen(":/", "/", 1);
             let is_plain = text.len() > 1
                 && !text.starts_with(':')
-                && word.chars().all(|letter| letter.is_ascii_alphanumeric() || "-_./".contains(letter));
-            if is_plain && scalar::resolve(text).as_ref() == Some(value) { text.clone() } else { value.to_string() }
+                && word
+                    .chars()
+                    .all(|letter| letter.is_ascii_alphanumeric() || "-_./".contains(letter));
+            if is_plain && scalar::resolve(text).as_ref() == Some(value) {
+                text.clone()
+            } else {
+                value.to_string()
+            }
         }
         Value::Array(items) => format!("[{}]", joined(items.iter().map(flow).collect())),
-        Value::Object(fields) => format!("{{{}}}", joined(fields.iter().map(|(key, value)| format!("{key}: {}", flow(value))).collect())),
+        Value::Object(fields) => format!(
+            "{{{}}}",
+            joined(fields.iter().map(|(key, value)| format!("{key}: {}", flow(value))).collect())
+        ),
         _ => value.to_string(),
     }
 }

@@ -66,7 +66,11 @@ pub(crate) enum Refused {
 impl Refused {
     /// The error for the reference at this place.
     pub(in crate::manifest) fn at(self, place: Place) -> ManifestError {
-        let remedy = if self == Self::Cycle { "remove the reference" } else { "remove repeated or nested references" };
+        let remedy = if self == Self::Cycle {
+            "remove the reference"
+        } else {
+            "remove repeated or nested references"
+        };
         ManifestError::Reference { place, words: format!("this {self}: {remedy}") }
     }
 }
@@ -108,23 +112,37 @@ impl Guard {
         if self.chain.len() == MAX_CHAIN {
             self.budget.exceeded.get_or_init(|| Refused::TooDeep);
         }
-        self.check().map(|()| Self { chain: [&self.chain[..], &[id]].concat(), budget: Arc::clone(&self.budget) })
+        self.check().map(|()| Self {
+            chain: [&self.chain[..], &[id]].concat(),
+            budget: Arc::clone(&self.budget),
+        })
     }
 
     /// Notes a visit, for a reader that needs each target only once.
     pub(crate) fn is_first_visit(&self, target: impl Hash) -> bool {
-        self.budget.visited.lock().unwrap_or_else(PoisonError::into_inner).insert(self.budget.hasher.hash_one(target))
+        self.budget
+            .visited
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .insert(self.budget.hasher.hash_one(target))
     }
 
     pub(in crate::manifest) fn spend(&self, cost: Cost, amount: usize) -> Result<(), Refused> {
-        if self.budget.spent[cost as usize].fetch_add(amount, Ordering::Relaxed).saturating_add(amount) > cost.limit() {
+        if self.budget.spent[cost as usize]
+            .fetch_add(amount, Ordering::Relaxed)
+            .saturating_add(amount)
+            > cost.limit()
+        {
             self.budget.exceeded.get_or_init(|| Refused::TooLarge(cost));
         }
         self.check()
     }
 
     /// Spends the memory of texts that are each kept with a place, so that empty ones count too.
-    pub(in crate::manifest) fn spend_texts<'t>(&self, texts: impl Iterator<Item = &'t str>) -> Result<(), Refused> {
+    pub(in crate::manifest) fn spend_texts<'t>(
+        &self,
+        texts: impl Iterator<Item = &'t str>,
+    ) -> Result<(), Refused> {
         self.spend(Cost::Text, texts.map(|text| text.len() + size_of::<(String, Place)>()).sum())
     }
 

@@ -23,7 +23,9 @@ fn files(all: &[(&str, &str)]) -> Files {
 /// Files in the folders `0` to `count`. In `text`, `THIS` and `NEXT` are folders; the last file has `end`.
 fn levels(count: usize, name: &str, text: &str, end: &str) -> Files {
     let text = |level: usize| {
-        (if level == count { end } else { text }).replace("THIS", &level.to_string()).replace("NEXT", &(level + 1).to_string())
+        (if level == count { end } else { text })
+            .replace("THIS", &level.to_string())
+            .replace("NEXT", &(level + 1).to_string())
     };
     (0..=count).map(|level| (format!("{level}/{name}"), text(level))).collect()
 }
@@ -34,13 +36,17 @@ fn repository(files: Files) -> TempDir {
     for (name, text) in files.into_iter().chain([(".git/HEAD".into(), String::new())]) {
         let path = top.path().join(name);
         fs::create_dir_all(path.with_file_name("")).expect("a folder");
-        text.strip_prefix("->").map_or_else(|| fs::write(&path, &text), |target| symlink(target, &path)).expect("written");
+        text.strip_prefix("->")
+            .map_or_else(|| fs::write(&path, &text), |target| symlink(target, &path))
+            .expect("written");
     }
     top
 }
 
 fn doubling() -> String {
-    (0..40).fold("V0=abcdefgh\n".into(), |text: String, level| format!("{text}V{}=$V{level}$V{level}\n", level + 1))
+    (0..40).fold("V0=abcdefgh\n".into(), |text: String, level| {
+        format!("{text}V{}=$V{level}$V{level}\n", level + 1)
+    })
 }
 
 fn flux(name: &str, path: &str) -> String {
@@ -52,7 +58,9 @@ fn flux(name: &str, path: &str) -> String {
 }
 
 fn chart(aliases: usize, folder: &str) -> String {
-    let entries = (0..aliases).map(|alias| format!("- {{name: c{folder}, alias: a{alias}, repository: 'file://../{folder}'}}\n"));
+    let entries = (0..aliases).map(|alias| {
+        format!("- {{name: c{folder}, alias: a{alias}, repository: 'file://../{folder}'}}\n")
+    });
     entries.fold("name: cTHIS\ndependencies:\n".into(), |text: String, entry| text + &entry)
 }
 
@@ -65,7 +73,10 @@ fn chart(aliases: usize, folder: &str) -> String {
     "compose.yaml:1:11: this refers back"
 )]
 #[case::extends(files(&[("0/compose.yaml", "services:\n  a: {extends: b}\n  b: {extends: a}")]), "compose.yaml:2:7: this refers back")]
-#[case::bases(levels(20, "kustomization.yaml", "resources: [../NEXT, ../NEXT]", "{}"), "5000 repeated references")]
+#[case::bases(
+    levels(20, "kustomization.yaml", "resources: [../NEXT, ../NEXT]", "{}"),
+    "5000 repeated references"
+)]
 #[case::flux(levels(40, "a.yaml", &flux("a", "NEXT"), POD), "more than 32 levels deep")]
 #[case::dependencies(levels(1, "Chart.yaml", &chart(1, "1"), &chart(1, "0")), "0/Chart.yaml: this refers back")]
 #[case::aliases(levels(6, "Chart.yaml", &chart(20, "NEXT"), "name: c6"), "Chart.yaml: this expands")]
@@ -78,7 +89,12 @@ async fn a_refusal_names_the_file(#[case] files: Files, #[case] expected: &str) 
 }
 
 #[rstest]
-#[case::includes(levels(20, "compose.yaml", "include: [../NEXT/compose.yaml, ../NEXT/compose.yaml]", SERVICE))]
+#[case::includes(levels(
+    20,
+    "compose.yaml",
+    "include: [../NEXT/compose.yaml, ../NEXT/compose.yaml]",
+    SERVICE
+))]
 #[case::flux_multiplies(levels(20, "a.yaml", &(flux("aTHIS", "NEXT") + &flux("bTHIS", "NEXT")), POD))]
 #[case::flux_cycle(levels(2, "a.yaml", &(flux("aTHIS", "NEXT") + &flux("bTHIS", "0")), POD))]
 #[case::own_folder(levels(1, "a.yaml", &(flux("storage", "0") + &flux("a", "1")), POD))]
@@ -88,7 +104,10 @@ async fn what_is_reached_again_is_read_once(#[case] files: Files) {
     let top = repository(files);
     let set = ManifestSet::load(&top.path().join("0")).await.expect("a set");
     assert_eq!(
-        (Roles::of(&set).redis.len(), sources(&top.path().join("0"), &crate::manifest::LoadOptions::of_library()).is_empty()),
+        (
+            Roles::of(&set).redis.len(),
+            sources(&top.path().join("0"), &crate::manifest::LoadOptions::of_library()).is_empty()
+        ),
         (1, false)
     );
 }
@@ -97,8 +116,12 @@ async fn what_is_reached_again_is_read_once(#[case] files: Files) {
 async fn the_name_of_a_chart_in_a_helm_repository_is_no_path() {
     let spec = json!({"chart": {"spec": {"chart": "wiki", "sourceRef": {"kind": "HelmRepository", "name": "elsewhere"}}}});
     let release = json!({"apiVersion": "helm.toolkit.fluxcd.io/v2", "kind": "HelmRelease", "metadata": {"name": "wiki"}, "spec": spec});
-    let top = repository(files(&[("wiki/release.yaml", &release.to_string()), ("wiki/pod.yaml", POD)]));
-    let (_, releases) = ManifestSet::load_with_releases(top.path(), &crate::manifest::LoadOptions::of_library()).await.expect("a set");
+    let top =
+        repository(files(&[("wiki/release.yaml", &release.to_string()), ("wiki/pod.yaml", POD)]));
+    let (_, releases) =
+        ManifestSet::load_with_releases(top.path(), &crate::manifest::LoadOptions::of_library())
+            .await
+            .expect("a set");
     assert_eq!((releases.untested.len(), releases.left_out.len()), (0, 1));
 }
 
@@ -113,11 +136,17 @@ fn doubling_env() -> Value {
 #[case::appending(". /c/a; redis-server", "cat /c/a >> /c/a\n".repeat(40), json!([]), "8 MiB")]
 #[case::sed(". /c/a; redis-server", format!("echo a | sed {}", format!("-e s/a/{}/g ", "a".repeat(300)).repeat(9)), json!([]), "8 MiB")]
 #[case::recursion(". /c/a; redis-server", "/c/a x $@; /c/a y $@".into(), json!([]), "32 levels")]
-fn a_start_that_cannot_be_read_is_not_tested(#[case] script: &str, #[case] file: String, #[case] env: Value, #[case] expected: &str) {
+fn a_start_that_cannot_be_read_is_not_tested(
+    #[case] script: &str,
+    #[case] file: String,
+    #[case] env: Value,
+    #[case] expected: &str,
+) {
     let mut set = ManifestSet::parse(POD, "a.yaml").expect("a pod");
     let mounts = json!([{"name": "c", "mountPath": "/c"}]);
     let container = json!({"name": "redis", "image": "redis", "command": ["sh", "-c", script], "env": env, "volumeMounts": mounts});
-    set.objects[0].json["spec"] = json!({"containers": [container], "volumes": [{"name": "c", "configMap": {"name": "c"}}]});
+    set.objects[0].json["spec"] =
+        json!({"containers": [container], "volumes": [{"name": "c", "configMap": {"name": "c"}}]});
     set.add(
         json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "c", "namespace": "default"}, "data": {"a": file, "*": ""}}),
     );

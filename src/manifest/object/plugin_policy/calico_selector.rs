@@ -62,7 +62,8 @@ impl<'p> Parser<'p, '_> {
     fn comparison(&mut self, label: Label<'_>) -> Option<Match> {
         let operators = ["==", "!=", "in", "not in", "contains", "starts with", "ends with"];
         let operator = operators.into_iter().find(|operator| self.take(operator).is_some())?;
-        let values = if matches!(operator, "in" | "not in") { self.set()? } else { vec![self.string()?] };
+        let values =
+            if matches!(operator, "in" | "not in") { self.set()? } else { vec![self.string()?] };
         Some(match operator {
             "contains" => label.satisfies(|value| value.contains(values[0])),
             "starts with" => label.satisfies(|value| value.starts_with(values[0])),
@@ -93,7 +94,9 @@ impl<'p> Parser<'p, '_> {
 
     fn word(&mut self) -> &'p str {
         let text = self.rest.trim_start();
-        self.rest = text.trim_start_matches(|letter: char| letter.is_ascii_alphanumeric() || "_./-".contains(letter));
+        self.rest = text.trim_start_matches(|letter: char| {
+            letter.is_ascii_alphanumeric() || "_./-".contains(letter)
+        });
         &text[..text.len() - self.rest.len()]
     }
 
@@ -128,7 +131,10 @@ mod tests {
     #[case("!has(unknown)", Match::Maybe)]
     #[case::unreadable("app == 'db' or all()", Match::Maybe)]
     #[case::too_deep(&"(".repeat(100_000), Match::Maybe)]
-    fn a_selector_is_evaluated_as_far_as_the_labels_are_known(#[case] selector: &str, #[case] expected: Match) {
+    fn a_selector_is_evaluated_as_far_as_the_labels_are_known(
+        #[case] selector: &str,
+        #[case] expected: Match,
+    ) {
         assert_eq!(of_redis(selector), expected);
     }
 

@@ -15,14 +15,16 @@ const NO_PODS: [&str; 5] = ["world", "world-ipv4", "world-ipv6", "health", "ingr
 pub(super) fn applies(spec: &Value, pod: &Pod<'_>, direction: Direction) -> Match {
     let has_rules = !spec[direction.field()].is_null() || !denials(spec, direction).is_empty();
     let has_direction = has_rules || spec["enableDefaultDeny"][direction.field()] == true;
-    Match::from(has_direction && spec["nodeSelector"].is_null()).min(selected(&spec["endpointSelector"], |key| label(pod, key)))
+    Match::from(has_direction && spec["nodeSelector"].is_null())
+        .min(selected(&spec["endpointSelector"], |key| label(pod, key)))
 }
 
 /// `namespace` is `None` for a policy of the whole cluster.
 pub(super) fn effect(spec: &Value, namespace: Option<&str>, traffic: &Traffic<'_>) -> Effect {
     let field = traffic.direction.field();
     let rules = list(&spec[field], "");
-    let any_covers = |rules: &[Value]| Match::any(rules.iter().map(|rule| covers(rule, namespace, traffic)));
+    let any_covers =
+        |rules: &[Value]| Match::any(rules.iter().map(|rule| covers(rule, namespace, traffic)));
     // These narrow the rules of every other policy.
     if rules.iter().any(|rule| !rule["fromRequires"].is_null() || !rule["toRequires"].is_null()) {
         return Effect::UNKNOWN;
@@ -51,19 +53,36 @@ fn label<'a>(pod: &Pod<'a>, key: &str) -> Label<'a> {
 
 /// A rule without fields covers nothing.
 fn covers(rule: &Value, namespace: Option<&str>, traffic: &Traffic<'_>) -> Match {
-    map(rule, "").iter().map(|(field, value)| field_covers(field, list(value, ""), namespace, traffic)).min().unwrap_or(Match::No)
+    map(rule, "")
+        .iter()
+        .map(|(field, value)| field_covers(field, list(value, ""), namespace, traffic))
+        .min()
+        .unwrap_or(Match::No)
 }
 
-fn field_covers(field: &str, entries: &[Value], namespace: Option<&str>, traffic: &Traffic<'_>) -> Match {
+fn field_covers(
+    field: &str,
+    entries: &[Value],
+    namespace: Option<&str>,
+    traffic: &Traffic<'_>,
+) -> Match {
     let each = entries.iter();
     match (field, traffic.peer) {
         _ if entries.is_empty() => Match::Maybe,
         ("toPorts", _) => Match::any(each.map(|ports| has_port(ports, traffic))),
         ("icmps", _) | ("toFQDNs", None) => Match::No,
-        ("toEndpoints", None) if !may_hold_name_server(namespace) && !entries.iter().any(names_namespaces) => Match::No,
+        ("toEndpoints", None)
+            if !may_hold_name_server(namespace) && !entries.iter().any(names_namespaces) =>
+        {
+            Match::No
+        }
         (_, Some(peer)) if peer.spec["hostNetwork"] == true => Match::Maybe,
-        ("fromEndpoints" | "toEndpoints", Some(peer)) => Match::any(each.map(|selector| is_endpoint(selector, namespace, peer))),
-        ("fromEntities" | "toEntities", Some(_)) => Match::any(each.map(|entity| is_entity(text(entity, "")))),
+        ("fromEndpoints" | "toEndpoints", Some(peer)) => {
+            Match::any(each.map(|selector| is_endpoint(selector, namespace, peer)))
+        }
+        ("fromEntities" | "toEntities", Some(_)) => {
+            Match::any(each.map(|entity| is_entity(text(entity, ""))))
+        }
         // Addresses stand only for what is outside the cluster.
         ("fromCIDR" | "toCIDR" | "fromCIDRSet" | "toCIDRSet", Some(_)) => Match::No,
         _ => Match::Maybe,
@@ -72,7 +91,8 @@ fn field_covers(field: &str, entries: &[Value], namespace: Option<&str>, traffic
 
 /// A selector that says nothing about namespaces means that of its policy.
 fn is_endpoint(selector: &Value, namespace: Option<&str>, peer: &Pod<'_>) -> Match {
-    let is_in_reach = names_namespaces(selector) || namespace.is_none_or(|namespace| namespace == peer.namespace);
+    let is_in_reach =
+        names_namespaces(selector) || namespace.is_none_or(|namespace| namespace == peer.namespace);
     Match::from(is_in_reach).min(selected(selector, |key| label(peer, key)))
 }
 
@@ -90,12 +110,20 @@ fn is_entity(entity: &str) -> Match {
 }
 
 fn has_port(entry: &Value, traffic: &Traffic<'_>) -> Match {
-    let ports = list(entry, "/ports").iter().map(|port| is_port(port, traffic)).max().unwrap_or(Match::Maybe);
+    let ports = list(entry, "/ports")
+        .iter()
+        .map(|port| is_port(port, traffic))
+        .max()
+        .unwrap_or(Match::Maybe);
     // Any other field, such as `rules`, sends the connection through a proxy.
     if map(entry, "").len() > 1 { ports.min(Match::Maybe) } else { ports }
 }
 
 fn is_port(port: &Value, traffic: &Traffic<'_>) -> Match {
-    let number = if port["port"] == "0" { Match::Yes } else { traffic.has_port_between(&port["port"], &port["endPort"]) };
+    let number = if port["port"] == "0" {
+        Match::Yes
+    } else {
+        traffic.has_port_between(&port["port"], &port["endPort"])
+    };
     number.min(traffic.has_protocol(&port["protocol"]))
 }

@@ -88,9 +88,13 @@ impl<'a> Pod<'a> {
 
     pub(super) fn namespace_label(&self, key: &str) -> Label<'a> {
         match (key, self.namespace_labels) {
-            (NAMESPACE_NAME, None) if self.namespace == "default" => Label::Presumably(self.namespace),
+            (NAMESPACE_NAME, None) if self.namespace == "default" => {
+                Label::Presumably(self.namespace)
+            }
             (NAMESPACE_NAME, _) => Label::Is(self.namespace),
-            (_, Some(labels)) => labels.get(key).and_then(Value::as_str).map_or(Label::Absent, Label::Is),
+            (_, Some(labels)) => {
+                labels.get(key).and_then(Value::as_str).map_or(Label::Absent, Label::Is)
+            }
             (_, None) => Label::Unknown,
         }
     }
@@ -98,13 +102,18 @@ impl<'a> Pod<'a> {
 
 /// Evaluates `matchLabels` and `matchExpressions`. A selector that is left out selects all.
 pub(super) fn selected<'a>(selector: &Value, label: impl Fn(&str) -> Label<'a>) -> Match {
-    let pairs = map(selector, "/matchLabels").iter().map(|(key, wanted)| label(key).satisfies(|value| wanted.as_str() == Some(value)));
-    let expressions = list(selector, "/matchExpressions").iter().map(|expression| meets(expression, label(text(expression, "/key"))));
+    let pairs = map(selector, "/matchLabels")
+        .iter()
+        .map(|(key, wanted)| label(key).satisfies(|value| wanted.as_str() == Some(value)));
+    let expressions = list(selector, "/matchExpressions")
+        .iter()
+        .map(|expression| meets(expression, label(text(expression, "/key"))));
     Match::all(pairs.chain(expressions))
 }
 
 fn meets(expression: &Value, label: Label<'_>) -> Match {
-    let is_listed = label.satisfies(|value| list(expression, "/values").contains(&Value::from(value)));
+    let is_listed =
+        label.satisfies(|value| list(expression, "/values").contains(&Value::from(value)));
     match text(expression, "/operator") {
         "In" => is_listed,
         "NotIn" => !is_listed,

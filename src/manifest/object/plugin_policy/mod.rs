@@ -57,7 +57,8 @@ fn specs(policy: &Object) -> impl Iterator<Item = &Value> {
 
 /// `None` for a policy of the whole cluster.
 fn namespace(policy: &Object) -> Option<&str> {
-    let is_of_cluster = ["Cluster", "Global", "Admin"].iter().any(|word| policy.kind().contains(word));
+    let is_of_cluster =
+        ["Cluster", "Global", "Admin"].iter().any(|word| policy.kind().contains(word));
     (!is_of_cluster).then(|| policy.namespace())
 }
 
@@ -76,7 +77,13 @@ fn applies(policy: &Object, spec: &Value, pod: &Pod<'_>, direction: Direction) -
 
 fn has_subject(spec: &Value, pod: &Pod<'_>) -> Match {
     let subject = &spec["subject"];
-    let of_pods = [&spec["podSelector"], &subject["pods"]["podSelector"]].map(|selector| selected(selector, |key| pod.label(key)));
+    let of_pods = [&spec["podSelector"], &subject["pods"]["podSelector"]]
+        .map(|selector| selected(selector, |key| pod.label(key)));
     let of_namespaces = [&subject["namespaces"], &subject["pods"]["namespaceSelector"]];
-    Match::all(of_namespaces.into_iter().map(|selector| selected(selector, |key| pod.namespace_label(key))).chain(of_pods))
+    Match::all(
+        of_namespaces
+            .into_iter()
+            .map(|selector| selected(selector, |key| pod.namespace_label(key)))
+            .chain(of_pods),
+    )
 }

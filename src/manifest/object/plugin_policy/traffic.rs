@@ -39,13 +39,17 @@ impl Traffic<'_> {
     pub(super) fn has_port_between(&self, first: &Value, last: &Value) -> Match {
         let number = |port: &Value| port.as_u64().or_else(|| port.as_str()?.parse().ok());
         let Some(first) = number(first) else { return Match::Maybe };
-        Match::from((first..=number(last).unwrap_or(first).max(first)).contains(&u64::from(self.port)))
+        Match::from(
+            (first..=number(last).unwrap_or(first).max(first)).contains(&u64::from(self.port)),
+        )
     }
 
     pub(super) fn has_protocol(&self, written: &Value) -> Match {
         match written {
             Value::Null => Match::Yes,
-            Value::String(name) => Match::from(["", "ANY", self.protocol].contains(&name.to_uppercase().as_str())),
+            Value::String(name) => {
+                Match::from(["", "ANY", self.protocol].contains(&name.to_uppercase().as_str()))
+            }
             _ => Match::Maybe,
         }
     }
@@ -60,10 +64,15 @@ pub(in crate::manifest::object) struct Effect {
 }
 
 impl Effect {
-    pub(super) const UNKNOWN: Self = Self { isolates: Match::Maybe, allows: Match::Maybe, denies: Match::Maybe };
+    pub(super) const UNKNOWN: Self =
+        Self { isolates: Match::Maybe, allows: Match::Maybe, denies: Match::Maybe };
 
     pub(super) fn or(self, other: Self) -> Self {
-        Self { isolates: self.isolates.max(other.isolates), allows: self.allows.max(other.allows), denies: self.denies.max(other.denies) }
+        Self {
+            isolates: self.isolates.max(other.isolates),
+            allows: self.allows.max(other.allows),
+            denies: self.denies.max(other.denies),
+        }
     }
 
     /// The effect of rules that may not apply to the pod.

@@ -4,12 +4,18 @@ use crate::manifest::{ManifestSet, Object, Quantity, pointer};
 use serde_json::Value;
 
 /// Words by which an API server refuses to change a field.
-const WORDS: [&str; 5] = ["immutable", "are forbidden", "may not change", "can not be less than", "must support resize"];
+const WORDS: [&str; 5] =
+    ["immutable", "are forbidden", "may not change", "can not be less than", "must support resize"];
 
 /// The fields that cannot change, or only in some ways.
 fn fields(kind: &str) -> &'static [&'static str] {
     match kind {
-        "StatefulSet" => &["/spec/volumeClaimTemplates", "/spec/serviceName", "/spec/selector", "/spec/podManagementPolicy"],
+        "StatefulSet" => &[
+            "/spec/volumeClaimTemplates",
+            "/spec/serviceName",
+            "/spec/selector",
+            "/spec/podManagementPolicy",
+        ],
         "Deployment" | "DaemonSet" | "ReplicaSet" => &["/spec/selector"],
         "Job" => &["/spec/template", "/spec/selector", "/spec/completions"],
         "Service" => &["/spec/clusterIP"],
@@ -24,7 +30,11 @@ fn ease(at: &str) -> u8 {
     let is_size = at.ends_with("/storage");
     match at.strip_prefix("/spec/volumeClaimTemplates") {
         Some(_) if is_size => 2,
-        Some(rest) if !rest.contains("/metadata/labels") && !rest.contains("/metadata/annotations") => 0,
+        Some(rest)
+            if !rest.contains("/metadata/labels") && !rest.contains("/metadata/annotations") =>
+        {
+            0
+        }
         _ if at.starts_with("/spec/selector") => 1,
         _ => 3 + u8::from(is_size),
     }
@@ -37,15 +47,22 @@ impl Object {
         if !WORDS.iter().any(|words| reason.contains(words)) || !new.refusals().is_empty() {
             return None;
         }
-        let [before, after] = [self, new].map(|object| ManifestSet { objects: vec![object.clone()], ..ManifestSet::default() });
+        let [before, after] = [self, new]
+            .map(|object| ManifestSet { objects: vec![object.clone()], ..ManifestSet::default() });
         let amount = |value: Option<&Value>| Quantity::of(value?).ok();
         let mut changed = before.differences(&after);
-        changed.retain(|field| fields(new.kind()).iter().any(|immutable| field.pointer.starts_with(immutable)));
-        let changed = changed.into_iter().filter_map(|field| match (amount(field.before.as_ref()), amount(field.after.as_ref())) {
-            (Some(old), Some(now)) if now == old => None,
-            // No claim can be resized to less, so this is not a change of the size alone.
-            (Some(old), Some(now)) if now < old => Some(field.pointer.trim_end_matches("/requests/storage").to_owned()),
-            _ => Some(field.pointer),
+        changed.retain(|field| {
+            fields(new.kind()).iter().any(|immutable| field.pointer.starts_with(immutable))
+        });
+        let changed = changed.into_iter().filter_map(|field| {
+            match (amount(field.before.as_ref()), amount(field.after.as_ref())) {
+                (Some(old), Some(now)) if now == old => None,
+                // No claim can be resized to less, so this is not a change of the size alone.
+                (Some(old), Some(now)) if now < old => {
+                    Some(field.pointer.trim_end_matches("/requests/storage").to_owned())
+                }
+                _ => Some(field.pointer),
+            }
         });
         changed.min_by_key(|at| ease(at))
     }
@@ -53,8 +70,11 @@ impl Object {
     /// Whether this claim names no class, and `new` differs only by naming one. A cluster accepts that if it gave the claim that class.
     pub(crate) fn only_gets_a_class(&self, new: &Self) -> bool {
         let [mut before, mut after] = [self, new].map(|claim| claim.json["spec"].clone());
-        let [old_class, new_class] = [&mut before, &mut after].map(|spec| pointer::remove(spec, "/storageClassName").unwrap_or_default());
-        old_class.is_null() && new_class.as_str().is_some_and(|class| !class.is_empty()) && before == after
+        let [old_class, new_class] = [&mut before, &mut after]
+            .map(|spec| pointer::remove(spec, "/storageClassName").unwrap_or_default());
+        old_class.is_null()
+            && new_class.as_str().is_some_and(|class| !class.is_empty())
+            && before == after
     }
 }
 
@@ -94,7 +114,11 @@ mod tests {
     #[case::replaced("storageClassName: slow,", "storageClassName: fast,", false)]
     #[case::none_at_all("", "storageClassName: '',", false)]
     #[case::with_more("", "storageClassName: fast, volumeMode: Block,", false)]
-    fn a_claim_may_name_the_class_that_it_got_by_default(#[case] before: &str, #[case] after: &str, #[case] may: bool) {
+    fn a_claim_may_name_the_class_that_it_got_by_default(
+        #[case] before: &str,
+        #[case] after: &str,
+        #[case] may: bool,
+    ) {
         let [before, after] = [before, after].map(|fields| {
             let text =
                 format!("{{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {{name: c}}, spec: {{{fields} accessModes: []}}}}");

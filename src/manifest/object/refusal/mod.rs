@@ -79,19 +79,33 @@ impl Object {
 
     /// What does not fit the schema, and whether the rest can be judged.
     fn decoded(&self) -> (Vec<Refusal>, bool) {
-        let refuse = |at: &str, reason: String| Refusal { place: self.place_of(at), pointer: at.to_owned(), reason };
+        let refuse = |at: &str, reason: String| Refusal {
+            place: self.place_of(at),
+            pointer: at.to_owned(),
+            reason,
+        };
         let (api_version, kind) = (self.api_version(), self.kind());
         let Some(decoded) = schema::decode_object(api_version, kind, &self.json) else {
             if schema::is_served_elsewhere(api_version, kind) {
-                let reason = format!("no matches for kind \"{kind}\" in version \"{api_version}\"; ensure CRDs are installed first");
+                let reason = format!(
+                    "no matches for kind \"{kind}\" in version \"{api_version}\"; ensure CRDs are installed first"
+                );
                 return (vec![refuse("/apiVersion", reason)], false);
             }
             return (Vec::new(), false);
         };
         if let Some(misfit) = decoded.misfit {
-            return (vec![refuse(&misfit.at, schema::unhandled(api_version, kind, &misfit))], false);
+            return (
+                vec![refuse(&misfit.at, schema::unhandled(api_version, kind, &misfit))],
+                false,
+            );
         }
-        let unknown = |at: &String| refuse(at, format!(".{}: field not declared in schema", pointer::dotted(&self.json, at)));
+        let unknown = |at: &String| {
+            refuse(
+                at,
+                format!(".{}: field not declared in schema", pointer::dotted(&self.json, at)),
+            )
+        };
         (decoded.unknown.iter().map(unknown).collect(), true)
     }
 }
@@ -257,7 +271,10 @@ spec:
     #[test]
     fn a_volume_without_a_source_is_taken_for_an_empty_one() {
         assert_eq!(
-            refusals(&DEPLOYMENT.replace("          persistentVolumeClaim:\n            claimName: data\n", "")),
+            refusals(
+                &DEPLOYMENT
+                    .replace("          persistentVolumeClaim:\n            claimName: data\n", "")
+            ),
             Vec::<String>::new()
         );
     }
@@ -268,7 +285,10 @@ spec:
             terminationGracePeriodSeconds: -1, containers: [{name: c, image: i, imagePullPolicy: '',
             ports: [{containerPort: 1, hostPort: 0, protocol: ''}]}]}}";
         assert_eq!(refusals(pod), Vec::<String>::new());
-        assert_eq!(refusals("{apiVersion: v1, kind: ConfigMap, metadata: {name: c}, data: {a: }}"), Vec::<String>::new());
+        assert_eq!(
+            refusals("{apiVersion: v1, kind: ConfigMap, metadata: {name: c}, data: {a: }}"),
+            Vec::<String>::new()
+        );
     }
 
     #[test]
@@ -285,7 +305,10 @@ spec:
 
     #[rstest]
     #[case("{type: ClusterIP}", "Service \"r\" is invalid: spec.ports: Required value")]
-    #[case("{ports: [{port: 1}, {port: 2, name: b}]}", "Service \"r\" is invalid: spec.ports[0].name: Required value")]
+    #[case(
+        "{ports: [{port: 1}, {port: 2, name: b}]}",
+        "Service \"r\" is invalid: spec.ports[0].name: Required value"
+    )]
     #[case(
         "{ports: [{port: 0}]}",
         "Service \"r\" is invalid: spec.ports[0].port: Invalid value: 0: must be between 1 and 65535, inclusive"
@@ -299,16 +322,28 @@ spec:
         "Service \"r\" is invalid: spec.type: Unsupported value: \"Cluster\": supported values: \"ClusterIP\", \"ExternalName\", \"LoadBalancer\", \"NodePort\""
     )]
     fn a_service_is_refused(#[case] spec: &str, #[case] reason: &str) {
-        assert_eq!(refusals(&format!("apiVersion: v1\nkind: Service\nmetadata: {{name: r}}\nspec: {spec}\n")), [format!("4 {reason}")]);
+        assert_eq!(
+            refusals(&format!(
+                "apiVersion: v1\nkind: Service\nmetadata: {{name: r}}\nspec: {spec}\n"
+            )),
+            [format!("4 {reason}")]
+        );
     }
 
     #[rstest]
     #[case("{clusterIP: None}")]
     #[case("{type: ExternalName, externalName: example.com}")]
     #[case("{ports: [{port: 6379, targetPort: redis}]}")]
-    #[case::empty_ones_get_defaults("{type: '', sessionAffinity: '', ports: [{port: 6379, targetPort: 0, protocol: ''}]}")]
+    #[case::empty_ones_get_defaults(
+        "{type: '', sessionAffinity: '', ports: [{port: 6379, targetPort: 0, protocol: ''}]}"
+    )]
     fn a_service_is_taken(#[case] spec: &str) {
-        assert_eq!(refusals(&format!("apiVersion: v1\nkind: Service\nmetadata: {{name: r}}\nspec: {spec}\n")), Vec::<String>::new());
+        assert_eq!(
+            refusals(&format!(
+                "apiVersion: v1\nkind: Service\nmetadata: {{name: r}}\nspec: {spec}\n"
+            )),
+            Vec::<String>::new()
+        );
     }
 
     #[rstest]
@@ -316,7 +351,10 @@ spec:
         "{resources: {requests: {storage: 1Gi}}}",
         "PersistentVolumeClaim \"c\" is invalid: spec.accessModes: Required value: at least 1 access mode is required"
     )]
-    #[case("{accessModes: [ReadWriteOnce]}", "PersistentVolumeClaim \"c\" is invalid: spec.resources[storage]: Required value")]
+    #[case(
+        "{accessModes: [ReadWriteOnce]}",
+        "PersistentVolumeClaim \"c\" is invalid: spec.resources[storage]: Required value"
+    )]
     #[case(
         "{accessModes: [ReadWriteTwice], resources: {requests: {storage: 1Gi}}}",
         "PersistentVolumeClaim \"c\" is invalid: spec.accessModes: Unsupported value: \"ReadWriteTwice\": supported values: \"ReadOnlyMany\", \"ReadWriteMany\", \"ReadWriteOnce\", \"ReadWriteOncePod\""
@@ -327,7 +365,9 @@ spec:
     )]
     fn a_claim_is_refused(#[case] spec: &str, #[case] reason: &str) {
         assert_eq!(
-            refusals(&format!("apiVersion: v1\nkind: PersistentVolumeClaim\nmetadata: {{name: c}}\nspec: {spec}\n")),
+            refusals(&format!(
+                "apiVersion: v1\nkind: PersistentVolumeClaim\nmetadata: {{name: c}}\nspec: {spec}\n"
+            )),
             [format!("4 {reason}")]
         );
     }
@@ -344,22 +384,36 @@ spec:
     }
 
     #[rstest]
-    #[case::right("{from: [{ipBlock: {cidr: 10.0.0.0/8, except: [10.1.0.0/16]}}], ports: [{port: 1, endPort: 2}]}", None)]
+    #[case::right(
+        "{from: [{ipBlock: {cidr: 10.0.0.0/8, except: [10.1.0.0/16]}}], ports: [{port: 1, endPort: 2}]}",
+        None
+    )]
     #[case::no_range(
         "{from: [{ipBlock: {cidr: 10.0.0.0}}]}",
         Some("from[0].ipBlock.cidr: Invalid value: \"10.0.0.0\": must be a valid CIDR value")
     )]
     #[case::elsewhere(
         "{from: [{ipBlock: {cidr: 10.0.0.0/8, except: [11.0.0.0/16]}}]}",
-        Some("ipBlock.except[0]: Invalid value: \"11.0.0.0/16\": must be a strict subset of `cidr`")
+        Some(
+            "ipBlock.except[0]: Invalid value: \"11.0.0.0/16\": must be a strict subset of `cidr`"
+        )
     )]
-    #[case::all_of_it("{from: [{ipBlock: {cidr: 10.0.0.0/8, except: [10.0.0.0/8]}}]}", Some("must be a strict subset of `cidr`"))]
+    #[case::all_of_it(
+        "{from: [{ipBlock: {cidr: 10.0.0.0/8, except: [10.0.0.0/8]}}]}",
+        Some("must be a strict subset of `cidr`")
+    )]
     #[case::backwards(
         "{ports: [{port: 2, endPort: 1}]}",
         Some("ports[0].endPort: Invalid value: 1: must be greater than or equal to `port`")
     )]
-    #[case::from_nowhere("{ports: [{endPort: 1}]}", Some("may not be specified when `port` is not specified"))]
-    #[case::from_a_name("{ports: [{port: redis, endPort: 1}]}", Some("may not be specified when `port` is non-numeric"))]
+    #[case::from_nowhere(
+        "{ports: [{endPort: 1}]}",
+        Some("may not be specified when `port` is not specified")
+    )]
+    #[case::from_a_name(
+        "{ports: [{port: redis, endPort: 1}]}",
+        Some("may not be specified when `port` is non-numeric")
+    )]
     fn the_ranges_of_a_policy_must_be_some(#[case] rule: &str, #[case] reason: Option<&str>) {
         let found = refusals(&format!(
             "apiVersion: networking.k8s.io/v1\nkind: NetworkPolicy\nmetadata: {{name: p}}\nspec:\n  podSelector: {{}}\n  ingress:\n  - {rule}\n"
@@ -378,13 +432,18 @@ spec:
             found[0].starts_with("5 ConfigMap \"c\" is invalid: data[a b]: Invalid value: \"a b\": a valid config key must consist of")
         );
         assert!(found[1].starts_with("11 ConfigMap in version \"v1\" cannot be handled as a ConfigMap: json: cannot unmarshal number into Go struct field ConfigMap.data.port of type string"));
-        assert!(found[2].starts_with("17 Secret in version \"v1\" cannot be handled as a Secret: "), "{found:#?}");
+        assert!(
+            found[2].starts_with("17 Secret in version \"v1\" cannot be handled as a Secret: "),
+            "{found:#?}"
+        );
     }
 
     #[test]
     fn kinds_of_others_are_not_judged() {
         assert_eq!(
-            refusals("apiVersion: monitoring.coreos.com/v1\nkind: ServiceMonitor\nmetadata: {name: m}\nspec: {anything: 1}\n"),
+            refusals(
+                "apiVersion: monitoring.coreos.com/v1\nkind: ServiceMonitor\nmetadata: {name: m}\nspec: {anything: 1}\n"
+            ),
             Vec::<String>::new()
         );
     }

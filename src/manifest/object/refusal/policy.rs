@@ -13,10 +13,14 @@ pub(super) fn check(report: &mut Report<'_>) {
 }
 
 fn budget(report: &mut Report<'_>) {
-    let written = |field: &str| report.at(&format!("/spec/{field}")).is_some_and(|value| !value.is_null());
+    let written =
+        |field: &str| report.at(&format!("/spec/{field}")).is_some_and(|value| !value.is_null());
     if written("minAvailable") && written("maxUnavailable") {
         let spec = report.at("/spec").cloned().unwrap_or_default();
-        report.refuse("/spec", format!("Invalid value: {spec}: minAvailable and maxUnavailable cannot be both set"));
+        report.refuse(
+            "/spec",
+            format!("Invalid value: {spec}: minAvailable and maxUnavailable cannot be both set"),
+        );
     }
     for field in ["minAvailable", "maxUnavailable"] {
         let at = format!("/spec/{field}");
@@ -36,8 +40,13 @@ fn policy(report: &mut Report<'_>) {
     for (direction, peers) in [("ingress", "from"), ("egress", "to")] {
         for (rule, _) in report.object.items_at(&format!("/spec/{direction}")) {
             for (here, peer) in report.object.items_at(&format!("{rule}/{peers}")) {
-                let written: Vec<&String> =
-                    peer.as_object().into_iter().flatten().filter(|(_, value)| !value.is_null()).map(|(key, _)| key).collect();
+                let written: Vec<&String> = peer
+                    .as_object()
+                    .into_iter()
+                    .flatten()
+                    .filter(|(_, value)| !value.is_null())
+                    .map(|(key, _)| key)
+                    .collect();
                 if written.is_empty() {
                     report.required(&here, "must specify a peer");
                 } else if written.len() > 1 && written.iter().any(|key| *key == "ipBlock") {
@@ -50,9 +59,16 @@ fn policy(report: &mut Report<'_>) {
                 report.port(&format!("{here}/port"));
                 if let Some(last) = port.get("endPort").and_then(Value::as_i64) {
                     let why = match port.get("port") {
-                        None | Some(Value::Null) => Some("may not be specified when `port` is not specified"),
-                        Some(Value::String(_)) => Some("may not be specified when `port` is non-numeric"),
-                        Some(first) => first.as_i64().filter(|first| last < *first).map(|_| "must be greater than or equal to `port`"),
+                        None | Some(Value::Null) => {
+                            Some("may not be specified when `port` is not specified")
+                        }
+                        Some(Value::String(_)) => {
+                            Some("may not be specified when `port` is non-numeric")
+                        }
+                        Some(first) => first
+                            .as_i64()
+                            .filter(|first| last < *first)
+                            .map(|_| "must be greater than or equal to `port`"),
                     };
                     let at = format!("{here}/endPort");
                     match why {
@@ -77,7 +93,10 @@ fn block(report: &mut Report<'_>, at: &str) {
     for (here, part) in report.object.items_at(&format!("{at}/except")) {
         match part.as_str().and_then(range) {
             None => report.invalid(&here, NONE),
-            Some((address, bits)) if bits <= whole.1 || first_bits(address, whole.1) != first_bits(whole.0, whole.1) => {
+            Some((address, bits))
+                if bits <= whole.1
+                    || first_bits(address, whole.1) != first_bits(whole.0, whole.1) =>
+            {
                 report.invalid(&here, "must be a strict subset of `cidr`");
             }
             Some(_) => {}

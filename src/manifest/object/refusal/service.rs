@@ -14,10 +14,12 @@ pub(super) fn check(report: &mut Report<'_>) {
     let ports: Vec<(String, &Value)> = report.object.items_at("/spec/ports").collect();
     match kind {
         "ExternalName" if report.text("/spec/externalName").unwrap_or_default().is_empty() => {
-            report.refuse("/spec/externalName", format!("Invalid value: \"\": {}", words::SUBDOMAIN));
+            report
+                .refuse("/spec/externalName", format!("Invalid value: \"\": {}", words::SUBDOMAIN));
         }
         "NodePort" | "LoadBalancer" if headless => {
-            let words = format!("Invalid value: \"None\": may not be set to 'None' for {kind} services");
+            let words =
+                format!("Invalid value: \"None\": may not be set to 'None' for {kind} services");
             report.refuse_as("/spec/clusterIP", "spec.clusterIPs[0]", words);
         }
         "ExternalName" => {}
@@ -38,7 +40,10 @@ pub(super) fn check(report: &mut Report<'_>) {
             }
         }
         if port.get("port").is_none() {
-            report.refuse(&format!("{here}/port"), "Invalid value: 0: must be between 1 and 65535, inclusive");
+            report.refuse(
+                &format!("{here}/port"),
+                "Invalid value: 0: must be between 1 and 65535, inclusive",
+            );
         }
         report.port(&format!("{here}/port"));
         if port.get("targetPort").is_some_and(|target| *target != 0 && *target != "") {
@@ -47,15 +52,22 @@ pub(super) fn check(report: &mut Report<'_>) {
         report.one_of(&format!("{here}/protocol"), &["SCTP", "TCP", "UDP"]);
         let node_port = port.get("nodePort").and_then(Value::as_i64).filter(|port| *port != 0);
         if kind == "ClusterIP" && node_port.is_some() {
-            report.forbidden(&format!("{here}/nodePort"), "may not be used when `type` is 'ClusterIP'");
+            report.forbidden(
+                &format!("{here}/nodePort"),
+                "may not be used when `type` is 'ClusterIP'",
+            );
         } else if node_port.is_some_and(|port| !(30_000..=32_767).contains(&port)) {
-            let why = "provided port is not in the valid range. The range of valid ports is 30000-32767";
+            let why =
+                "provided port is not in the valid range. The range of valid ports is 30000-32767";
             report.invalid(&format!("{here}/nodePort"), why);
         }
         let protocol = port.get("protocol").and_then(Value::as_str).unwrap_or("TCP");
         let number = port.get("port").and_then(Value::as_i64).unwrap_or_default();
         if seen.contains(&(protocol, number)) {
-            report.refuse(here, format!("Duplicate value: {}", json!({"protocol": protocol, "port": number})));
+            report.refuse(
+                here,
+                format!("Duplicate value: {}", json!({"protocol": protocol, "port": number})),
+            );
         }
         seen.push((protocol, number));
     }

@@ -28,14 +28,22 @@ fn claim(report: &mut Report<'_>, spec: &str) {
         let supported = ["ReadOnlyMany", "ReadWriteMany", "ReadWriteOnce", "ReadWriteOncePod"];
         if !mode.as_str().is_some_and(|mode| supported.contains(&mode)) {
             let supported = supported.map(|mode| format!("\"{mode}\"")).join(", ");
-            report.refuse_as(&here, &mode_field, format!("Unsupported value: {mode}: supported values: {supported}"));
+            report.refuse_as(
+                &here,
+                &mode_field,
+                format!("Unsupported value: {mode}: supported values: {supported}"),
+            );
         }
     }
     let size = format!("{spec}/resources/requests/storage");
     match report.at(&size).map(Quantity::of) {
         None => report.refuse_as(&size, &size_field, "Required value"),
         Some(Ok(amount)) if amount <= Quantity::default() => {
-            report.refuse_as(&size, &size_field, format!("Invalid value: \"{amount}\": must be greater than zero"));
+            report.refuse_as(
+                &size,
+                &size_field,
+                format!("Invalid value: \"{amount}\": must be greater than zero"),
+            );
         }
         Some(_) => {}
     }

@@ -80,8 +80,12 @@ impl<'o> Report<'o> {
             if word.is_empty() && self.object.kind() != "NetworkPolicy" {
                 return;
             }
-            let supported = supported.iter().map(|word| format!("\"{word}\"")).collect::<Vec<_>>().join(", ");
-            self.refuse(at, format!("Unsupported value: \"{word}\": supported values: {supported}"));
+            let supported =
+                supported.iter().map(|word| format!("\"{word}\"")).collect::<Vec<_>>().join(", ");
+            self.refuse(
+                at,
+                format!("Unsupported value: \"{word}\": supported values: {supported}"),
+            );
         }
     }
 
@@ -96,7 +100,8 @@ impl<'o> Report<'o> {
     /// A port's number, or its name: a number in quotes is a name, and has no letter.
     #[track_caller]
     pub(super) fn port(&mut self, at: &str) {
-        if self.at(at).and_then(Value::as_i64).is_some_and(|number| !(1..=65535).contains(&number)) {
+        if self.at(at).and_then(Value::as_i64).is_some_and(|number| !(1..=65535).contains(&number))
+        {
             self.invalid(at, "must be between 1 and 65535, inclusive");
         }
         if let Some(name) = self.text(at) {
@@ -107,11 +112,18 @@ impl<'o> Report<'o> {
     /// A port's name.
     #[track_caller]
     pub(super) fn port_name(&mut self, at: &str, name: &str) {
-        let is_known = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
+        let is_known =
+            |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
         let wrong = [
             (name.len() > 15, "must be no more than 15 characters"),
-            (name.is_empty() || !name.bytes().all(is_known), "must contain only alpha-numeric characters (a-z, 0-9), and hyphens (-)"),
-            (!name.contains(|letter: char| letter.is_ascii_lowercase()), "must contain at least one letter (a-z)"),
+            (
+                name.is_empty() || !name.bytes().all(is_known),
+                "must contain only alpha-numeric characters (a-z, 0-9), and hyphens (-)",
+            ),
+            (
+                !name.contains(|letter: char| letter.is_ascii_lowercase()),
+                "must contain at least one letter (a-z)",
+            ),
             (name.contains("--"), "must not contain consecutive hyphens"),
             (name.starts_with('-') || name.ends_with('-'), "must not begin or end with a hyphen"),
         ];
@@ -141,7 +153,9 @@ pub(super) fn is_old_label(name: &str) -> bool {
 
 /// Labels joined by dots, at most 253 long.
 pub(super) fn is_subdomain(name: &str) -> bool {
-    !name.is_empty() && name.len() <= 253 && name.split('.').all(|part| !part.is_empty() && is_part(part))
+    !name.is_empty()
+        && name.len() <= 253
+        && name.split('.').all(|part| !part.is_empty() && is_part(part))
 }
 
 fn is_part(part: &str) -> bool {

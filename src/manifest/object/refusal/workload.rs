@@ -17,10 +17,17 @@ pub(super) fn check(report: &mut Report<'_>) {
         if report.text("/spec/strategy/type") == Some("Recreate")
             && report.at("/spec/strategy/rollingUpdate").is_some_and(|update| !update.is_null())
         {
-            report.forbidden("/spec/strategy/rollingUpdate", "may not be specified when strategy `type` is 'Recreate'");
+            report.forbidden(
+                "/spec/strategy/rollingUpdate",
+                "may not be specified when strategy `type` is 'Recreate'",
+            );
         }
-        let [surge, unavailable] = ["maxSurge", "maxUnavailable"].map(|field| format!("/spec/strategy/rollingUpdate/{field}"));
-        if [&surge, &unavailable].into_iter().all(|at| report.at(at).is_some_and(|value| *value == 0 || *value == "0%")) {
+        let [surge, unavailable] = ["maxSurge", "maxUnavailable"]
+            .map(|field| format!("/spec/strategy/rollingUpdate/{field}"));
+        if [&surge, &unavailable]
+            .into_iter()
+            .all(|at| report.at(at).is_some_and(|value| *value == 0 || *value == "0%"))
+        {
             report.invalid(&unavailable, "may not be 0 when `maxSurge` is 0");
         }
     }
@@ -28,7 +35,9 @@ pub(super) fn check(report: &mut Report<'_>) {
         report.one_of("/spec/podManagementPolicy", &["OrderedReady", "Parallel"]);
         report.one_of("/spec/updateStrategy/type", &["OnDelete", "RollingUpdate"]);
         let rolling = "/spec/updateStrategy/rollingUpdate";
-        if report.text("/spec/updateStrategy/type") == Some("OnDelete") && report.at(rolling).is_some_and(|update| !update.is_null()) {
+        if report.text("/spec/updateStrategy/type") == Some("OnDelete")
+            && report.at(rolling).is_some_and(|update| !update.is_null())
+        {
             report.invalid(rolling, "only allowed for updateStrategy 'RollingUpdate'");
         }
     }
@@ -55,15 +64,23 @@ fn selected(report: &mut Report<'_>, workload: &Workload<'_>) {
         return;
     };
     let is_empty = |field: &str| {
-        wanted
-            .get(field)
-            .is_none_or(|value| value.as_object().map(serde_json::Map::len).or(value.as_array().map(Vec::len)).unwrap_or(0) == 0)
+        wanted.get(field).is_none_or(|value| {
+            value
+                .as_object()
+                .map(serde_json::Map::len)
+                .or(value.as_array().map(Vec::len))
+                .unwrap_or(0)
+                == 0
+        })
     };
     if is_empty("matchLabels") && is_empty("matchExpressions") {
         let kind = report.object.kind().to_lowercase();
         report.invalid(at, format!("empty selector is invalid for {kind}"));
     } else if !selector::matches(wanted, workload.labels()) {
         let labels = Value::Object(workload.labels().clone());
-        report.refuse("/spec/template/metadata/labels", format!("Invalid value: {labels}: `selector` does not match template `labels`"));
+        report.refuse(
+            "/spec/template/metadata/labels",
+            format!("Invalid value: {labels}: `selector` does not match template `labels`"),
+        );
     }
 }

@@ -61,23 +61,42 @@ pub(in crate::manifest) enum Dialect {
 }
 
 /// The same for a dialect. A no-break space is an error where a space would give other documents.
-pub(in crate::manifest) fn read_as(dialect: Dialect, text: &str, file: &Arc<PathBuf>) -> Result<Read, YamlError> {
+pub(in crate::manifest) fn read_as(
+    dialect: Dialect,
+    text: &str,
+    file: &Arc<PathBuf>,
+) -> Result<Read, YamlError> {
     const NO_BREAK: char = '\u{a0}';
     let read = compose(dialect, text, file);
     if !text.contains(NO_BREAK) {
         return read;
     }
-    let content =
-        |(documents, _): &Read| documents.iter().map(|document| document.json.to_string().replace(NO_BREAK, " ")).collect::<Vec<_>>();
+    let content = |(documents, _): &Read| {
+        documents
+            .iter()
+            .map(|document| document.json.to_string().replace(NO_BREAK, " "))
+            .collect::<Vec<_>>()
+    };
     match compose(dialect, &text.replace(NO_BREAK, " "), file) {
         Ok(meant) if read.as_ref().ok().map(content) != Some(content(&meant)) => {
             let lines = || text.lines().zip(1..).filter(|(line, _)| line.contains(NO_BREAK));
-            let is_syntax = |line: &str| line.trim_matches(' ') != line.trim() || line.contains(":\u{a0}") || line.contains("-\u{a0}");
-            let (line, number) = lines().min_by_key(|(line, _)| (line.trim().starts_with('#'), !is_syntax(line))).unwrap_or_default();
-            let mark = Mark { line: number, column: line.chars().take_while(|letter| *letter != NO_BREAK).count() as u64 + 1 };
+            let is_syntax = |line: &str| {
+                line.trim_matches(' ') != line.trim()
+                    || line.contains(":\u{a0}")
+                    || line.contains("-\u{a0}")
+            };
+            let (line, number) = lines()
+                .min_by_key(|(line, _)| (line.trim().starts_with('#'), !is_syntax(line)))
+                .unwrap_or_default();
+            let mark = Mark {
+                line: number,
+                column: line.chars().take_while(|letter| *letter != NO_BREAK).count() as u64 + 1,
+            };
             Err(YamlError {
                 place: mark.place(file),
-                words: "this is a no-break space (U+00A0), which YAML takes for a letter: use a space".into(),
+                words:
+                    "this is a no-break space (U+00A0), which YAML takes for a letter: use a space"
+                        .into(),
             })
         }
         _ => read,
@@ -87,7 +106,8 @@ pub(in crate::manifest) fn read_as(dialect: Dialect, text: &str, file: &Arc<Path
 fn compose(dialect: Dialect, text: &str, file: &Arc<PathBuf>) -> Result<Read, YamlError> {
     let text = text.strip_prefix('\u{feff}').unwrap_or(text);
     // Tabs are white space in JSON but may not indent YAML; inside JSON's strings they are not allowed anyway.
-    let untabbed = (text.trim_start().starts_with('{') && text.contains('\t')).then(|| text.replace('\t', " "));
+    let untabbed = (text.trim_start().starts_with('{') && text.contains('\t'))
+        .then(|| text.replace('\t', " "));
     let text = untabbed.as_deref().unwrap_or(text);
     compose_with(dialect, text, &BTreeMap::new(), file).or_else(|error| {
         let blanked = Blanked::of(text).ok_or(error)?;
@@ -96,7 +116,12 @@ fn compose(dialect: Dialect, text: &str, file: &Arc<PathBuf>) -> Result<Read, Ya
 }
 
 /// `blanked` has the values that were taken out of the text, by their offset.
-fn compose_with(dialect: Dialect, text: &str, blanked: &BTreeMap<usize, String>, file: &Arc<PathBuf>) -> Result<Read, YamlError> {
+fn compose_with(
+    dialect: Dialect,
+    text: &str,
+    blanked: &BTreeMap<usize, String>,
+    file: &Arc<PathBuf>,
+) -> Result<Read, YamlError> {
     let mut options = granit_parser::Options::default();
     options.set_emit_comments(false);
     let mut composer = Composer {
@@ -121,15 +146,28 @@ fn compose_with(dialect: Dialect, text: &str, blanked: &BTreeMap<usize, String>,
             }
             Event::DocumentEnd => {
                 if let Some(root) = composer.root.take() {
-                    let place = Place { file: file.clone(), line: root.mark.line.max(began.line), column: root.mark.column.max(1) };
+                    let place = Place {
+                        file: file.clone(),
+                        line: root.mark.line.max(began.line),
+                        column: root.mark.column.max(1),
+                    };
                     let mut places = Vec::new();
                     let json = root.to_json(&expanded, &mut places, file)?;
                     if !json.is_null() {
-                        documents.push(Object { json, places: places.into_iter().collect(), place });
+                        documents.push(Object {
+                            json,
+                            places: places.into_iter().collect(),
+                            place,
+                        });
                     }
                 }
             }
-            Event::Scalar(written, style @ (ScalarStyle::SingleQuoted | ScalarStyle::DoubleQuoted), anchor, tag) => {
+            Event::Scalar(
+                written,
+                style @ (ScalarStyle::SingleQuoted | ScalarStyle::DoubleQuoted),
+                anchor,
+                tag,
+            ) => {
                 let value = span.start.byte_offset().and_then(|offset| blanked.get(&offset));
                 let value = value.map_or(written, |value| Cow::Owned(value.clone()));
                 composer.take(Event::Scalar(value, style, anchor, tag), &span)?;
@@ -140,8 +178,7 @@ fn compose_with(dialect: Dialect, text: &str, blanked: &BTreeMap<usize, String>,
     Ok((documents, composer.remarks))
 }
 
-const UNKNOWN_ANCHOR: &str =
-    "a value that begins with `*` refers to an anchor, and there is none of that name: quote it if it is meant as text";
+const UNKNOWN_ANCHOR: &str = "a value that begins with `*` refers to an anchor, and there is none of that name: quote it if it is meant as text";
 
 struct Frame<'t> {
     mark: Mark,
@@ -171,7 +208,10 @@ impl<'t> Composer<'t> {
     /// The parser's error, placed where the reader must look.
     fn refused(&self, error: &ScanError) -> YamlError {
         if let Some(quote) = quotes::opening(self.text, error) {
-            return self.fails(Mark::of(&quote), "this quote is not closed, or the quoted text is invalid");
+            return self.fails(
+                Mark::of(&quote),
+                "this quote is not closed, or the quoted text is invalid",
+            );
         }
         let mark = Mark::of(error.marker());
         let words = match error.kind() {
@@ -181,10 +221,22 @@ impl<'t> Composer<'t> {
             | ErrorKind::TabInIndentation
             | ErrorKind::TabInPlainScalar => {
                 // The parser names the line on which the value before the tab begins.
-                let lines = (mark.line..).zip(self.text.lines().skip(usize::try_from(mark.line.max(1) - 1).unwrap_or(usize::MAX)));
-                let indents = lines.map(|(line, text)| (line, &text[..text.len() - text.trim_start().len()]));
-                let tab = indents.filter_map(|(line, indent)| Some(Mark { line, column: indent.find('\t')? as u64 + 1 })).next();
-                return self.fails(tab.unwrap_or(mark), "this line is indented by a tab, which YAML does not allow: use spaces");
+                let lines = (mark.line..).zip(
+                    self.text
+                        .lines()
+                        .skip(usize::try_from(mark.line.max(1) - 1).unwrap_or(usize::MAX)),
+                );
+                let indents =
+                    lines.map(|(line, text)| (line, &text[..text.len() - text.trim_start().len()]));
+                let tab = indents
+                    .filter_map(|(line, indent)| {
+                        Some(Mark { line, column: indent.find('\t')? as u64 + 1 })
+                    })
+                    .next();
+                return self.fails(
+                    tab.unwrap_or(mark),
+                    "this line is indented by a tab, which YAML does not allow: use spaces",
+                );
             }
             // Not its name: a password that begins with `*` is taken for one.
             ErrorKind::UnknownAnchor => UNKNOWN_ANCHOR.to_owned(),
@@ -195,7 +247,10 @@ impl<'t> Composer<'t> {
 
     fn fails(&self, mark: Mark, words: impl Into<String>) -> YamlError {
         let mut words = words.into();
-        let line = usize::try_from(mark.line.max(1) - 1).ok().and_then(|line| self.text.lines().nth(line)).unwrap_or_default();
+        let line = usize::try_from(mark.line.max(1) - 1)
+            .ok()
+            .and_then(|line| self.text.lines().nth(line))
+            .unwrap_or_default();
         if line.contains("{{")
             || line.contains("{%")
             || line.trim_start().starts_with('%')
@@ -210,31 +265,57 @@ impl<'t> Composer<'t> {
         let mark = Mark::of(&span.start);
         match event {
             Event::Scalar(text, style, anchor, tag) => {
-                let mark = if matches!(style, ScalarStyle::Literal | ScalarStyle::Folded) { self.header_of(span) } else { mark };
+                let mark = if matches!(style, ScalarStyle::Literal | ScalarStyle::Folded) {
+                    self.header_of(span)
+                } else {
+                    mark
+                };
                 if self.wants_key() {
                     let key = self.key(text, style, tag.as_deref(), mark)?;
                     if anchor != 0 {
-                        self.anchors.insert(anchor, Rc::new(Node { mark, depth: 0, weight: 1, kind: Kind::Text(key.text.clone()) }));
+                        self.anchors.insert(
+                            anchor,
+                            Rc::new(Node {
+                                mark,
+                                depth: 0,
+                                weight: 1,
+                                kind: Kind::Text(key.text.clone()),
+                            }),
+                        );
                     }
                     return self.take_key(key);
                 }
                 let kind = self.scalar(text, style, tag.as_deref(), mark)?;
-                self.add(Node { mark, depth: 0, weight: 1, kind }, anchor, self.merge_tag(tag.as_deref()))
+                self.add(
+                    Node { mark, depth: 0, weight: 1, kind },
+                    anchor,
+                    self.merge_tag(tag.as_deref()),
+                )
             }
-            Event::SequenceStart(_, anchor, tag) => {
-                self.open(Frame { mark, tag: self.merge_tag(tag.as_deref()), anchor, open: Open::List(Vec::new()) })
-            }
-            Event::MappingStart(_, anchor, tag) => {
-                self.open(Frame { mark, tag: self.merge_tag(tag.as_deref()), anchor, open: Open::Map(Vec::new(), None) })
-            }
+            Event::SequenceStart(_, anchor, tag) => self.open(Frame {
+                mark,
+                tag: self.merge_tag(tag.as_deref()),
+                anchor,
+                open: Open::List(Vec::new()),
+            }),
+            Event::MappingStart(_, anchor, tag) => self.open(Frame {
+                mark,
+                tag: self.merge_tag(tag.as_deref()),
+                anchor,
+                open: Open::Map(Vec::new(), None),
+            }),
             Event::SequenceEnd | Event::MappingEnd => self.close(),
             Event::Alias(id) => {
                 let Some(node) = self.anchors.get(&id).cloned() else {
-                    return Err(self.fails(mark, "an alias stands inside the value that it refers to"));
+                    return Err(
+                        self.fails(mark, "an alias stands inside the value that it refers to")
+                    );
                 };
                 if self.wants_key() {
                     return match &node.kind {
-                        Kind::Text(text) => self.take_key(Key { text: text.clone(), mark, merge: false }),
+                        Kind::Text(text) => {
+                            self.take_key(Key { text: text.clone(), mark, merge: false })
+                        }
                         _ => Err(self.fails(mark, "a key must be a string")),
                     };
                 }
@@ -248,8 +329,10 @@ impl<'t> Composer<'t> {
     /// A block scalar's event stands on its content; its `|` or `>` ends the first line above that is not blank.
     fn header_of(&self, span: &Span) -> Mark {
         let mark = Mark::of(&span.start);
-        let before = span.start.byte_offset().and_then(|offset| self.text.get(..offset)).unwrap_or_default();
-        let above = before.rsplit('\n').skip(1).zip(1_u64..).find(|(line, _)| !line.trim().is_empty());
+        let before =
+            span.start.byte_offset().and_then(|offset| self.text.get(..offset)).unwrap_or_default();
+        let above =
+            before.rsplit('\n').skip(1).zip(1_u64..).find(|(line, _)| !line.trim().is_empty());
         let Some((line, up)) = above else { return mark };
         let bare = line.split(" #").next().unwrap_or_default().trim_end();
         let header = bare.trim_end_matches(|c: char| c.is_ascii_digit() || matches!(c, '+' | '-'));
@@ -282,9 +365,13 @@ impl<'t> Composer<'t> {
         };
         let below = kind.children().map(|child| child.depth).max().unwrap_or(0);
         if below >= MAX_DEPTH {
-            return Err(self.fails(mark, format!("nested more than {MAX_DEPTH} levels deep, aliases followed")));
+            return Err(self.fails(
+                mark,
+                format!("nested more than {MAX_DEPTH} levels deep, aliases followed"),
+            ));
         }
-        let weight = kind.children().fold(1_usize, |weight, child| weight.saturating_add(child.weight));
+        let weight =
+            kind.children().fold(1_usize, |weight, child| weight.saturating_add(child.weight));
         self.add(Node { mark, depth: below + 1, weight, kind }, anchor, tag)
     }
 
@@ -293,11 +380,21 @@ impl<'t> Composer<'t> {
         ["reset", "override"].contains(&&*name).then(|| format!("!{name}").into())
     }
 
-    fn add(&mut self, node: Node<'t>, anchor: usize, tag: Option<Cow<'t, str>>) -> Result<(), YamlError> {
+    fn add(
+        &mut self,
+        node: Node<'t>,
+        anchor: usize,
+        tag: Option<Cow<'t, str>>,
+    ) -> Result<(), YamlError> {
         let Node { mark, depth, weight, .. } = node;
         let mut node = Rc::new(node);
         if let Some(text) = tag {
-            node = Rc::new(Node { mark, depth: depth + 1, weight, kind: Kind::Map(vec![(Key { text, mark, merge: false }, node)]) });
+            node = Rc::new(Node {
+                mark,
+                depth: depth + 1,
+                weight,
+                kind: Kind::Map(vec![(Key { text, mark, merge: false }, node)]),
+            });
         }
         if anchor != 0 {
             self.anchors.insert(anchor, node.clone());
@@ -331,8 +428,9 @@ impl<'t> Composer<'t> {
         if self.dialect == Dialect::Compose {
             entries.sort_by_key(|(key, _)| !key.merge);
         }
-        let is_new =
-            |(index, (key, _)): (usize, &Entry<'t>)| !key.merge && entries[..index].iter().all(|(other, _)| other.text != key.text);
+        let is_new = |(index, (key, _)): (usize, &Entry<'t>)| {
+            !key.merge && entries[..index].iter().all(|(other, _)| other.text != key.text)
+        };
         if entries.len() <= FEW_KEYS && entries.iter().enumerate().all(is_new) {
             return Ok(entries);
         }
@@ -344,7 +442,10 @@ impl<'t> Composer<'t> {
             } else if let Some(first) = seen.insert(&key.text, value.mark) {
                 overwrites = true;
                 let ignored = first.place(self.file);
-                let words = format!("\"{}\" is given twice: this value counts, the one at {ignored} is ignored", key.text);
+                let words = format!(
+                    "\"{}\" is given twice: this value counts, the one at {ignored} is ignored",
+                    key.text
+                );
                 self.remarks.push((key.mark.place(self.file), words));
             }
         }
@@ -358,10 +459,17 @@ impl<'t> Composer<'t> {
                 (_, false) => Vec::new(),
                 (Kind::Map(_), true) => vec![value.clone()],
                 // The first of several has precedence.
-                (Kind::List(items), true) if items.iter().all(|item| matches!(item.kind, Kind::Map(_))) => {
+                (Kind::List(items), true)
+                    if items.iter().all(|item| matches!(item.kind, Kind::Map(_))) =>
+                {
                     items.iter().rev().cloned().collect()
                 }
-                _ => return Err(self.fails(key.mark, "map merge requires map or sequence of maps as the value")),
+                _ => {
+                    return Err(self.fails(
+                        key.mark,
+                        "map merge requires map or sequence of maps as the value",
+                    ));
+                }
             };
             let mut put = |key: Key<'t>, value: Rc<Node<'t>>| match at.get(&key.text) {
                 Some(&index) => merged[index] = (key, value),
@@ -376,7 +484,9 @@ impl<'t> Composer<'t> {
             }
             for source in sources {
                 let Kind::Map(from) = &source.kind else { continue };
-                self.guard.spend(Cost::Values, from.len()).map_err(|refused| too_much(refused, key.mark, self.file))?;
+                self.guard
+                    .spend(Cost::Values, from.len())
+                    .map_err(|refused| too_much(refused, key.mark, self.file))?;
                 for (key, value) in from {
                     put(key.clone(), value.clone());
                 }
@@ -385,7 +495,13 @@ impl<'t> Composer<'t> {
         Ok(merged)
     }
 
-    fn key(&mut self, text: Cow<'t, str>, style: ScalarStyle, tag: Option<&Tag>, mark: Mark) -> Result<Key<'t>, YamlError> {
+    fn key(
+        &mut self,
+        text: Cow<'t, str>,
+        style: ScalarStyle,
+        tag: Option<&Tag>,
+        mark: Mark,
+    ) -> Result<Key<'t>, YamlError> {
         let merge = style == ScalarStyle::Plain && tag.is_none() && text == "<<";
         let text = match self.scalar(text, style, tag, mark)? {
             Kind::Text(text) => text,
@@ -396,7 +512,13 @@ impl<'t> Composer<'t> {
         Ok(Key { text, mark, merge })
     }
 
-    fn scalar(&mut self, text: Cow<'t, str>, style: ScalarStyle, tag: Option<&Tag>, mark: Mark) -> Result<Kind<'t>, YamlError> {
+    fn scalar(
+        &mut self,
+        text: Cow<'t, str>,
+        style: ScalarStyle,
+        tag: Option<&Tag>,
+        mark: Mark,
+    ) -> Result<Kind<'t>, YamlError> {
         if tag.is_none() && (style != ScalarStyle::Plain || scalar::is_word(&text)) {
             return Ok(Kind::Text(text));
         }
@@ -406,12 +528,24 @@ impl<'t> Composer<'t> {
         })
     }
 
-    fn value(&mut self, text: &str, style: ScalarStyle, tag: Option<&Tag>, mark: Mark) -> Result<Value, YamlError> {
+    fn value(
+        &mut self,
+        text: &str,
+        style: ScalarStyle,
+        tag: Option<&Tag>,
+        mark: Mark,
+    ) -> Result<Value, YamlError> {
         let core = tag.and_then(Tag::core_suffix);
         let resolved = match (core, tag, style) {
-            _ if self.dialect == Dialect::Compose && scalar::is_old_boolean(text) => return Ok(Value::String(text.to_owned())),
-            (Some("int" | "float" | "bool" | "null"), ..) | (None, None, ScalarStyle::Plain) => scalar::resolve(text),
-            (_, Some(tag), _) if tag.suffix_in_namespace("tag:yaml.org,2002:").as_deref() == Some("binary") => {
+            _ if self.dialect == Dialect::Compose && scalar::is_old_boolean(text) => {
+                return Ok(Value::String(text.to_owned()));
+            }
+            (Some("int" | "float" | "bool" | "null"), ..) | (None, None, ScalarStyle::Plain) => {
+                scalar::resolve(text)
+            }
+            (_, Some(tag), _)
+                if tag.suffix_in_namespace("tag:yaml.org,2002:").as_deref() == Some("binary") =>
+            {
                 binary(text).map(Value::String)
             }
             _ => return Ok(Value::String(text.to_owned())),

@@ -19,7 +19,11 @@ impl Blanked {
         while let Some((start, end, value)) = first_value(rest) {
             blanked.values.insert(blanked.text.len() + start, value);
             blanked.text.push_str(&rest[..=start]);
-            blanked.text.extend(rest[start + 1..end].bytes().map(|byte| if b"\r\n".contains(&byte) { char::from(byte) } else { ' ' }));
+            blanked.text.extend(
+                rest[start + 1..end]
+                    .bytes()
+                    .map(|byte| if b"\r\n".contains(&byte) { char::from(byte) } else { ' ' }),
+            );
             blanked.text.push_str(&rest[end..=end]);
             rest = &rest[end + 1..];
         }
@@ -34,8 +38,11 @@ pub(super) fn opening(text: &str, error: &ScanError) -> Option<Marker> {
         return None;
     }
     // The scanner names that quote if the text ends inside the value.
-    let before = text.get(..error.marker().byte_offset()?)?.trim_end_matches([' ', '\t', '\r', '\n', '\\']);
-    first_error(before).filter(|error| matches!(error.kind(), ErrorKind::UnclosedQuotedScalar)).map(|error| *error.marker())
+    let before =
+        text.get(..error.marker().byte_offset()?)?.trim_end_matches([' ', '\t', '\r', '\n', '\\']);
+    first_error(before)
+        .filter(|error| matches!(error.kind(), ErrorKind::UnclosedQuotedScalar))
+        .map(|error| *error.marker())
 }
 
 fn first_error(text: &str) -> Option<ScanError> {
@@ -55,10 +62,13 @@ fn first_value(text: &str) -> Option<(usize, usize, String)> {
         return None;
     }
     // As a document of its own, it needs no indentation.
-    let value = Parser::new_from_str(&text[start..=end]).map_while(Result::ok).find_map(|(event, _)| match event {
-        Event::Scalar(value, ..) => Some(value.into_owned()),
-        _ => None,
-    })?;
+    let value =
+        Parser::new_from_str(&text[start..=end]).map_while(Result::ok).find_map(|(event, _)| {
+            match event {
+                Event::Scalar(value, ..) => Some(value.into_owned()),
+                _ => None,
+            }
+        })?;
     Some((start, end, value))
 }
 

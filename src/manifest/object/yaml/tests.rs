@@ -40,9 +40,16 @@ fn a_block_scalar_is_placed_on_its_key_and_in_a_list_on_its_header() {
 
 #[test]
 fn a_document_begins_where_its_content_begins_and_empty_ones_are_left_out() {
-    let (documents, _) = read_all("---\n# only a comment\n---\na: 1\n---\nnull\n--- {b: 2}\n...\n").unwrap();
-    let seen: Vec<_> = documents.iter().map(|document| (document.place.to_string(), document.json.clone())).collect();
-    assert_eq!(seen, [("a.yaml:4:1".to_owned(), json!({"a": 1})), ("a.yaml:7:5".to_owned(), json!({"b": 2}))]);
+    let (documents, _) =
+        read_all("---\n# only a comment\n---\na: 1\n---\nnull\n--- {b: 2}\n...\n").unwrap();
+    let seen: Vec<_> = documents
+        .iter()
+        .map(|document| (document.place.to_string(), document.json.clone()))
+        .collect();
+    assert_eq!(
+        seen,
+        [("a.yaml:4:1".to_owned(), json!({"a": 1})), ("a.yaml:7:5".to_owned(), json!({"b": 2}))]
+    );
 }
 
 #[test]
@@ -55,7 +62,8 @@ fn an_alias_keeps_the_place_of_what_it_stands_for() {
 
 #[test]
 fn a_merge_key_overwrites_what_stands_before_it_as_in_kubectl() {
-    let document = one("a: &A {p: 1, q: 2}\nm1: {q: 5, <<: *A}\nm2: {<<: *A, q: 5}\nm3: {<<: [{p: 7}, *A]}\n");
+    let document =
+        one("a: &A {p: 1, q: 2}\nm1: {q: 5, <<: *A}\nm2: {<<: *A, q: 5}\nm3: {<<: [{p: 7}, *A]}\n");
     assert_eq!(document.json["m1"], json!({"q": 2, "p": 1}));
     assert_eq!(document.json["m2"], json!({"p": 1, "q": 5}));
     assert_eq!(document.json["m3"], json!({"p": 7, "q": 2}));
@@ -83,7 +91,8 @@ fn old_booleans_are_booleans_and_remarked_upon_unless_quoted() {
 
 #[test]
 fn tags_decide_before_the_text_does() {
-    let document = one("a: !!int \"12\"\nb: !!str 12\nc: !foo 12\nd: !!bool \"yes\"\ne: !!binary aGVsbG8=\n");
+    let document =
+        one("a: !!int \"12\"\nb: !!str 12\nc: !foo 12\nd: !!bool \"yes\"\ne: !!binary aGVsbG8=\n");
     assert_eq!(document.json, json!({"a": 12, "b": "12", "c": "12", "d": true, "e": "hello"}));
 }
 
@@ -105,7 +114,10 @@ fn a_template_is_distinguished_from_a_mistake() {
 fn an_alias_bomb_ends_with_a_message() {
     let mut bomb = String::from("a0: &a0 [x, x, x, x, x, x, x, x, x, x]\n");
     for level in 1..20 {
-        bomb.push_str(&format!("a{level}: &a{level} [{}]\n", vec![format!("*a{}", level - 1); 10].join(", ")));
+        bomb.push_str(&format!(
+            "a{level}: &a{level} [{}]\n",
+            vec![format!("*a{}", level - 1); 10].join(", ")
+        ));
     }
     assert!(read_all(&bomb).unwrap_err().words.contains("aliases followed"));
 }
@@ -150,8 +162,13 @@ fn a_tab_in_the_indentation_is_named_with_its_line() {
 
 #[test]
 fn quotes_and_brackets_need_no_indentation_as_in_kubectl() {
-    let document = one("m:\n  a: 'x''\ny\n\n z' # it's\n  b: \"p\\\"\nq\"\n  c: [\n1,\n\"u\nv\"\n]\n  d: |\n    'e\n  f: 1\n");
-    assert_eq!(document.json["m"], json!({"a": "x' y\nz", "b": "p\" q", "c": [1, "u v"], "d": "'e\n", "f": 1}));
+    let document = one(
+        "m:\n  a: 'x''\ny\n\n z' # it's\n  b: \"p\\\"\nq\"\n  c: [\n1,\n\"u\nv\"\n]\n  d: |\n    'e\n  f: 1\n",
+    );
+    assert_eq!(
+        document.json["m"],
+        json!({"a": "x' y\nz", "b": "p\" q", "c": [1, "u v"], "d": "'e\n", "f": 1})
+    );
     assert_eq!(at(&document, "/m/f"), "a.yaml:15:3");
 }
 
@@ -177,8 +194,23 @@ fn many_unindented_quotes_are_read_in_linear_time() {
 }
 
 fn any_value() -> impl Strategy<Value = Value> {
-    const TEXTS: &[&str] =
-        &["", "yes", "0400", "a: b", "- c", "*d", "{{ e }}", "#f", "g\nh\n", "\u{e9}\u{1f600}", "~", "\"i\\", "j/~k", "<<", "\tl"];
+    const TEXTS: &[&str] = &[
+        "",
+        "yes",
+        "0400",
+        "a: b",
+        "- c",
+        "*d",
+        "{{ e }}",
+        "#f",
+        "g\nh\n",
+        "\u{e9}\u{1f600}",
+        "~",
+        "\"i\\",
+        "j/~k",
+        "<<",
+        "\tl",
+    ];
     let scalar = prop_oneof![
         Just(Value::Null),
         any::<bool>().prop_map(Value::from),
@@ -186,14 +218,19 @@ fn any_value() -> impl Strategy<Value = Value> {
         select(TEXTS).prop_map(Value::from)
     ];
     scalar.prop_recursive(4, 40, 4, |inner| {
-        prop_oneof![vec(inner.clone(), 0..4).prop_map(Value::Array), vec((select(TEXTS), inner), 0..4).prop_map(Value::from_iter)]
+        prop_oneof![
+            vec(inner.clone(), 0..4).prop_map(Value::Array),
+            vec((select(TEXTS), inner), 0..4).prop_map(Value::from_iter)
+        ]
     })
 }
 
 const QUOTED_LINES: &[&str] = &["", "y", "k: v", "- z", "# c", "]", "''", "\\\\", "\u{e9} ", "|"];
 const INTACT: &str = "a: &x\n- {b: 'c', \"d\": [1, ~]}\n- e: |2-\n    f\n  g: !!str 7\n---\n<<: *x\n? h\n: >\n i\n# j\n...\n";
-const PIECES: &[&str] =
-    &["\t", "\n", " ", "- ", ": ", "{", "}", "[", "]", "*x", "&x ", "\"", "'", "|", "<<: ", "!!int ", "---\n", "%", "\r", "\u{feff}"];
+const PIECES: &[&str] = &[
+    "\t", "\n", " ", "- ", ": ", "{", "}", "[", "]", "*x", "&x ", "\"", "'", "|", "<<: ", "!!int ",
+    "---\n", "%", "\r", "\u{feff}",
+];
 
 proptest! {
     #![proptest_config(crate::seeded(5000))]

@@ -50,11 +50,20 @@ impl ManifestSet {
     /// The claims that no workload mounts, by their places in the set: one was most likely meant to hold the data.
     #[must_use]
     pub fn idle_claims(&self) -> BTreeMap<usize, &Object> {
-        let claims = self.objects.iter().enumerate().filter(|(_, object)| object.kind() == "PersistentVolumeClaim");
-        let mut idle: HashMap<(&str, &str), usize> = claims.map(|(index, claim)| ((claim.namespace(), claim.name()), index)).collect();
+        let claims = self
+            .objects
+            .iter()
+            .enumerate()
+            .filter(|(_, object)| object.kind() == "PersistentVolumeClaim");
+        let mut idle: HashMap<(&str, &str), usize> =
+            claims.map(|(index, claim)| ((claim.namespace(), claim.name()), index)).collect();
         for workload in self.workloads() {
-            for (_, volume) in workload.object.items_at(&format!("{}/volumes", workload.pod_spec())) {
-                idle.remove(&(workload.object.namespace(), text(volume, "/persistentVolumeClaim/claimName")));
+            for (_, volume) in workload.object.items_at(&format!("{}/volumes", workload.pod_spec()))
+            {
+                idle.remove(&(
+                    workload.object.namespace(),
+                    text(volume, "/persistentVolumeClaim/claimName"),
+                ));
             }
         }
         idle.into_values().map(|index| (index, &self.objects[index])).collect()
@@ -87,12 +96,16 @@ impl Index<'_> {
 
 /// Whether it is a Job with the tools of Redis, such as one that joins pods to a cluster; which pods may be known only when it runs.
 fn sets_redis_up(job: &Workload<'_>) -> bool {
-    job.object.kind() == "Job" && job.containers().any(|container| products::mentions_redis(container.image().base()))
+    job.object.kind() == "Job"
+        && job.containers().any(|container| products::mentions_redis(container.image().base()))
 }
 
 /// Whether it is a Compose service that creates a Cluster through the ports of the host, and so names no service.
 fn creates_cluster_at_host(set: &Index<'_>, service: &Workload<'_>) -> bool {
-    let uses_host = service.object.life().is_some_and(|life| life.wiring.assumed_host.is_some() && life.wiring.uses.is_some());
+    let uses_host = service
+        .object
+        .life()
+        .is_some_and(|life| life.wiring.assumed_host.is_some() && life.wiring.uses.is_some());
     let has_tools = service.containers().any(|container| container.image().family().is_some());
     uses_host && has_tools && set.commands(service).iter().any(Command::creates_cluster)
 }
@@ -107,10 +120,17 @@ pub(crate) fn left_alone<'k>(rest: impl Iterator<Item = &'k str>) -> Option<Stri
     let mut kinds: Vec<(&str, usize)> = kinds.into_iter().collect();
     kinds.sort_by_key(|(_, count)| std::cmp::Reverse(*count));
     let more = if kinds.len() > NAMED { " and others" } else { "" };
-    let named: Vec<String> = kinds.iter().take(NAMED).map(|(kind, count)| format!("{count} {kind}")).collect();
-    let (objects, were) = if rest.len() == 1 { ("object has", "was") } else { ("objects have", "were") };
-    (!rest.is_empty())
-        .then(|| format!("{} {objects} nothing to do with Redis and {were} left alone: {}{more}", rest.len(), named.join(", ")))
+    let named: Vec<String> =
+        kinds.iter().take(NAMED).map(|(kind, count)| format!("{count} {kind}")).collect();
+    let (objects, were) =
+        if rest.len() == 1 { ("object has", "was") } else { ("objects have", "were") };
+    (!rest.is_empty()).then(|| {
+        format!(
+            "{} {objects} nothing to do with Redis and {were} left alone: {}{more}",
+            rest.len(),
+            named.join(", ")
+        )
+    })
 }
 
 /// What has been found to be needed so far.
@@ -139,19 +159,31 @@ impl<'s> Needed<'s> {
     /// The workloads that run Redis or use it, and what they name.
     fn referred(set: &'s Index<'s>, roles: &Roles) -> Self {
         let mut needed = Self::new(set);
-        let namespaces: BTreeSet<&str> = roles.servers().map(|server| server.id.workload.namespace.as_str()).collect();
+        let namespaces: BTreeSet<&str> =
+            roles.servers().map(|server| server.id.workload.namespace.as_str()).collect();
         if namespaces.is_empty() {
             return needed;
         }
         let proxies = roles.proxies(set);
-        let servers = roles.servers().map(|server| &server.id).chain(proxies.iter().map(|proxy| &proxy.id));
-        let others = roles.exporters.iter().map(|exporter| &exporter.id).chain(roles.clients.iter().map(|client| &client.id));
+        let servers =
+            roles.servers().map(|server| &server.id).chain(proxies.iter().map(|proxy| &proxy.id));
+        let others = roles
+            .exporters
+            .iter()
+            .map(|exporter| &exporter.id)
+            .chain(roles.clients.iter().map(|client| &client.id));
         // Docker Compose starts a service by its name. Of the others only one with Redis' own tools may set it up.
-        let is_started = |id: &&ContainerId| id.image.family().is_some() || !set.get(&id.workload).is_some_and(Object::is_of_compose);
+        let is_started = |id: &&ContainerId| {
+            id.image.family().is_some() || !set.get(&id.workload).is_some_and(Object::is_of_compose)
+        };
         for id in servers.chain(others.filter(is_started)) {
             needed.workload(&id.workload);
         }
-        for job in set.all.workloads().filter(|job| sets_redis_up(job) && namespaces.contains(job.object.namespace())) {
+        for job in set
+            .all
+            .workloads()
+            .filter(|job| sets_redis_up(job) && namespaces.contains(job.object.namespace()))
+        {
             needed.workload(&job.object.key());
         }
         for service in set.all.workloads().filter(|service| creates_cluster_at_host(set, service)) {
@@ -167,7 +199,11 @@ impl<'s> Needed<'s> {
         }
         let Some(index) = self.set.position(kind, namespace, name) else {
             if matches!(kind, "Secret" | "ConfigMap" | "PersistentVolumeClaim") {
-                self.missing.insert(ObjectKey { kind: kind.to_owned(), namespace: namespace.to_owned(), name: name.to_owned() });
+                self.missing.insert(ObjectKey {
+                    kind: kind.to_owned(),
+                    namespace: namespace.to_owned(),
+                    name: name.to_owned(),
+                });
             }
             return None;
         };
@@ -180,7 +216,10 @@ impl<'s> Needed<'s> {
         let Some(workload) = Workload::of(object) else { return };
         let namespace = key.namespace.as_str();
         self.take("Namespace", "", namespace);
-        if let Some(resource) = object.made_for().and_then(|resource| self.take(&resource.kind, namespace, &resource.name)) {
+        if let Some(resource) = object
+            .made_for()
+            .and_then(|resource| self.take(&resource.kind, namespace, &resource.name))
+        {
             for named in super::operator::named_by(resource, &self.set.all.objects) {
                 self.take(named.kind(), namespace, named.name());
             }
@@ -203,13 +242,21 @@ impl<'s> Needed<'s> {
             Value::Object(fields) => {
                 for (field, value) in fields {
                     match field.as_str() {
-                        "configMap" | "configMapRef" | "configMapKeyRef" => drop(self.take("ConfigMap", namespace, text(value, "/name"))),
+                        "configMap" | "configMapRef" | "configMapKeyRef" => {
+                            drop(self.take("ConfigMap", namespace, text(value, "/name")))
+                        }
                         "secret" | "secretRef" | "secretKeyRef" => {
-                            let name = [text(value, "/secretName"), text(value, "/name")].into_iter().find(|name| !name.is_empty());
+                            let name = [text(value, "/secretName"), text(value, "/name")]
+                                .into_iter()
+                                .find(|name| !name.is_empty());
                             self.take("Secret", namespace, name.unwrap_or_default());
                         }
                         "persistentVolumeClaim" => {
-                            if let Some(claim) = self.take("PersistentVolumeClaim", namespace, text(value, "/claimName")) {
+                            if let Some(claim) = self.take(
+                                "PersistentVolumeClaim",
+                                namespace,
+                                text(value, "/claimName"),
+                            ) {
                                 self.storage(&claim.json["spec"]);
                             }
                         }
@@ -228,52 +275,97 @@ impl<'s> Needed<'s> {
         self.take("StorageClass", "", class);
         self.take("PersistentVolume", "", text(claim, "/volumeName"));
         let set = self.set;
-        for volume in set.of_kind("PersistentVolume", "").iter().filter(|volume| text(&volume.json, "/spec/storageClassName") == class) {
+        for volume in set
+            .of_kind("PersistentVolume", "")
+            .iter()
+            .filter(|volume| text(&volume.json, "/spec/storageClassName") == class)
+        {
             self.take("PersistentVolume", "", volume.name());
         }
     }
 
     /// Takes what selects the pods of the workloads, or makes something for them.
     fn around(&mut self) {
-        let workloads: Vec<Workload<'s>> = self.indices.iter().filter_map(|&index| Workload::of(&self.set.all.objects[index])).collect();
-        let namespaces: HashSet<&str> = workloads.iter().map(|workload| workload.object.namespace()).collect();
-        let keys: HashSet<ObjectKey> = workloads.iter().map(|workload| workload.object.key()).collect();
+        let workloads: Vec<Workload<'s>> = self
+            .indices
+            .iter()
+            .filter_map(|&index| Workload::of(&self.set.all.objects[index]))
+            .collect();
+        let namespaces: HashSet<&str> =
+            workloads.iter().map(|workload| workload.object.namespace()).collect();
+        let keys: HashSet<ObjectKey> =
+            workloads.iter().map(|workload| workload.object.key()).collect();
         let mut accounts = HashSet::new();
         for workload in &workloads {
-            let own = workload.object.str_at(&format!("{}/serviceAccountName", workload.pod_spec())).filter(|name| !name.is_empty());
-            accounts.extend([workload.object.namespace(), ""].map(|namespace| (namespace, own.unwrap_or("default"))));
+            let own = workload
+                .object
+                .str_at(&format!("{}/serviceAccountName", workload.pod_spec()))
+                .filter(|name| !name.is_empty());
+            accounts.extend(
+                [workload.object.namespace(), ""]
+                    .map(|namespace| (namespace, own.unwrap_or("default"))),
+            );
         }
         let missing = |kind: &'s str, namespace: &'s str| {
-            let first = ObjectKey { kind: kind.to_owned(), namespace: namespace.to_owned(), name: String::new() };
-            self.missing.range(first..).take_while(move |key| key.kind == kind && key.namespace == namespace).map(|key| key.name.as_str())
+            let first = ObjectKey {
+                kind: kind.to_owned(),
+                namespace: namespace.to_owned(),
+                name: String::new(),
+            };
+            self.missing
+                .range(first..)
+                .take_while(move |key| key.kind == kind && key.namespace == namespace)
+                .map(|key| key.name.as_str())
         };
         let makes = |object: &'s Object, name: &str| {
-            !is_built_in(object.api_version()) && missing("Secret", object.namespace()).any(|missing| missing == name)
+            !is_built_in(object.api_version())
+                && missing("Secret", object.namespace()).any(|missing| missing == name)
         };
         let idle = self.set.all.idle_claims();
         for (index, object) in self.set.all.objects.iter().enumerate() {
-            let near = || self.set.candidates(object).iter().filter(|workload| keys.contains(&workload.object.key()));
-            let selector = |pointer: &str| object.at(pointer).cloned().unwrap_or_else(|| Value::Object(serde_json::Map::new()));
+            let near = || {
+                self.set
+                    .candidates(object)
+                    .iter()
+                    .filter(|workload| keys.contains(&workload.object.key()))
+            };
+            let selector = |pointer: &str| {
+                object.at(pointer).cloned().unwrap_or_else(|| Value::Object(serde_json::Map::new()))
+            };
             let is_needed = match object.kind() {
                 "Service" => near().any(|workload| leads_to(object, workload)),
-                "PodDisruptionBudget" => near().any(|workload| selector::matches(&selector("/spec/selector"), workload.labels())),
+                "PodDisruptionBudget" => near().any(|workload| {
+                    selector::matches(&selector("/spec/selector"), workload.labels())
+                }),
                 // They bound what runs in their namespace.
                 "ResourceQuota" | "LimitRange" => namespaces.contains(object.namespace()),
-                "NetworkPolicy" => near().any(|workload| selector::matches(&selector("/spec/podSelector"), workload.labels())),
+                "NetworkPolicy" => near().any(|workload| {
+                    selector::matches(&selector("/spec/podSelector"), workload.labels())
+                }),
                 "StorageClass" => ["storageclass.kubernetes.io", "storageclass.beta.kubernetes.io"]
                     .iter()
-                    .any(|group| text(&object.json, &format!("/metadata/annotations/{group}~1is-default-class")) == "true"),
-                "RoleBinding" | "ClusterRoleBinding" => object
-                    .items_at("/subjects")
-                    .any(|(_, subject)| accounts.contains(&(text(subject, "/namespace"), text(subject, "/name")))),
+                    .any(|group| {
+                        text(
+                            &object.json,
+                            &format!("/metadata/annotations/{group}~1is-default-class"),
+                        ) == "true"
+                    }),
+                "RoleBinding" | "ClusterRoleBinding" => {
+                    object.items_at("/subjects").any(|(_, subject)| {
+                        accounts.contains(&(text(subject, "/namespace"), text(subject, "/name")))
+                    })
+                }
                 // What was meant must be there to be reported.
                 kind @ ("Secret" | "ConfigMap" | "PersistentVolumeClaim") => {
                     (idle.contains_key(&index) && namespaces.contains(object.namespace()))
-                        || missing(kind, object.namespace()).any(|missing| is_nearly(missing, object.name()))
+                        || missing(kind, object.namespace())
+                            .any(|missing| is_nearly(missing, object.name()))
                 }
                 _ => {
                     makes(object, object.name())
-                        || ["/spec/secretName", "/spec/target/name"].iter().any(|pointer| makes(object, text(&object.json, pointer)))
+                        || ["/spec/secretName", "/spec/target/name"]
+                            .iter()
+                            .any(|pointer| makes(object, text(&object.json, pointer)))
                 }
             };
             if is_needed {
@@ -336,7 +428,8 @@ spec:
     fn what_redis_does_not_need_is_left_alone() {
         let set = ManifestSet::parse(SET, "a.yaml").expect("manifests");
         let relevant = set.relevant(&Roles::of(&set));
-        let kept: Vec<String> = relevant.set.objects.iter().map(|object| object.key().to_string()).collect();
+        let kept: Vec<String> =
+            relevant.set.objects.iter().map(|object| object.key().to_string()).collect();
         let expected = [
             "Deployment shop/redis",
             "PersistentVolumeClaim shop/data",
@@ -347,8 +440,7 @@ spec:
             "NetworkPolicy shop/all",
         ];
         assert_eq!(kept, expected);
-        let message =
-            "4 objects have nothing to do with Redis and were left alone: 1 KongPlugin, 1 NetworkPolicy, 1 Service, 1 StorageClass";
+        let message = "4 objects have nothing to do with Redis and were left alone: 1 KongPlugin, 1 NetworkPolicy, 1 Service, 1 StorageClass";
         assert_eq!(relevant.left_alone.as_deref(), Some(message));
     }
 
@@ -364,7 +456,10 @@ spec:
 ";
         let set = ManifestSet::parse(set, "a.yaml").expect("manifests");
         let relevant = set.relevant(&Roles::of(&set));
-        assert_eq!(relevant.set.of_kind("Service").map(Object::name).collect::<Vec<_>>(), ["announce", "bare"]);
+        assert_eq!(
+            relevant.set.of_kind("Service").map(Object::name).collect::<Vec<_>>(),
+            ["announce", "bare"]
+        );
     }
 
     #[test]
@@ -374,12 +469,19 @@ spec:
         let set = ManifestSet::parse(&text, "a.yaml").expect("manifests");
         let relevant = set.relevant(&Roles::of(&set));
         let kept = |kind: &str| relevant.set.of_kind(kind).map(Object::name).collect::<Vec<_>>();
-        assert_eq!((kept("PersistentVolumeClaim"), kept("Secret")), (vec!["idle"], vec!["made-elsewere"]));
+        assert_eq!(
+            (kept("PersistentVolumeClaim"), kept("Secret")),
+            (vec!["idle"], vec!["made-elsewere"])
+        );
     }
 
     #[test]
     fn a_set_without_redis_stays_whole() {
-        let set = ManifestSet::parse("{ apiVersion: v1, kind: Service, metadata: { name: web } }", "a.yaml").expect("manifests");
+        let set = ManifestSet::parse(
+            "{ apiVersion: v1, kind: Service, metadata: { name: web } }",
+            "a.yaml",
+        )
+        .expect("manifests");
         let relevant = set.relevant(&Roles::of(&set));
         assert_eq!((relevant.set.objects.len(), relevant.left_alone), (1, None));
     }

@@ -7,19 +7,25 @@ impl ManifestSet {
     /// What the Redis of a namespace needs. Servers of another namespace stay if either namespace names the other.
     pub(crate) fn relevant_to(&self, namespace: &str) -> Self {
         let mut roles = Roles::of(self);
-        let mut unrelated: BTreeSet<String> = roles.servers().map(|server| server.id.workload.namespace.clone()).collect();
+        let mut unrelated: BTreeSet<String> =
+            roles.servers().map(|server| server.id.workload.namespace.clone()).collect();
         unrelated.remove(namespace);
         let mut open = vec![namespace.to_owned()];
         while let Some(one) = open.pop() {
             let linked: BTreeSet<String>;
-            (linked, unrelated) =
-                unrelated.into_iter().partition(|other| self.names_namespace(&one, other) || self.names_namespace(other, &one));
+            (linked, unrelated) = unrelated.into_iter().partition(|other| {
+                self.names_namespace(&one, other) || self.names_namespace(other, &one)
+            });
             open.extend(linked);
         }
         roles.redis.retain(|redis| !unrelated.contains(&redis.server.id.workload.namespace));
-        roles.sentinels.retain(|sentinel| !unrelated.contains(&sentinel.server.id.workload.namespace));
+        roles
+            .sentinels
+            .retain(|sentinel| !unrelated.contains(&sentinel.server.id.workload.namespace));
         roles.exporters.retain(|exporter| !unrelated.contains(&exporter.id.workload.namespace));
-        roles.clients.retain(|client| client.addresses.iter().any(|address| !unrelated.contains(&address.service.namespace)));
+        roles.clients.retain(|client| {
+            client.addresses.iter().any(|address| !unrelated.contains(&address.service.namespace))
+        });
         self.relevant(&roles).set
     }
 
@@ -29,9 +35,13 @@ impl ManifestSet {
         self.objects.iter().filter(|object| object.namespace() == from).any(|object| {
             let mut texts = Vec::new();
             every_text(&object.json, &mut texts);
-            let containers = Workload::of(object).into_iter().flat_map(|workload| workload.containers());
-            let mut values = containers.flat_map(|container| self.environment(&container)).filter_map(|variable| variable.value);
-            texts.iter().any(|text| text.contains(&label)) || values.any(|value| value == to || value.contains(&label))
+            let containers =
+                Workload::of(object).into_iter().flat_map(|workload| workload.containers());
+            let mut values = containers
+                .flat_map(|container| self.environment(&container))
+                .filter_map(|variable| variable.value);
+            texts.iter().any(|text| text.contains(&label))
+                || values.any(|value| value == to || value.contains(&label))
         })
     }
 }
@@ -46,8 +56,18 @@ mod tests {
             format!("apiVersion: v1\nkind: Pod\nmetadata: {{ name: a, namespace: {namespace} }}\nspec: {{ containers: [{{ name: a, image: redis, args: [{args}] }}] }}\n")
         });
         let set = ManifestSet::parse(&pods.join("---\n"), "a.yaml").expect("manifests");
-        for (namespace, expected) in [("shop", "shop backup"), ("backup", "shop backup"), ("blog", "blog")] {
-            assert_eq!(set.relevant_to(namespace).objects.iter().map(Object::namespace).collect::<Vec<_>>().join(" "), expected);
+        for (namespace, expected) in
+            [("shop", "shop backup"), ("backup", "shop backup"), ("blog", "blog")]
+        {
+            assert_eq!(
+                set.relevant_to(namespace)
+                    .objects
+                    .iter()
+                    .map(Object::namespace)
+                    .collect::<Vec<_>>()
+                    .join(" "),
+                expected
+            );
         }
     }
 }

@@ -31,7 +31,8 @@ impl Script {
     pub(crate) fn up_to(set: &Index<'_>, last: &Container<'_>) -> Vec<Self> {
         let links = ServiceLinks::of(set);
         let mut written = Written::new();
-        let containers = last.workload.containers().filter(|container| container.init).chain([last.clone()]);
+        let containers =
+            last.workload.containers().filter(|container| container.init).chain([last.clone()]);
         containers.map(|container| Self::read(set, &links, &container, &mut written)).collect()
     }
 
@@ -42,9 +43,16 @@ impl Script {
         let environment = environment::variables_within(&guard, set, container);
         let files = mounted::files(set, container);
         let mut written = Written::new();
-        let (mut reader, entered) = program::reader(&links, container, &environment, &files, &mut written, &guard);
+        let (mut reader, entered) =
+            program::reader(&links, container, &environment, &files, &mut written, &guard);
         let mut commands = reader.list_commands(entered.words);
-        for field in ["lifecycle/postStart", "lifecycle/preStop", "startupProbe", "readinessProbe", "livenessProbe"] {
+        for field in [
+            "lifecycle/postStart",
+            "lifecycle/preStop",
+            "startupProbe",
+            "readinessProbe",
+            "livenessProbe",
+        ] {
             commands.extend(reader.list_commands(handler(container, field)));
         }
         commands
@@ -53,7 +61,9 @@ impl Script {
     /// The same, with all that an init container could prepare for it, and each mounted file read as a script.
     pub(crate) fn possible_commands(set: &Index<'_>, last: &Container<'_>) -> Vec<Command> {
         let mut commands = Vec::new();
-        for container in last.workload.containers().filter(|container| container.init).chain([last.clone()]) {
+        for container in
+            last.workload.containers().filter(|container| container.init).chain([last.clone()])
+        {
             commands.extend(Self::all_commands(set, &container));
             for file in mounted::files(set, &container) {
                 commands.extend(super::commands_of(&["sh", "-c", &file.content].map(Into::into)));
@@ -63,24 +73,43 @@ impl Script {
     }
 
     /// The path and content of each file that a container mounts from the manifests. It may be a program in any language.
-    pub(crate) fn mounted_texts(set: &Index<'_>, container: &Container<'_>) -> Vec<(String, String)> {
+    pub(crate) fn mounted_texts(
+        set: &Index<'_>,
+        container: &Container<'_>,
+    ) -> Vec<(String, String)> {
         mounted::files(set, container).into_iter().map(|file| (file.path, file.content)).collect()
     }
 
-    fn read(set: &Index<'_>, links: &ServiceLinks<'_>, container: &Container<'_>, written: &mut Written) -> Self {
+    fn read(
+        set: &Index<'_>,
+        links: &ServiceLinks<'_>,
+        container: &Container<'_>,
+        written: &mut Written,
+    ) -> Self {
         let guard = Guard::default();
         let environment = environment::variables_within(&guard, set, container);
         let files = mounted::files(set, container);
-        let (mut reader, entered) = program::reader(links, container, &environment, &files, written, &guard);
+        let (mut reader, entered) =
+            program::reader(links, container, &environment, &files, written, &guard);
         let start = reader.list_commands(entered.words);
         let launches = std::mem::take(&mut reader.servers);
         let post_start = reader.list_commands(handler(container, "lifecycle/postStart"));
         let may_run_any = entered.configures || !reader.hidden.is_empty();
         let pre_stop = reader.list_commands(handler(container, "lifecycle/preStop"));
-        let scripts = files.iter().filter(|file| is_script(file) && (may_run_any || is_named(file, &start)));
+        let scripts =
+            files.iter().filter(|file| is_script(file) && (may_run_any || is_named(file, &start)));
         let possible = scripts.flat_map(|file| commands_of_file(&mut reader, file)).collect();
         let files = files.iter().filter(|file| !is_script(file)).cloned().collect();
-        Self { pointer: container.pointer.clone(), is_init: container.init, start, post_start, pre_stop, possible, launches, files }
+        Self {
+            pointer: container.pointer.clone(),
+            is_init: container.init,
+            start,
+            post_start,
+            pre_stop,
+            possible,
+            launches,
+            files,
+        }
     }
 
     /// Its container, in the workload that it was read from.
@@ -95,7 +124,10 @@ impl Script {
 
     /// The lines with these whole words in what a command is given at the start, or in a mounted file that is no script.
     pub(crate) fn lines_with(&self, phrase: &str) -> Vec<String> {
-        let lines = self.at_start().flat_map(Command::lines).chain(self.lines_of_files().map(str::to_owned));
+        let lines = self
+            .at_start()
+            .flat_map(Command::lines)
+            .chain(self.lines_of_files().map(str::to_owned));
         lines.filter(|line| has_words(line, phrase)).collect()
     }
 
@@ -105,7 +137,10 @@ impl Script {
     }
 
     fn lines_of_files(&self) -> impl Iterator<Item = &str> {
-        self.files.iter().flat_map(|file| file.content.lines()).filter(|line| !line.trim_start().starts_with('#'))
+        self.files
+            .iter()
+            .flat_map(|file| file.content.lines())
+            .filter(|line| !line.trim_start().starts_with('#'))
     }
 
     /// What gets SIGTERM in the place of Redis.
@@ -124,22 +159,32 @@ impl Script {
 /// The words of a hook or a probe.
 fn handler(container: &Container<'_>, field: &str) -> Vec<Word> {
     let words = container.items(&format!("{field}/exec/command"));
-    words.filter_map(|(at, word)| Some((word.as_str()?.to_owned(), container.workload.object.place_of(&at)))).collect()
+    words
+        .filter_map(|(at, word)| {
+            Some((word.as_str()?.to_owned(), container.workload.object.place_of(&at)))
+        })
+        .collect()
 }
 
 fn commands_of_file(reader: &mut Reader<'_>, file: &File) -> Vec<Command> {
-    reader.list_commands(vec![("sh".to_owned(), file.place.clone()), (file.path.clone(), file.place.clone())])
+    reader.list_commands(vec![
+        ("sh".to_owned(), file.place.clone()),
+        (file.path.clone(), file.place.clone()),
+    ])
 }
 
 fn is_script(file: &File) -> bool {
-    file.content.starts_with("#!") || [".sh", ".bash", ".py"].iter().any(|extension| file.path.ends_with(extension))
+    file.content.starts_with("#!")
+        || [".sh", ".bash", ".py"].iter().any(|extension| file.path.ends_with(extension))
 }
 
 fn is_named(file: &File, commands: &[Command]) -> bool {
-    let mut words = commands.iter().filter(|command| !command.is_followed).flat_map(|command| &command.words);
+    let mut words =
+        commands.iter().filter(|command| !command.is_followed).flat_map(|command| &command.words);
     words.any(|word| word.rsplit('/').next() == file.path.rsplit('/').next())
 }
 
 fn traps_sigterm(command: &Command) -> bool {
-    command.program() == "trap" && ["TERM", "SIGTERM", "15", "EXIT"].iter().any(|signal| command.has_argument(signal))
+    command.program() == "trap"
+        && ["TERM", "SIGTERM", "15", "EXIT"].iter().any(|signal| command.has_argument(signal))
 }

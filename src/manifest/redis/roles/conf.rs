@@ -94,11 +94,14 @@ impl Config {
         let mut points = Vec::new();
         for line in lines {
             // One argument may hold them all: `save "900 1 300 10"`.
-            let numbers: Vec<&str> = line.values.iter().flat_map(|value| value.split_whitespace()).collect();
+            let numbers: Vec<&str> =
+                line.values.iter().flat_map(|value| value.split_whitespace()).collect();
             if numbers.is_empty() {
                 points.clear();
             }
-            points.extend(numbers.chunks(2).filter_map(|pair| Some((pair.first()?.parse().ok()?, pair.get(1)?.parse().ok()?))));
+            points.extend(numbers.chunks(2).filter_map(|pair| {
+                Some((pair.first()?.parse().ok()?, pair.get(1)?.parse().ok()?))
+            }));
         }
         points
     }
@@ -108,17 +111,29 @@ impl Config {
     pub fn unknown(&self, name: &str) -> Option<Unknown> {
         let setting = self.setting(name);
         if let Some(setting) = setting.filter(|setting| setting.open) {
-            let why = format!("{name} is {:?}, which only the running container knows", setting.values.join(" "));
+            let why = format!(
+                "{name} is {:?}, which only the running container knows",
+                setting.values.join(" ")
+            );
             return Some(Unknown { why, place: setting.place.clone() });
         }
-        let mut later = self.anything.iter().rev().filter(|(order, _)| setting.is_none_or(|setting| setting.order < *order));
+        let mut later = self
+            .anything
+            .iter()
+            .rev()
+            .filter(|(order, _)| setting.is_none_or(|setting| setting.order < *order));
         later.next().map(|(_, unknown)| unknown.clone())
     }
 
     /// The names of the settings whose last line has other values than in `old`.
     pub(crate) fn changed_since<'c>(&'c self, old: &'c Self) -> impl Iterator<Item = &'c str> {
-        let names = self.settings.keys().chain(old.settings.keys().filter(|name| !self.settings.contains_key(*name)));
-        names.map(String::as_str).filter(|name| self.setting(name).map(|new| &new.values) != old.setting(name).map(|old| &old.values))
+        let names = self
+            .settings
+            .keys()
+            .chain(old.settings.keys().filter(|name| !self.settings.contains_key(*name)));
+        names.map(String::as_str).filter(|name| {
+            self.setting(name).map(|new| &new.values) != old.setting(name).map(|old| &old.values)
+        })
     }
 
     /// Whether it has a line that may set anything.
@@ -162,7 +177,14 @@ impl Config {
     }
 
     /// Reads a text; `first` is the line above its first one. A missing include is noted; `open` gives the content of a path.
-    pub(super) fn read(&mut self, text: &str, first: &Place, argument: bool, guard: &Guard, open: Open<'_>) {
+    pub(super) fn read(
+        &mut self,
+        text: &str,
+        first: &Place,
+        argument: bool,
+        guard: &Guard,
+        open: Open<'_>,
+    ) {
         for (line_text, number) in text.lines().zip(1..) {
             let mut words = split(line_text).into_iter();
             let Some(name) = words.next() else { continue };
@@ -170,17 +192,42 @@ impl Config {
             let place = Place { line, ..first.clone() };
             let values: Vec<String> = words.collect();
             if name.eq_ignore_ascii_case("include") {
-                self.include(values.first().map(String::as_str).unwrap_or_default(), &place, guard, open);
+                self.include(
+                    values.first().map(String::as_str).unwrap_or_default(),
+                    &place,
+                    guard,
+                    open,
+                );
                 continue;
             }
             if is_open(&name) || !argument && name.starts_with("${") {
-                self.doubt(format!("its configuration has a line {:?}, which only the running container knows", shown(line_text)), place);
+                self.doubt(
+                    format!(
+                        "its configuration has a line {:?}, which only the running container knows",
+                        shown(line_text)
+                    ),
+                    place,
+                );
                 continue;
             }
             // Redis fills in no variable, so a deployment tool must. In a password the same letters may be meant as they are.
-            let is_template = |value: &str| !argument && value.contains("${") && !holds(&name, CREDENTIALS) && name != "sentinel";
+            let is_template = |value: &str| {
+                !argument
+                    && value.contains("${")
+                    && !holds(&name, CREDENTIALS)
+                    && name != "sentinel"
+            };
             let values: Vec<String> =
-                values.into_iter().map(|value| if is_template(&value) { value.replacen('$', &unknown(""), 1) } else { value }).collect();
+                values
+                    .into_iter()
+                    .map(|value| {
+                        if is_template(&value) {
+                            value.replacen('$', &unknown(""), 1)
+                        } else {
+                            value
+                        }
+                    })
+                    .collect();
             self.add(&name, &values, place);
         }
     }
@@ -194,7 +241,13 @@ impl Config {
             if refused == Refused::Cycle {
                 self.include_cycle = Some((shown(path), from.clone()));
             }
-            self.anything.push((usize::MAX, Unknown { why: format!("its config file {} {refused}", shown(path)), place: from.clone() }));
+            self.anything.push((
+                usize::MAX,
+                Unknown {
+                    why: format!("its config file {} {refused}", shown(path)),
+                    place: from.clone(),
+                },
+            ));
         }
     }
 
@@ -203,10 +256,22 @@ impl Config {
         self.include_cycle.as_ref()
     }
 
-    fn read_file(&mut self, path: &str, from: &Place, guard: &Guard, open: Open<'_>) -> Result<(), Refused> {
+    fn read_file(
+        &mut self,
+        path: &str,
+        from: &Place,
+        guard: &Guard,
+        open: Open<'_>,
+    ) -> Result<(), Refused> {
         let guard = guard.follow(path)?;
         let Some(parts) = open(path) else {
-            self.doubt(format!("its configuration is in {}, which no file of these manifests holds", shown(path)), from.clone());
+            self.doubt(
+                format!(
+                    "its configuration is in {}, which no file of these manifests holds",
+                    shown(path)
+                ),
+                from.clone(),
+            );
             self.missing.push((shown(path), from.clone()));
             return Ok(());
         };
@@ -214,7 +279,8 @@ impl Config {
         self.files.push(path.to_owned());
         for (text, first) in parts {
             if self.main_file.as_ref().is_none_or(|(length, _)| *length < text.len()) {
-                self.main_file = Some((text.len(), Place { line: first.line.max(1), ..first.clone() }));
+                self.main_file =
+                    Some((text.len(), Place { line: first.line.max(1), ..first.clone() }));
             }
             self.read(&text, &first, false, &guard, open);
         }
@@ -224,12 +290,15 @@ impl Config {
     /// The line `sentinel NAME …` in force. The quorum is a part of `sentinel monitor`.
     pub(crate) fn sentinel_option(&self, name: &str) -> Option<&Setting> {
         let name = if name == "quorum" { "monitor" } else { name };
-        self.settings("sentinel").iter().rfind(|setting| setting.values.first().is_some_and(|first| first == name))
+        self.settings("sentinel")
+            .iter()
+            .rfind(|setting| setting.values.first().is_some_and(|first| first == name))
     }
 
     /// The line of a setting, or else the config file to add it to.
     pub(crate) fn place_of(&self, name: &str) -> Option<Place> {
-        let written = self.setting(&name.replace("slave", "replica")).or_else(|| self.sentinel_option(name));
+        let written =
+            self.setting(&name.replace("slave", "replica")).or_else(|| self.sentinel_option(name));
         written.map(|setting| &setting.place).or(self.main_file()).cloned()
     }
 
@@ -311,9 +380,14 @@ pub(super) fn lines_of(arguments: &[(String, Place)]) -> Vec<(String, Place)> {
                 has_value = option.contains(char::is_whitespace);
             }
             // In the place of an option it may be any number of them.
-            (None, _) if has_value && argument.starts_with(OPEN) => lines.push((argument.clone(), place.clone())),
+            (None, _) if has_value && argument.starts_with(OPEN) => {
+                lines.push((argument.clone(), place.clone()))
+            }
             (None, Some((line, _))) => {
-                line.push_str(&format!(" \"{}\"", argument.replace('\\', "\\\\").replace('"', "\\\"")));
+                line.push_str(&format!(
+                    " \"{}\"",
+                    argument.replace('\\', "\\\\").replace('"', "\\\"")
+                ));
                 has_value = true;
             }
             (None, None) => {}
@@ -329,14 +403,25 @@ mod tests {
 
     fn config(text: &str) -> Config {
         let mut config = Config::default();
-        let included = |path: &str| (path == "/b.conf").then(|| vec![("port 7000\nappendonly yes\n".to_owned(), Place::of_file("b.conf"))]);
-        config.read(text, &Place { line: 10, ..Place::of_file("a.yaml") }, false, &Guard::default(), &included);
+        let included = |path: &str| {
+            (path == "/b.conf")
+                .then(|| vec![("port 7000\nappendonly yes\n".to_owned(), Place::of_file("b.conf"))])
+        };
+        config.read(
+            text,
+            &Place { line: 10, ..Place::of_file("a.yaml") },
+            false,
+            &Guard::default(),
+            &included,
+        );
         config
     }
 
     #[test]
     fn the_last_line_wins_and_knows_its_place() {
-        let config = config("# port 1\nport 6379\nPORT 6380\n  requirepass \"a \\\" b\"\ndir ./ # no comment here\n");
+        let config = config(
+            "# port 1\nport 6379\nPORT 6380\n  requirepass \"a \\\" b\"\ndir ./ # no comment here\n",
+        );
         assert_eq!(config.value("port"), Some("6380"));
         assert_eq!(config.setting("port").unwrap().place.to_string(), "a.yaml:13");
         assert_eq!(config.value("requirepass"), Some("a \" b"));
@@ -358,20 +443,29 @@ mod tests {
     #[case("save \"\"\n", vec![])]
     #[case("save 60 1\nsave \"\"\n", vec![])]
     #[case("save \"900 1 300 10\"\n", vec![(900, 1), (300, 10)])]
-    fn snapshots_are_those_that_redis_would_make(#[case] text: &str, #[case] points: Vec<(u64, u64)>) {
+    fn snapshots_are_those_that_redis_would_make(
+        #[case] text: &str,
+        #[case] points: Vec<(u64, u64)>,
+    ) {
         assert_eq!(config(text).saves(), points);
     }
 
     #[test]
     fn old_names_are_the_new_ones() {
-        assert_eq!(config("slaveof a 1\nslave-priority 0\n").settings.into_keys().collect::<Vec<_>>(), ["replica-priority", "replicaof"]);
+        assert_eq!(
+            config("slaveof a 1\nslave-priority 0\n").settings.into_keys().collect::<Vec<_>>(),
+            ["replica-priority", "replicaof"]
+        );
     }
 
     #[test]
     fn arguments_make_lines_of_their_own() {
         let words = ["--sentinel", "--appendonly yes", "--save", "", "--requirepass", "a b"];
-        let arguments: Vec<_> =
-            words.iter().zip(1..).map(|(word, line)| ((*word).to_owned(), Place { line, ..Place::default() })).collect();
+        let arguments: Vec<_> = words
+            .iter()
+            .zip(1..)
+            .map(|(word, line)| ((*word).to_owned(), Place { line, ..Place::default() }))
+            .collect();
         let mut config = Config::default();
         for (line, place) in lines_of(&arguments) {
             config.read(&line, &place, true, &Guard::default(), &|_| None);

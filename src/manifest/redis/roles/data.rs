@@ -48,8 +48,8 @@ pub enum Volume {
 impl Volume {
     /// Words in a volume's name or path that show that it is not for the data of Redis.
     pub(crate) const OTHER_FILES: &[&str] = &[
-        "backup", "backups", "log", "logs", "conf", "config", "etc", "certs", "tls", "ssl", "modules", "scripts", "secrets", "run", "sock",
-        "socket", "sockets", "tmp",
+        "backup", "backups", "log", "logs", "conf", "config", "etc", "certs", "tls", "ssl",
+        "modules", "scripts", "secrets", "run", "sock", "socket", "sockets", "tmp",
     ];
 
     /// Whether what is written there outlives the pod.
@@ -58,7 +58,9 @@ impl Volume {
         match self {
             Self::Claim { .. } | Self::Template { .. } | Self::HostPath { .. } => true,
             // Every kind that is not made for the pod and from the cluster's own objects is kept somewhere else: nfs, csi, vsphereVolume …
-            Self::Other { kind } => !self.is_read_only() && !matches!(kind.as_str(), "ephemeral" | "gitRepo"),
+            Self::Other { kind } => {
+                !self.is_read_only() && !matches!(kind.as_str(), "ephemeral" | "gitRepo")
+            }
             Self::EmptyDir { .. } | Self::Unknown { .. } | Self::Container => false,
         }
     }
@@ -91,7 +93,14 @@ pub struct Data {
 pub(super) fn behind(set: &Index<'_>, container: &Container<'_>, dir: String) -> Data {
     let owner = container.workload.object;
     let place = owner.place_of(&container.pointer);
-    let mut data = Data { dir, volume: Volume::Container, mount_path: String::new(), mount: String::new(), place, below: Vec::new() };
+    let mut data = Data {
+        dir,
+        volume: Volume::Container,
+        mount_path: String::new(),
+        mount: String::new(),
+        place,
+        below: Vec::new(),
+    };
     for (at, mount) in container.items("volumeMounts") {
         let text = |key: &str| mount.get(key).and_then(Value::as_str).unwrap_or_default();
         let path = clean(text("mountPath"));
@@ -99,7 +108,13 @@ pub(super) fn behind(set: &Index<'_>, container: &Container<'_>, dir: String) ->
             // The deepest mount above the directory holds it.
             if data.mount_path.len() < path.len() {
                 let volume = volume(set, container, text("name"));
-                data = Data { volume, mount_path: path, place: owner.place_of(&at), mount: at, ..data };
+                data = Data {
+                    volume,
+                    mount_path: path,
+                    place: owner.place_of(&at),
+                    mount: at,
+                    ..data
+                };
             }
         } else if is_within(&path, &data.dir) {
             data.below.push((path, volume(set, container, text("name"))));
@@ -112,22 +127,33 @@ fn volume(set: &Index<'_>, container: &Container<'_>, name: &str) -> Volume {
     if container.workload.claim_template(name).is_some() {
         return Volume::Template { name: name.to_owned() };
     }
-    let Some((_, volume)) = container.workload.volume(name) else { return Volume::Unknown { name: name.to_owned() } };
+    let Some((_, volume)) = container.workload.volume(name) else {
+        return Volume::Unknown { name: name.to_owned() };
+    };
     let text = |pointer: &str| volume.pointer(pointer).and_then(Value::as_str);
     if let Some(claim) = text("/persistentVolumeClaim/claimName") {
         let namespace = container.workload.object.namespace().to_owned();
-        let key = ObjectKey { kind: "PersistentVolumeClaim".to_owned(), namespace, name: claim.to_owned() };
+        let key = ObjectKey {
+            kind: "PersistentVolumeClaim".to_owned(),
+            namespace,
+            name: claim.to_owned(),
+        };
         let object = set.get(&key).is_some().then_some(key);
         return Volume::Claim { name: claim.to_owned(), object };
     }
     if let Some(path) = text("/hostPath/path") {
         return Volume::HostPath { path: path.to_owned() };
     }
-    match volume.as_object().into_iter().flatten().find(|(key, value)| *key != "name" && !value.is_null()) {
+    match volume
+        .as_object()
+        .into_iter()
+        .flatten()
+        .find(|(key, value)| *key != "name" && !value.is_null())
+    {
         None => Volume::EmptyDir { memory: false },
-        Some((key, value)) if key == "emptyDir" => {
-            Volume::EmptyDir { memory: value.get("medium").and_then(Value::as_str) == Some("Memory") }
-        }
+        Some((key, value)) if key == "emptyDir" => Volume::EmptyDir {
+            memory: value.get("medium").and_then(Value::as_str) == Some("Memory"),
+        },
         Some((key, _)) => Volume::Other { kind: key.clone() },
     }
 }
@@ -141,10 +167,14 @@ impl Container<'_> {
             Volume::HostPath { path } => format!("hostPath {path}"),
             Volume::Other { kind } if data.volume.outlives_the_pod() => kind.clone(),
             Volume::Claim { name, object: None } => format!("claim {name}, which is in no file"),
-            Volume::Claim { name, object: Some(key) } => prepared_volume(set, &set.get(key)?.json, name)?,
-            Volume::Template { name } => {
-                prepared_volume(set, self.workload.claim_template(name)?.1, &format!("{name}-{}-0", object.name()))?
+            Volume::Claim { name, object: Some(key) } => {
+                prepared_volume(set, &set.get(key)?.json, name)?
             }
+            Volume::Template { name } => prepared_volume(
+                set,
+                self.workload.claim_template(name)?.1,
+                &format!("{name}-{}-0", object.name()),
+            )?,
             _ => return None,
         };
         Some(format!("{} ({source})", object.str_at(&format!("{}/name", data.mount))?))
@@ -154,7 +184,9 @@ impl Container<'_> {
 impl Object {
     /// Whether it is a `PersistentVolume` that is another directory on each node, and keeps no pod on one of them.
     pub(crate) fn is_unpinned_host_path(&self) -> bool {
-        self.kind() == "PersistentVolume" && self.at("/spec/hostPath/path").is_some() && self.at("/spec/nodeAffinity/required").is_none()
+        self.kind() == "PersistentVolume"
+            && self.at("/spec/hostPath/path").is_some()
+            && self.at("/spec/nodeAffinity/required").is_none()
     }
 }
 
@@ -163,14 +195,18 @@ impl Data {
     pub(crate) fn may_be_on_host_path(&self, set: &Index<'_>, workload: &Workload<'_>) -> bool {
         let claim = match &self.volume {
             Volume::HostPath { .. } => return true,
-            Volume::Claim { name, object: Some(key) } => set.get(key).map(|claim| (&claim.json, name.clone())),
-            Volume::Template { name } => {
-                workload.claim_template(name).map(|(_, template)| (template, format!("{name}-{}-0", workload.object.name())))
+            Volume::Claim { name, object: Some(key) } => {
+                set.get(key).map(|claim| (&claim.json, name.clone()))
             }
+            Volume::Template { name } => workload
+                .claim_template(name)
+                .map(|(_, template)| (template, format!("{name}-{}-0", workload.object.name()))),
             _ => None,
         };
         let Some((claim, name)) = claim else { return false };
-        set.all.of_kind("PersistentVolume").any(|volume| volume.is_unpinned_host_path() && may_bind(claim, &name, volume))
+        set.all
+            .of_kind("PersistentVolume")
+            .any(|volume| volume.is_unpinned_host_path() && may_bind(claim, &name, volume))
     }
 }
 
@@ -200,7 +236,8 @@ fn prepared_volume(set: &Index<'_>, claim: &Value, name: &str) -> Option<String>
 
     let class = claim["spec"]["storageClassName"].as_str();
     for volume in set.all.of_kind("PersistentVolume") {
-        let has_class = json::text(&volume.json, "/spec/storageClassName") == class.unwrap_or_default();
+        let has_class =
+            json::text(&volume.json, "/spec/storageClassName") == class.unwrap_or_default();
         if volume.str_at("/spec/claimRef/name").map_or(has_class, |reserved| reserved == name) {
             return Some(format!("PersistentVolume {}", volume.name()));
         }
@@ -210,12 +247,15 @@ fn prepared_volume(set: &Index<'_>, claim: &Value, name: &str) -> Option<String>
 
 /// Without a slash at the end, and without `.` and double slashes.
 pub(super) fn clean(path: &str) -> String {
-    let parts: Vec<&str> = path.split('/').filter(|part| !part.is_empty() && *part != ".").collect();
+    let parts: Vec<&str> =
+        path.split('/').filter(|part| !part.is_empty() && *part != ".").collect();
     format!("/{}", parts.join("/"))
 }
 
 fn is_within(inner: &str, outer: &str) -> bool {
-    outer == "/" || inner == outer || inner.strip_prefix(outer).is_some_and(|rest| rest.starts_with('/'))
+    outer == "/"
+        || inner == outer
+        || inner.strip_prefix(outer).is_some_and(|rest| rest.starts_with('/'))
 }
 
 #[cfg(test)]
@@ -227,15 +267,35 @@ mod tests {
     #[rstest]
     #[case("hostPath: {path: /srv}", "", Some("v (hostPath /srv)"))]
     #[case("nfs: {server: nas, path: /srv}", "", Some("v (nfs)"))]
-    #[case("persistentVolumeClaim: {claimName: c}", "storageClassName: manual", Some("v (PersistentVolume disk)"))]
-    #[case("persistentVolumeClaim: {claimName: c}", "volumeName: old", Some("v (PersistentVolume old)"))]
-    #[case("persistentVolumeClaim: {claimName: c}", "storageClassName: ''", Some("v (a PersistentVolume that is in no file)"))]
-    #[case("persistentVolumeClaim: {claimName: other}", "", Some("v (claim other, which is in no file)"))]
+    #[case(
+        "persistentVolumeClaim: {claimName: c}",
+        "storageClassName: manual",
+        Some("v (PersistentVolume disk)")
+    )]
+    #[case(
+        "persistentVolumeClaim: {claimName: c}",
+        "volumeName: old",
+        Some("v (PersistentVolume old)")
+    )]
+    #[case(
+        "persistentVolumeClaim: {claimName: c}",
+        "storageClassName: ''",
+        Some("v (a PersistentVolume that is in no file)")
+    )]
+    #[case(
+        "persistentVolumeClaim: {claimName: other}",
+        "",
+        Some("v (claim other, which is in no file)")
+    )]
     #[case("persistentVolumeClaim: {claimName: c}", "storageClassName: gp3", None)]
     #[case("persistentVolumeClaim: {claimName: c}", "", None)]
     #[case("emptyDir: {}", "", None)]
     #[case("configMap: {name: conf}", "", None)]
-    fn only_a_volume_that_exists_beforehand_may_have_files(#[case] source: &str, #[case] claim: &str, #[case] expected: Option<&str>) {
+    fn only_a_volume_that_exists_beforehand_may_have_files(
+        #[case] source: &str,
+        #[case] claim: &str,
+        #[case] expected: Option<&str>,
+    ) {
         let yaml = "
 {apiVersion: v1, kind: PersistentVolume, metadata: {name: disk}, spec: {storageClassName: manual, hostPath: {path: /srv}}}
 ---
@@ -243,9 +303,12 @@ mod tests {
 ---
 {apiVersion: v1, kind: Pod, metadata: {name: p},
  spec: {containers: [{name: a, volumeMounts: [{name: v, mountPath: /conf}]}], volumes: [{name: v, SOURCE}]}}";
-        let set = ManifestSet::parse(&yaml.replace("SOURCE", source).replace("CLAIM", claim), "a.yaml").expect("manifests");
+        let set =
+            ManifestSet::parse(&yaml.replace("SOURCE", source).replace("CLAIM", claim), "a.yaml")
+                .expect("manifests");
         let index = Index::of(&set);
-        let container = set.workloads().flat_map(|workload| workload.containers()).next().expect("a container");
+        let container =
+            set.workloads().flat_map(|workload| workload.containers()).next().expect("a container");
         assert_eq!(container.outside_volume(&index, "/conf/a.conf").as_deref(), expected);
         assert_eq!(container.outside_volume(&index, "/etc/a.conf"), None);
     }
@@ -259,7 +322,11 @@ mod tests {
     #[case::of_another_class("storageClassName: manual", "storageClassName: gp3", false)]
     #[case::of_another_claim("claimRef: {name: other}", "", false)]
     #[case::pinned("nodeAffinity: {required: {nodeSelectorTerms: []}}", "volumeName: disk", false)]
-    fn a_claim_may_bind_a_host_path(#[case] volume: &str, #[case] claim: &str, #[case] expected: bool) {
+    fn a_claim_may_bind_a_host_path(
+        #[case] volume: &str,
+        #[case] claim: &str,
+        #[case] expected: bool,
+    ) {
         let yaml = "
 {apiVersion: v1, kind: PersistentVolume, metadata: {name: disk}, spec: {hostPath: {path: /srv}, VOLUME}}
 ---
@@ -267,10 +334,17 @@ mod tests {
 ---
 {apiVersion: v1, kind: Pod, metadata: {name: p}, spec: {containers: [{name: a, volumeMounts: [{name: v, mountPath: /data}]}],
  volumes: [{name: v, persistentVolumeClaim: {claimName: c}}]}}";
-        let set = ManifestSet::parse(&yaml.replace("VOLUME", volume).replace("CLAIM", claim), "a.yaml").expect("manifests");
+        let set =
+            ManifestSet::parse(&yaml.replace("VOLUME", volume).replace("CLAIM", claim), "a.yaml")
+                .expect("manifests");
         let index = Index::of(&set);
-        let container = set.workloads().flat_map(|workload| workload.containers()).next().expect("a container");
-        assert_eq!(behind(&index, &container, "/data".into()).may_be_on_host_path(&index, &container.workload), expected);
+        let container =
+            set.workloads().flat_map(|workload| workload.containers()).next().expect("a container");
+        assert_eq!(
+            behind(&index, &container, "/data".into())
+                .may_be_on_host_path(&index, &container.workload),
+            expected
+        );
     }
 
     #[rstest]
@@ -279,7 +353,11 @@ mod tests {
     #[case("/database", "/data", false)]
     #[case("/data", "/", true)]
     #[case("/", "/data", false)]
-    fn a_path_is_within_another_by_whole_parts(#[case] inner: &str, #[case] outer: &str, #[case] within: bool) {
+    fn a_path_is_within_another_by_whole_parts(
+        #[case] inner: &str,
+        #[case] outer: &str,
+        #[case] within: bool,
+    ) {
         assert_eq!(is_within(inner, outer), within);
     }
 

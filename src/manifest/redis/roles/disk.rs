@@ -26,7 +26,12 @@ impl Disk<'_> {
     pub(super) fn open(&self, path: &str) -> Option<Parts> {
         if path.contains(['*', '?']) {
             let pattern = Glob::shell(path);
-            let mut paths: Vec<&str> = self.mounted.iter().map(|file| file.path.as_str()).filter(|file| pattern.matches(file)).collect();
+            let mut paths: Vec<&str> = self
+                .mounted
+                .iter()
+                .map(|file| file.path.as_str())
+                .filter(|file| pattern.matches(file))
+                .collect();
             paths.sort_unstable();
             return Some(paths.into_iter().filter_map(|path| self.file(path)).flatten().collect());
         }
@@ -37,7 +42,10 @@ impl Disk<'_> {
         if let Some(written) = self.written.get(&self.key(path)) {
             return Some(written.clone());
         }
-        self.mounted.iter().find(|file| file.path == path).map(|file| vec![(file.content.clone(), file.place.clone())])
+        self.mounted
+            .iter()
+            .find(|file| file.path == path)
+            .map(|file| vec![(file.content.clone(), file.place.clone())])
     }
 
     pub(super) fn write(&mut self, path: &str, parts: Parts, appends: bool) {
@@ -51,16 +59,26 @@ impl Disk<'_> {
         let name = |path: &str| path.rsplit('/').next().unwrap_or_default().to_owned();
         let folder = target.trim_end_matches('/');
         if let Some(from) = source.strip_suffix("/*").or_else(|| source.strip_suffix("/.")) {
-            let all: Vec<&File> =
-                self.mounted.iter().filter(|file| file.path.strip_prefix(from).is_some_and(|rest| rest.starts_with('/'))).collect();
+            let all: Vec<&File> = self
+                .mounted
+                .iter()
+                .filter(|file| {
+                    file.path.strip_prefix(from).is_some_and(|rest| rest.starts_with('/'))
+                })
+                .collect();
             for file in all {
                 self.copy(&file.path, &format!("{folder}/"), guard);
             }
             return;
         }
-        let is_folder = target.ends_with('/') || (name(source).contains('.') && !name(target).contains('.'));
-        let target = if is_folder { format!("{folder}/{}", name(source)) } else { target.to_owned() };
-        if let Some(parts) = self.open(source).filter(|parts| guard.spend_texts(parts.iter().map(|(text, _)| text.as_str())).is_ok()) {
+        let is_folder =
+            target.ends_with('/') || (name(source).contains('.') && !name(target).contains('.'));
+        let target =
+            if is_folder { format!("{folder}/{}", name(source)) } else { target.to_owned() };
+        if let Some(parts) = self
+            .open(source)
+            .filter(|parts| guard.spend_texts(parts.iter().map(|(text, _)| text.as_str())).is_ok())
+        {
             self.write(&target, parts, false);
         }
     }

@@ -41,7 +41,11 @@ pub(super) fn variables(set: &Index<'_>, container: &Container<'_>) -> Vec<Varia
 }
 
 /// The same on the budget of the container's start. If that is exceeded, all values with references are unknown.
-pub(super) fn variables_within(guard: &Guard, set: &Index<'_>, container: &Container<'_>) -> Vec<Variable> {
+pub(super) fn variables_within(
+    guard: &Guard,
+    set: &Index<'_>,
+    container: &Container<'_>,
+) -> Vec<Variable> {
     let owner = container.workload.object;
     let mut found: Vec<Variable> = Vec::new();
     let mut put = |variable: Variable| {
@@ -50,7 +54,11 @@ pub(super) fn variables_within(guard: &Guard, set: &Index<'_>, container: &Conta
     };
     for (_, from) in container.items("envFrom") {
         let prefix = from.get("prefix").and_then(Value::as_str).unwrap_or_default();
-        for source in set.referred_to(owner, from, &[("ConfigMap", "/configMapRef/name"), ("Secret", "/secretRef/name")]) {
+        for source in set.referred_to(
+            owner,
+            from,
+            &[("ConfigMap", "/configMapRef/name"), ("Secret", "/secretRef/name")],
+        ) {
             for key in keys(source) {
                 let Some((value, at)) = data(source, &key) else { continue };
                 put(Variable {
@@ -65,14 +73,21 @@ pub(super) fn variables_within(guard: &Guard, set: &Index<'_>, container: &Conta
     for (at, entry) in container.items("env") {
         let Some(name) = pointer::field(entry, "name").and_then(Value::as_str) else { continue };
         let from = pointer::field(entry, "valueFrom");
-        let place = owner.place_of(&pointer::join(&at, if from.is_some() { "valueFrom" } else { "value" }));
+        let place =
+            owner.place_of(&pointer::join(&at, if from.is_some() { "valueFrom" } else { "value" }));
         let mut variable = Variable { name: name.to_owned(), value: None, source: None, place };
         if let Some(from) = from {
             for (kind, field) in [("ConfigMap", "configMapKeyRef"), ("Secret", "secretKeyRef")] {
-                let text = |key: &str| pointer::field(pointer::field(from, field)?, key).and_then(Value::as_str);
+                let text = |key: &str| {
+                    pointer::field(pointer::field(from, field)?, key).and_then(Value::as_str)
+                };
                 let (Some(of), Some(key)) = (text("name"), text("key")) else { continue };
                 variable.source = Some((
-                    ObjectKey { kind: kind.to_owned(), namespace: owner.namespace().to_owned(), name: of.to_owned() },
+                    ObjectKey {
+                        kind: kind.to_owned(),
+                        namespace: owner.namespace().to_owned(),
+                        name: of.to_owned(),
+                    },
                     key.to_owned(),
                 ));
                 if let Some(source) = set.named(kind, owner.namespace(), of)
@@ -82,17 +97,26 @@ pub(super) fn variables_within(guard: &Guard, set: &Index<'_>, container: &Conta
                     variable.place = source.place_of(&at);
                 }
             }
-            if pointer::get(from, "/fieldRef/fieldPath").and_then(Value::as_str) == Some("metadata.namespace") {
+            if pointer::get(from, "/fieldRef/fieldPath").and_then(Value::as_str)
+                == Some("metadata.namespace")
+            {
                 variable.value = Some(owner.namespace().to_owned());
             }
         } else {
-            variable.value = Some(pointer::field(entry, "value").and_then(Value::as_str).unwrap_or_default().to_owned());
+            variable.value = Some(
+                pointer::field(entry, "value")
+                    .and_then(Value::as_str)
+                    .unwrap_or_default()
+                    .to_owned(),
+            );
         }
         put(variable);
     }
     let mut known: BTreeMap<String, String> = BTreeMap::new();
-    let has_references =
-        |variable: &Variable| variable.source.is_none() && variable.value.as_ref().is_some_and(|value| value.contains('$'));
+    let has_references = |variable: &Variable| {
+        variable.source.is_none()
+            && variable.value.as_ref().is_some_and(|value| value.contains('$'))
+    };
     if !found.iter().any(has_references) {
         return found;
     }
@@ -100,7 +124,9 @@ pub(super) fn variables_within(guard: &Guard, set: &Index<'_>, container: &Conta
     for variable in &mut found {
         let is_expanded = has_references(variable);
         if is_expanded {
-            variable.value = variable.value.as_ref().and_then(|value| expand_within(guard, value, &|name| known.get(name).cloned()).ok());
+            variable.value = variable.value.as_ref().and_then(|value| {
+                expand_within(guard, value, &|name| known.get(name).cloned()).ok()
+            });
         }
         if let Some(value) = &variable.value {
             known.insert(variable.name.clone(), value.clone());
@@ -115,20 +141,26 @@ pub(super) fn variables_within(guard: &Guard, set: &Index<'_>, container: &Conta
 
 /// Name → value; what only the cluster knows is unknown by its name.
 pub(super) fn known(variables: &[Variable]) -> BTreeMap<String, String> {
-    let value = |variable: &Variable| variable.value.clone().unwrap_or_else(|| unknown(&variable.name));
+    let value =
+        |variable: &Variable| variable.value.clone().unwrap_or_else(|| unknown(&variable.name));
     variables.iter().map(|variable| (variable.name.clone(), value(variable))).collect()
 }
 
 /// The keys of a ConfigMap or Secret.
 pub(super) fn keys(object: &Object) -> Vec<String> {
-    let fields = ["/data", "/binaryData", "/stringData"].into_iter().filter_map(|field| object.at(field).and_then(Value::as_object));
+    let fields = ["/data", "/binaryData", "/stringData"]
+        .into_iter()
+        .filter_map(|field| object.at(field).and_then(Value::as_object));
     fields.flat_map(|entries| entries.keys().cloned()).collect()
 }
 
 impl Object {
     /// The entries of a ConfigMap or Secret that are text: the decoded value and the pointer, by key.
     pub(crate) fn entries(&self) -> BTreeMap<String, (String, String)> {
-        keys(self).into_iter().filter_map(|key| data(self, &key).map(|entry| (key, entry))).collect()
+        keys(self)
+            .into_iter()
+            .filter_map(|key| data(self, &key).map(|entry| (key, entry)))
+            .collect()
     }
 }
 
@@ -182,8 +214,10 @@ spec:
         let set = ManifestSet::parse(SET, "a.yaml").unwrap();
         let workload = Workload::of(&set.objects[2]).unwrap();
         let found = variables(&Index::of(&set), &workload.containers().next().unwrap());
-        let seen: Vec<(&str, Option<&str>, u64)> =
-            found.iter().map(|one| (one.name.as_str(), one.value.as_deref(), one.place.line)).collect();
+        let seen: Vec<(&str, Option<&str>, u64)> = found
+            .iter()
+            .map(|one| (one.name.as_str(), one.value.as_deref(), one.place.line))
+            .collect();
         assert_eq!(
             seen,
             [

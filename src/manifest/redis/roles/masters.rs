@@ -5,7 +5,11 @@ use super::Server;
 impl Server {
     /// The hosts in its `replicaof` and `sentinel monitor` lines.
     pub(crate) fn configured_masters(&self) -> impl Iterator<Item = &String> {
-        let monitors = self.config.settings("sentinel").iter().filter(|line| line.values.first().is_some_and(|word| word == "monitor"));
+        let monitors = self
+            .config
+            .settings("sentinel")
+            .iter()
+            .filter(|line| line.values.first().is_some_and(|word| word == "monitor"));
         self.config
             .settings("replicaof")
             .iter()
@@ -19,7 +23,9 @@ impl Server {
             return true;
         }
         let (first, domain) = host.split_once('.').unwrap_or((host, ""));
-        let is_pod = first.rsplit_once('-').is_some_and(|(name, number)| name == self.id.workload.name && number.parse::<u32>().is_ok());
+        let is_pod = first.rsplit_once('-').is_some_and(|(name, number)| {
+            name == self.id.workload.name && number.parse::<u32>().is_ok()
+        });
         let is_pod = is_pod && self.id.workload.kind == "StatefulSet";
         (is_pod || self.has_service(first)) && self.may_be_in_domain(domain, is_pod)
     }
@@ -35,7 +41,8 @@ impl Server {
         let labels: Vec<&str> = domain.split('.').collect();
         // A wrong namespace or Service in such a name is a fault of these files, and other rules report it.
         let is_of_cluster = labels.contains(&"svc") || domain.ends_with("cluster.local");
-        if domain.is_empty() || domain.contains('$') || is_of_cluster || self.is_on_network(domain) {
+        if domain.is_empty() || domain.contains('$') || is_of_cluster || self.is_on_network(domain)
+        {
             return true;
         }
 
@@ -87,7 +94,10 @@ mod tests {
     #[case("redis.shop.example.com", false)]
     #[case("redis-0.example.com", false)]
     #[case("redis-0.redis.example.com", false)]
-    fn an_outside_host_names_no_server_of_the_manifests(#[case] host: &str, #[case] is_behind: bool) {
+    fn an_outside_host_names_no_server_of_the_manifests(
+        #[case] host: &str,
+        #[case] is_behind: bool,
+    ) {
         let roles = Roles::of(&ManifestSet::parse(SET, "a.yaml").expect("manifests"));
         assert_eq!(roles.redis[0].server.is_behind(host), is_behind);
     }
@@ -98,12 +108,18 @@ mod tests {
     #[case("redis.shop_back", false)]
     #[case("other.backend", false)]
     #[case("redis.example.com", false)]
-    fn a_compose_host_may_end_with_a_network_of_its_service(#[case] host: &str, #[case] is_behind: bool) {
+    fn a_compose_host_may_end_with_a_network_of_its_service(
+        #[case] host: &str,
+        #[case] is_behind: bool,
+    ) {
         let mut life = Life::default();
-        life.wiring.networks = [("default".to_owned(), None), ("back".to_owned(), Some("backend".to_owned()))].into();
-        let mut set = ManifestSet::parse(&SET.replace("StatefulSet", "Deployment"), "a.yaml").expect("manifests");
+        life.wiring.networks =
+            [("default".to_owned(), None), ("back".to_owned(), Some("backend".to_owned()))].into();
+        let mut set = ManifestSet::parse(&SET.replace("StatefulSet", "Deployment"), "a.yaml")
+            .expect("manifests");
         for object in &mut set.objects {
-            object.json["metadata"]["annotations"][LIFE_ANNOTATION] = serde_json::json!(life).to_string().into();
+            object.json["metadata"]["annotations"][LIFE_ANNOTATION] =
+                serde_json::json!(life).to_string().into();
         }
         assert_eq!(Roles::of(&set).redis[0].server.is_behind(host), is_behind);
     }

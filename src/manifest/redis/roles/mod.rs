@@ -23,7 +23,10 @@ mod unresolved;
 
 use crate::{
     base::products,
-    manifest::{Container, ImageRef, Index, ManifestSet, ObjectKey, Place, Workload, object::guard::Guard, on_all_cores},
+    manifest::{
+        Container, ImageRef, Index, ManifestSet, ObjectKey, Place, Workload, object::guard::Guard,
+        on_all_cores,
+    },
 };
 pub use around::ServicePort;
 pub use clients::Address;
@@ -36,7 +39,9 @@ pub use environment::Variable;
 use mounted::File;
 use program::Start;
 pub(crate) use proxy::{Listener, ListenerKind, Proxy, is_tunnel};
-pub(crate) use script::{Command, Parent, Runs, commands_of, has_words, server_commands, with_arguments};
+pub(crate) use script::{
+    Command, Parent, Runs, commands_of, has_words, server_commands, with_arguments,
+};
 use service_links::ServiceLinks;
 pub use tls::Tls;
 
@@ -70,7 +75,11 @@ pub struct Password {
 impl std::fmt::Debug for Password {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let value = self.value.as_ref().map(|_| "(secret)");
-        f.debug_struct("Password").field("value", &value).field("source", &self.source).field("place", &self.place).finish()
+        f.debug_struct("Password")
+            .field("value", &value)
+            .field("source", &self.source)
+            .field("place", &self.place)
+            .finish()
     }
 }
 
@@ -212,16 +221,22 @@ impl Roles {
         let mut rest: Vec<Seen<'_>> = Vec::new();
         let links = ServiceLinks::of(set);
         let workloads: Vec<Workload<'_>> = set.all.workloads().collect();
-        for (own, others) in on_all_cores(&workloads, |workload| Self::of_workload(set, &links, workload)) {
+        for (own, others) in
+            on_all_cores(&workloads, |workload| Self::of_workload(set, &links, workload))
+        {
             roles.redis.extend(own.redis);
             roles.sentinels.extend(own.sentinels);
             roles.exporters.extend(own.exporters);
             rest.extend(others);
         }
-        let of_pods = roles.servers().flat_map(|server| server.pod_services(set)).map(|(_, service)| service);
-        let services = clients::Services::of(roles.servers().flat_map(|server| &server.services).cloned().chain(of_pods));
+        let of_pods =
+            roles.servers().flat_map(|server| server.pod_services(set)).map(|(_, service)| service);
+        let services = clients::Services::of(
+            roles.servers().flat_map(|server| &server.services).cloned().chain(of_pods),
+        );
         for seen in rest {
-            let addresses = clients::addresses(&seen.container, &seen.environment, &seen.files, &services);
+            let addresses =
+                clients::addresses(&seen.container, &seen.environment, &seen.files, &services);
             let ends = seen.container.init || !seen.container.workload.lasts();
             let id = ContainerId::of(&seen.container);
             if !addresses.is_empty() {
@@ -234,16 +249,25 @@ impl Roles {
     }
 
     /// Its servers and exporters, and its other containers.
-    fn of_workload<'s>(set: &Index<'_>, links: &ServiceLinks<'_>, workload: &Workload<'s>) -> (Self, Vec<Seen<'s>>) {
+    fn of_workload<'s>(
+        set: &Index<'_>,
+        links: &ServiceLinks<'_>,
+        workload: &Workload<'s>,
+    ) -> (Self, Vec<Seen<'s>>) {
         let (mut roles, mut rest) = (Self::default(), Vec::new());
         let mut written = Written::new();
         for container in workload.containers() {
             let guard = Guard::default();
             let environment = environment::variables_within(&guard, set, &container);
             let files = mounted::files(set, &container);
-            let start = program::start(links, &container, &environment, &files, &mut written, &guard);
+            let start =
+                program::start(links, &container, &environment, &files, &mut written, &guard);
             let seen = Seen { container, environment, files, start };
-            let disk = Disk { container: Some(&seen.container), mounted: &seen.files, written: &mut written };
+            let disk = Disk {
+                container: Some(&seen.container),
+                mounted: &seen.files,
+                written: &mut written,
+            };
             let stays = workload.lasts() && !seen.container.init;
             match seen.start.runs {
                 Runs::Redis if stays => roles.redis.push(redis::redis(set, &seen, &disk)),
@@ -251,7 +275,11 @@ impl Roles {
                 _ => match exporter_port(&seen.container) {
                     Some(port) if stays => {
                         let services = around::services(set, workload, port, false);
-                        roles.exporters.push(Exporter { id: ContainerId::of(&seen.container), port, services });
+                        roles.exporters.push(Exporter {
+                            id: ContainerId::of(&seen.container),
+                            port,
+                            services,
+                        });
                     }
                     _ => rest.push(seen),
                 },
@@ -262,13 +290,19 @@ impl Roles {
 
     /// Whether the other containers of its pod wait for it: an init container, or a native sidecar. Targets take out an exporter that cannot run.
     pub(crate) fn is_awaited(&self, container: &Container<'_>) -> bool {
-        let is_it = |id: &ContainerId| id.pointer == container.pointer && id.workload == container.workload.object.key();
-        container.pointer.contains("/initContainers/") && !self.exporters.iter().any(|exporter| is_it(&exporter.id))
+        let is_it = |id: &ContainerId| {
+            id.pointer == container.pointer && id.workload == container.workload.object.key()
+        };
+        container.pointer.contains("/initContainers/")
+            && !self.exporters.iter().any(|exporter| is_it(&exporter.id))
     }
 
     /// Every Redis, then every Sentinel.
     pub fn servers(&self) -> impl Iterator<Item = &Server> {
-        self.redis.iter().map(|redis| &redis.server).chain(self.sentinels.iter().map(|sentinel| &sentinel.server))
+        self.redis
+            .iter()
+            .map(|redis| &redis.server)
+            .chain(self.sentinels.iter().map(|sentinel| &sentinel.server))
     }
 }
 
@@ -315,7 +349,11 @@ impl Index<'_> {
     }
 
     /// Those of one volume of a workload, by their paths within it.
-    pub(crate) fn files_of_volume(&self, workload: &Workload<'_>, volume: &serde_json::Value) -> Vec<File> {
+    pub(crate) fn files_of_volume(
+        &self,
+        workload: &Workload<'_>,
+        volume: &serde_json::Value,
+    ) -> Vec<File> {
         mounted::of_volume(self, workload.object, volume, |path| Some(path.to_owned()))
     }
 }

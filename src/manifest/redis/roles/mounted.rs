@@ -21,13 +21,18 @@ pub(crate) struct File {
 impl File {
     /// Whether this is one of its lines.
     pub(crate) fn has_line(&self, place: &Place) -> bool {
-        place.file == self.place.file && (self.place.line + 1..=self.place.line + self.content.lines().count() as u64).contains(&place.line)
+        place.file == self.place.file
+            && (self.place.line + 1..=self.place.line + self.content.lines().count() as u64)
+                .contains(&place.line)
     }
 }
 
 /// Where a volume, or one source of a projected volume, names what it shows.
-pub(super) const NAMES: [(&str, &str); 3] =
-    [("ConfigMap", "/configMap/name"), ("Secret", "/secret/secretName"), ("Secret", "/secret/name")];
+pub(super) const NAMES: [(&str, &str); 3] = [
+    ("ConfigMap", "/configMap/name"),
+    ("Secret", "/secret/secretName"),
+    ("Secret", "/secret/name"),
+];
 
 /// All files of ConfigMaps and Secrets in a container, in the order of its mounts.
 pub(super) fn files(set: &Index<'_>, container: &Container<'_>) -> Vec<File> {
@@ -37,13 +42,20 @@ pub(super) fn files(set: &Index<'_>, container: &Container<'_>) -> Vec<File> {
         let text = |key: &str| pointer::field(mount, key).and_then(Value::as_str);
         let (Some(volume), Some(path)) = (text("name"), text("mountPath")) else { continue };
         let Some((_, volume)) = container.workload.volume(volume) else { continue };
-        found.extend(of_volume(set, owner, volume, |below| seen_at(path, text("subPath").unwrap_or_default(), below)));
+        found.extend(of_volume(set, owner, volume, |below| {
+            seen_at(path, text("subPath").unwrap_or_default(), below)
+        }));
     }
     found
 }
 
 /// The files of a volume of this workload. `path_of` says where a path within the volume is seen.
-pub(super) fn of_volume(set: &Index<'_>, owner: &Object, volume: &Value, path_of: impl Fn(&str) -> Option<String>) -> Vec<File> {
+pub(super) fn of_volume(
+    set: &Index<'_>,
+    owner: &Object,
+    volume: &Value,
+    path_of: impl Fn(&str) -> Option<String>,
+) -> Vec<File> {
     let mut found = Vec::new();
     for source in std::iter::once(volume).chain(json::list(volume, "/projected/sources")) {
         for object in set.referred_to(owner, source, &NAMES) {
@@ -63,8 +75,13 @@ pub(super) fn of_volume(set: &Index<'_>, owner: &Object, volume: &Value, path_of
 fn entries(object: &Object, source: &Value) -> Vec<(String, String)> {
     match source.get("items").and_then(Value::as_array) {
         Some(items) => {
-            let text = |item: &Value, key: &str| item.get(key).and_then(Value::as_str).map(ToOwned::to_owned);
-            items.iter().filter_map(|item| Some((text(item, "path")?, text(item, "key")?))).collect()
+            let text = |item: &Value, key: &str| {
+                item.get(key).and_then(Value::as_str).map(ToOwned::to_owned)
+            };
+            items
+                .iter()
+                .filter_map(|item| Some((text(item, "path")?, text(item, "key")?)))
+                .collect()
         }
         None => environment::keys(object).into_iter().map(|key| (key.clone(), key)).collect(),
     }
@@ -76,16 +93,24 @@ fn seen_at(mount: &str, sub_path: &str, below: &str) -> Option<String> {
     if sub_path == below {
         return Some(mount.to_owned());
     }
-    let below = if sub_path.is_empty() { below } else { below.strip_prefix(sub_path)?.strip_prefix('/')? };
+    let below = if sub_path.is_empty() {
+        below
+    } else {
+        below.strip_prefix(sub_path)?.strip_prefix('/')?
+    };
     Some(format!("{}/{below}", mount.trim_end_matches('/')))
 }
 
 /// The volume behind a path of a container, by the longest mount above it: its name, the mount's pointer, and the path within the volume.
-pub(super) fn volume_of<'s>(container: &Container<'s>, path: &str) -> Option<(&'s str, String, String)> {
+pub(super) fn volume_of<'s>(
+    container: &Container<'s>,
+    path: &str,
+) -> Option<(&'s str, String, String)> {
     let mounts = container.items("volumeMounts").filter_map(|(at, mount)| {
         let text = |key: &str| pointer::field(mount, key).and_then(Value::as_str);
         let mounted = text("mountPath")?.trim_end_matches('/');
-        let rest = path.strip_prefix(mounted).filter(|rest| rest.is_empty() || rest.starts_with('/'))?;
+        let rest =
+            path.strip_prefix(mounted).filter(|rest| rest.is_empty() || rest.starts_with('/'))?;
         let sub_path = text("subPath").unwrap_or_default().trim_matches('/');
         let within = format!("{sub_path}/{}", rest.trim_matches('/')).trim_matches('/').to_owned();
         Some((mounted.len(), (text("name")?, at, within)))
@@ -101,7 +126,11 @@ impl Container<'_> {
         }
         let (volume, _, within) = volume_of(self, path)?;
         let mut mounts = other.items("volumeMounts").filter(|(_, mount)| mount["name"] == volume);
-        mounts.find_map(|(_, mount)| seen_at(json::text(mount, "/mountPath"), json::text(mount, "/subPath"), &within)).map(PathBuf::from)
+        mounts
+            .find_map(|(_, mount)| {
+                seen_at(json::text(mount, "/mountPath"), json::text(mount, "/subPath"), &within)
+            })
+            .map(PathBuf::from)
     }
 
     /// Which key of which Secret or ConfigMap is seen at a path of it.
@@ -110,7 +139,9 @@ impl Container<'_> {
         let (_, volume) = self.workload.volume(volume)?;
         let mut sources = std::iter::once(volume).chain(json::list(volume, "/projected/sources"));
         sources.find_map(|source| {
-            let (kind, at, name) = NAMES.iter().find_map(|(kind, at)| Some((*kind, *at, source.pointer(at)?.as_str()?)))?;
+            let (kind, at, name) = NAMES
+                .iter()
+                .find_map(|(kind, at)| Some((*kind, *at, source.pointer(at)?.as_str()?)))?;
             let items = json::list(source, &format!("{}/items", at.rsplit_once('/')?.0));
             let key = match items.iter().find(|item| item["path"] == within.as_str()) {
                 Some(item) => item.get("key").and_then(Value::as_str)?,
@@ -118,7 +149,10 @@ impl Container<'_> {
                 None => return None,
             };
             let namespace = self.workload.object.namespace().to_owned();
-            Some((ObjectKey { kind: kind.to_owned(), namespace, name: name.to_owned() }, key.to_owned()))
+            Some((
+                ObjectKey { kind: kind.to_owned(), namespace, name: name.to_owned() },
+                key.to_owned(),
+            ))
         })
     }
 }
@@ -158,8 +192,16 @@ spec:
     fn files_are_seen_where_they_are_mounted() {
         let set = ManifestSet::parse(SET, "a.yaml").unwrap();
         let container = Workload::of(&set.objects[1]).unwrap().containers().next().unwrap();
-        let found: Vec<(String, u64)> = files(&Index::of(&set), &container).into_iter().map(|file| (file.path, file.place.line)).collect();
-        let expected = [("/etc/redis/redis.conf", 5), ("/etc/redis/other", 7), ("/one.conf", 5), ("/some/a/b", 7)];
+        let found: Vec<(String, u64)> = files(&Index::of(&set), &container)
+            .into_iter()
+            .map(|file| (file.path, file.place.line))
+            .collect();
+        let expected = [
+            ("/etc/redis/redis.conf", 5),
+            ("/etc/redis/other", 7),
+            ("/one.conf", 5),
+            ("/some/a/b", 7),
+        ];
         assert_eq!(found, expected.map(|(path, line)| (path.to_owned(), line)));
     }
 
@@ -167,7 +209,9 @@ spec:
     fn the_deepest_mount_holds_a_path() {
         let set = ManifestSet::parse(SET, "a.yaml").unwrap();
         let container = Workload::of(&set.objects[1]).unwrap().containers().next().unwrap();
-        let at = |path: &str| volume_of(&container, path).map(|(name, _, within)| format!("{name}:{within}"));
+        let at = |path: &str| {
+            volume_of(&container, path).map(|(name, _, within)| format!("{name}:{within}"))
+        };
         assert_eq!(at("/data/dump.rdb").as_deref(), Some("data:dump.rdb"));
         assert_eq!(at("/data/sub/y").as_deref(), Some("data:x/y"));
         assert_eq!(at("/database"), None);

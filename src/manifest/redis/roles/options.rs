@@ -10,20 +10,31 @@ use serde_json::{Value, json};
 impl ManifestSet {
     /// A field of the workload that has this container.
     pub(crate) fn field_mut(&mut self, id: &ContainerId, pointer: &str) -> Option<&mut Value> {
-        self.objects.iter_mut().find(|object| object.key() == id.workload)?.json.pointer_mut(pointer)
+        self.objects
+            .iter_mut()
+            .find(|object| object.key() == id.workload)?
+            .json
+            .pointer_mut(pointer)
     }
 
     /// Appends options to the command that starts the server: in an inline script, in a script of a ConfigMap, or else in the arguments.
     /// `None` if the set does not have the container.
-    pub(crate) fn add_options(&mut self, id: &ContainerId, runs: Runs, options: &[&str]) -> Option<()> {
+    pub(crate) fn add_options(
+        &mut self,
+        id: &ContainerId,
+        runs: Runs,
+        options: &[&str],
+    ) -> Option<()> {
         let mut found = false;
         let mut edit = |script: &mut Value| {
-            if let Some(edited) = script.as_str().and_then(|text| with_options(text, runs, options)) {
+            if let Some(edited) = script.as_str().and_then(|text| with_options(text, runs, options))
+            {
                 (*script, found) = (edited.into(), true);
             }
         };
         let fields = self.field_mut(id, &id.pointer)?.as_object_mut().into_iter().flatten();
-        let mut lists: Vec<_> = fields.filter(|(name, _)| matches!(name.as_str(), "command" | "args")).collect();
+        let mut lists: Vec<_> =
+            fields.filter(|(name, _)| matches!(name.as_str(), "command" | "args")).collect();
         lists.sort_by_key(|(name, _)| *name == "args");
         let (mut line, mut is_script) = (String::new(), false);
         for word in lists.into_iter().filter_map(|(_, list)| list.as_array_mut()).flatten() {
@@ -34,14 +45,28 @@ impl ManifestSet {
             is_script = text.starts_with('-') && !text.starts_with("--") && text.contains('c');
             line.extend([text, " "]);
         }
-        let named: Vec<&str> = line.split(|letter: char| letter.is_whitespace() || "/;\"'".contains(letter)).collect();
-        let maps = self.objects.iter_mut().filter(|object| object.kind() == "ConfigMap" && object.namespace() == id.workload.namespace);
+        let named: Vec<&str> =
+            line.split(|letter: char| letter.is_whitespace() || "/;\"'".contains(letter)).collect();
+        let maps = self.objects.iter_mut().filter(|object| {
+            object.kind() == "ConfigMap" && object.namespace() == id.workload.namespace
+        });
         let files = maps.filter_map(|map| map.json.get_mut("data")?.as_object_mut()).flatten();
-        files.filter(|(name, _)| named.contains(&name.as_str())).for_each(|(_, script)| edit(script));
+        files
+            .filter(|(name, _)| named.contains(&name.as_str()))
+            .for_each(|(_, script)| edit(script));
         if !found {
             let container = self.field_mut(id, &id.pointer)?;
-            let list = if json::list(container, "/args").is_empty() && json::has(container, "/command") { "command" } else { "args" };
-            container[list] = json::list(&container[list], "").iter().cloned().chain(options.iter().map(|option| json!(option))).collect();
+            let list =
+                if json::list(container, "/args").is_empty() && json::has(container, "/command") {
+                    "command"
+                } else {
+                    "args"
+                };
+            container[list] = json::list(&container[list], "")
+                .iter()
+                .cloned()
+                .chain(options.iter().map(|option| json!(option)))
+                .collect();
         }
         Some(())
     }
@@ -49,8 +74,17 @@ impl ManifestSet {
 
 /// The script with the options at the end of each command that starts this server; `None` if none does.
 fn with_options(script: &str, runs: Runs, options: &[&str]) -> Option<String> {
-    let is_plain = |word: &str| !word.is_empty() && word.chars().all(|letter| letter.is_alphanumeric() || "-./_".contains(letter));
-    let quote = |word: &&str| if is_plain(word) { (*word).to_owned() } else { format!("'{}'", word.replace('\'', "'\\''")) };
+    let is_plain = |word: &str| {
+        !word.is_empty()
+            && word.chars().all(|letter| letter.is_alphanumeric() || "-./_".contains(letter))
+    };
+    let quote = |word: &&str| {
+        if is_plain(word) {
+            (*word).to_owned()
+        } else {
+            format!("'{}'", word.replace('\'', "'\\''"))
+        }
+    };
     with_arguments(script, runs, &options.iter().map(quote).collect::<Vec<_>>().join(" "))
 }
 

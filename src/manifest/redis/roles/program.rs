@@ -37,27 +37,46 @@ pub(super) struct Start {
 /// Whether a container's image is Redis or one of its forks: by the last part of its name, or by two of these: a word in the name of the
 /// image or the container, the port, and an option of Redis.
 fn is_redis_image(container: &Container<'_>) -> bool {
-    const EDITIONS: &[&str] = &["redis-stack", "redis-stack-server", "redis-cluster", "rejson", "valkey-bundle", "valkey-cluster"];
-    const OTHERS: &[&str] = &["exporter", "proxy", "commander", "insight", "operator", "ui", "admin", "backup", "cli"];
-    const OPTIONS: &[&str] = &["--appendonly", "--requirepass", "--maxmemory", "--replicaof", "--save"];
+    const EDITIONS: &[&str] = &[
+        "redis-stack",
+        "redis-stack-server",
+        "redis-cluster",
+        "rejson",
+        "valkey-bundle",
+        "valkey-cluster",
+    ];
+    const OTHERS: &[&str] =
+        &["exporter", "proxy", "commander", "insight", "operator", "ui", "admin", "backup", "cli"];
+    const OPTIONS: &[&str] =
+        &["--appendonly", "--requirepass", "--maxmemory", "--replicaof", "--save"];
     let image = container.image();
-    let words: Vec<&str> = [image.base(), container.name()].into_iter().flat_map(|name| name.split(['-', '_'])).collect();
-    let is_other = OTHERS.iter().any(|other| words.contains(other)) || image.is_relay() || image.is_other_server();
+    let words: Vec<&str> = [image.base(), container.name()]
+        .into_iter()
+        .flat_map(|name| name.split(['-', '_']))
+        .collect();
+    let is_other = OTHERS.iter().any(|other| words.contains(other))
+        || image.is_relay()
+        || image.is_other_server();
     let signs = [
         words.iter().any(|word| products::is_redis(word)),
         has_redis_port(container),
-        container
-            .items("args")
-            .any(|(_, word)| word.as_str().and_then(|word| word.split(' ').next()).is_some_and(|word| OPTIONS.contains(&word))),
+        container.items("args").any(|(_, word)| {
+            word.as_str()
+                .and_then(|word| word.split(' ').next())
+                .is_some_and(|word| OPTIONS.contains(&word))
+        }),
     ];
-    let is_known = products::is_redis(image.base()) || EDITIONS.contains(&image.base()) || is_sentinel_image(image.base());
+    let is_known = products::is_redis(image.base())
+        || EDITIONS.contains(&image.base())
+        || is_sentinel_image(image.base());
     is_known || !is_other && signs.into_iter().filter(|sign| *sign).count() >= 2
 }
 
 /// Whether a container that starts what its image says is a Sentinel.
 fn is_sentinel_by_image(container: &Container<'_>) -> bool {
     let ports = container.ports();
-    is_sentinel_image(container.image().base()) || (ports.contains(&26379) && !ports.contains(&6379))
+    is_sentinel_image(container.image().base())
+        || (ports.contains(&26379) && !ports.contains(&6379))
 }
 
 fn is_sentinel_image(base: &str) -> bool {
@@ -67,7 +86,8 @@ fn is_sentinel_image(base: &str) -> bool {
 /// Whether the image may set variables of its own that a script asks for: that of the official ones is known, and sets none that matter.
 pub(super) fn image_sets_variables(container: &Container<'_>) -> bool {
     let image = container.image();
-    !image.is_official() && !matches!(image.repository.as_str(), "library/busybox" | "library/alpine")
+    !image.is_official()
+        && !matches!(image.repository.as_str(), "library/busybox" | "library/alpine")
 }
 
 /// A reader that knows the variables and files of the container, and the words that the container starts.
@@ -80,25 +100,47 @@ pub(super) fn reader<'r>(
     guard: &Guard,
 ) -> (Reader<'r>, Entered) {
     let mut known = environment::known(environment);
-    let words = ["command", "args"].into_iter().flat_map(|field| container.items(field)).filter_map(|(_, word)| word.as_str());
-    for name in links.service_variables(container, words.chain(files.iter().map(|file| file.content.as_str()))) {
+    let words = ["command", "args"]
+        .into_iter()
+        .flat_map(|field| container.items(field))
+        .filter_map(|(_, word)| word.as_str());
+    for name in links
+        .service_variables(container, words.chain(files.iter().map(|file| file.content.as_str())))
+    {
         known.entry(name.to_owned()).or_insert_with(|| unknown(name));
     }
     let owner = container.workload.object;
     let fields = |field: &str| -> Vec<Word> {
         let words = container.items(field).filter_map(|(at, word)| Some((word.as_str()?, at)));
         words
-            .map_while(|(word, at)| Some((expand_within(guard, word, &|name| known.get(name).cloned()).ok()?, owner.place_of(&at))))
+            .map_while(|(word, at)| {
+                Some((
+                    expand_within(guard, word, &|name| known.get(name).cloned()).ok()?,
+                    owner.place_of(&at),
+                ))
+            })
             .collect()
     };
     let is_redis = is_redis_image(container);
-    let server = is_redis.then(|| if is_sentinel_by_image(container) { "redis-sentinel" } else { "redis-server" });
-    let entered = entrypoint::enter(container, [fields("command"), fields("args")].concat(), server, environment, files);
+    let server = is_redis
+        .then(|| if is_sentinel_by_image(container) { "redis-sentinel" } else { "redis-server" });
+    let entered = entrypoint::enter(
+        container,
+        [fields("command"), fields("args")].concat(),
+        server,
+        environment,
+        files,
+    );
     // A container has it whatever its manifests say; a word of theirs cannot name it.
     known.entry("HOSTNAME".to_owned()).or_insert_with(|| unknown("HOSTNAME"));
-    let mut reader = Reader::new(Disk { container: Some(container), mounted: files, written }, known, image_sets_variables(container));
+    let mut reader = Reader::new(
+        Disk { container: Some(container), mounted: files, written },
+        known,
+        image_sets_variables(container),
+    );
     reader.guard = guard.clone();
-    reader.entrypoint_starts_redis = is_redis || has_redis_port(container) || is_name_of_a_server(container.name());
+    reader.entrypoint_starts_redis =
+        is_redis || has_redis_port(container) || is_name_of_a_server(container.name());
     (reader, entered)
 }
 
@@ -115,23 +157,28 @@ pub(super) fn start(
     written: &mut Written,
     guard: &Guard,
 ) -> Start {
-    let (mut reader, Entered { words, configures: is_configured_by_image }) = reader(links, container, environment, files, written, guard);
+    let (mut reader, Entered { words, configures: is_configured_by_image }) =
+        reader(links, container, environment, files, written, guard);
     let owner = container.workload.object;
     reader.start(words);
-    let hidden = reader
-        .hidden
-        .into_iter()
-        .next()
-        .map(|(what, place)| Unknown { why: format!("a part of its start is {what}, which no file of these manifests holds"), place });
-    let refused = guard.check().err().map(|refused| format!("its environment or start script {refused}"));
-    let hidden = refused.map(|why| Unknown { why, place: owner.place_of(&container.pointer) }).or(hidden);
+    let hidden = reader.hidden.into_iter().next().map(|(what, place)| Unknown {
+        why: format!("a part of its start is {what}, which no file of these manifests holds"),
+        place,
+    });
+    let refused =
+        guard.check().err().map(|refused| format!("its environment or start script {refused}"));
+    let hidden =
+        refused.map(|why| Unknown { why, place: owner.place_of(&container.pointer) }).or(hidden);
     let may_follow = reader.servers.iter().any(follows);
-    let several = reader.servers.iter().filter(|server| !server.helps && !follows(server)).count() > 1;
+    let several =
+        reader.servers.iter().filter(|server| !server.helps && !follows(server)).count() > 1;
     let commands = reader.servers.iter().map(|server| server.place.clone()).collect();
     match chosen(container, reader.servers) {
         Some(server) => {
-            let choice =
-                || Unknown { why: "its start script can start the server in more than one way".to_owned(), place: server.place.clone() };
+            let choice = || Unknown {
+                why: "its start script can start the server in more than one way".to_owned(),
+                place: server.place.clone(),
+            };
             Start {
                 runs: server.runs,
                 hidden: hidden.or_else(|| several.then(choice)),
@@ -142,8 +189,10 @@ pub(super) fn start(
             }
         }
         None => {
-            let runs = match (hidden.is_some() && (is_redis_image(container) || has_redis_port(container)), is_sentinel_by_image(container))
-            {
+            let runs = match (
+                hidden.is_some() && (is_redis_image(container) || has_redis_port(container)),
+                is_sentinel_by_image(container),
+            ) {
                 (false, _) => Runs::Other,
                 (true, true) => Runs::Sentinel,
                 (true, false) => Runs::Redis,
@@ -154,7 +203,10 @@ pub(super) fn start(
 }
 
 fn follows(server: &Launch) -> bool {
-    server.arguments.iter().any(|(word, _)| ["--replicaof", "--slaveof"].iter().any(|option| word.starts_with(option)))
+    server
+        .arguments
+        .iter()
+        .any(|(word, _)| ["--replicaof", "--slaveof"].iter().any(|option| word.starts_with(option)))
 }
 
 /// The server among all that a script names. One that stays goes before one that only helps the start, a master before a replica; where Redis and
@@ -163,6 +215,13 @@ fn follows(server: &Launch) -> bool {
 fn chosen(container: &Container<'_>, servers: Vec<Launch>) -> Option<Launch> {
     let ports = container.ports();
     let is_sentinel = ports.contains(&26379) && !ports.contains(&6379);
-    let rank = |server: &Launch| (!server.helps, (server.runs == Runs::Sentinel) == is_sentinel, !follows(server), server.arguments.len());
+    let rank = |server: &Launch| {
+        (
+            !server.helps,
+            (server.runs == Runs::Sentinel) == is_sentinel,
+            !follows(server),
+            server.arguments.len(),
+        )
+    };
     servers.into_iter().max_by_key(rank)
 }

@@ -1,7 +1,8 @@
 //! Puts together what one Redis or Sentinel is: configuration, ports, data, password.
 
 use super::{
-    Config, ContainerId, Monitor, Password, Redis, Seen, Sentinel, Server, Tls, Unknown, around, conf, data,
+    Config, ContainerId, Monitor, Password, Redis, Seen, Sentinel, Server, Tls, Unknown, around,
+    conf, data,
     disk::Disk,
     entrypoint, environment, mounted, outside,
     unresolved::{is_open, shown, unknown},
@@ -22,13 +23,18 @@ fn config(set: &Index<'_>, seen: &Seen<'_>, disk: &Disk<'_>) -> Config {
     let Some(server) = &seen.start.server else { return config };
     let mut arguments = server.arguments.as_slice();
     // The first word is a file, unless it is an option; a dash is what it is given on its standard input.
-    if let Some(((file, place), rest)) = arguments.split_first().filter(|((first, _), _)| first == "-" || !first.starts_with('-')) {
+    if let Some(((file, place), rest)) =
+        arguments.split_first().filter(|((first, _), _)| first == "-" || !first.starts_with('-'))
+    {
         if file != "-" {
             config.include(file, place, &guard, &open);
         } else if server.input.is_empty() {
             config.doubt("it reads its configuration from a program".to_owned(), place.clone());
         } else {
-            server.input.iter().for_each(|(text, place)| config.read(text, place, false, &guard, &open));
+            server
+                .input
+                .iter()
+                .for_each(|(text, place)| config.read(text, place, false, &guard, &open));
         }
         arguments = rest;
     }
@@ -52,9 +58,13 @@ pub(super) fn redis(set: &Index<'_>, seen: &Seen<'_>, disk: &Disk<'_>) -> Redis 
     let (working, place) = working(seen);
     let dir = config.value("dir").unwrap_or_default();
     let unknown_dir = config.unknown("dir").or_else(|| {
-        let is_of_image = !container.image().is_official() && container.image().family() != Some(Family::Bitnami);
+        let is_of_image =
+            !container.image().is_official() && container.image().family() != Some(Family::Bitnami);
         let why = match seen.start.server.as_ref().and_then(|server| server.directory.as_ref()) {
-            _ if is_open(&working) => format!("it starts in the directory {:?}, which only the running container knows", shown(&working)),
+            _ if is_open(&working) => format!(
+                "it starts in the directory {:?}, which only the running container knows",
+                shown(&working)
+            ),
             None if is_of_image && container.json["workingDir"].is_null() => {
                 format!("it starts in the directory that {} names", container.image())
             }
@@ -65,10 +75,10 @@ pub(super) fn redis(set: &Index<'_>, seen: &Seen<'_>, disk: &Disk<'_>) -> Redis 
     let data = data::behind(set, container, data::clean(&below(&shown(&working), dir)));
     let replicates = config.setting("replicaof").is_some()
         || seen.start.may_follow
-        || seen
-            .environment
-            .iter()
-            .any(|variable| variable.name.ends_with("_REPLICATION_MODE") && matches!(variable.value.as_deref(), Some("slave" | "replica")));
+        || seen.environment.iter().any(|variable| {
+            variable.name.ends_with("_REPLICATION_MODE")
+                && matches!(variable.value.as_deref(), Some("slave" | "replica"))
+        });
     Redis {
         password: password(seen, &config),
         hidden_start: seen.start.hidden.clone(),
@@ -105,15 +115,25 @@ fn password(seen: &Seen<'_>, config: &Config) -> Option<Password> {
     let name = text.trim_start_matches(['$', '(', '{']).trim_end_matches([')', '}']);
     let is_open = setting.open;
     let by_name = seen.environment.iter().find(|variable| is_open && variable.name == name);
-    let by_value = seen.environment.iter().find(|variable| !is_open && variable.value.as_deref().map(str::trim) == Some(text.as_str()));
+    let by_value = seen.environment.iter().find(|variable| {
+        !is_open && variable.value.as_deref().map(str::trim) == Some(text.as_str())
+    });
     let from_file = seen
         .files
         .iter()
         .find(|file| file.content.trim() == text)
         .and_then(|file| Some((file.from.clone()?, file.path.rsplit('/').next()?.to_owned())));
     Some(match by_name.or(by_value) {
-        Some(variable) => Password { value: variable.value.clone(), source: variable.source.clone(), place: setting.place.clone() },
-        None => Password { value: Some(text.clone()).filter(|_| !is_open), source: from_file, place: setting.place.clone() },
+        Some(variable) => Password {
+            value: variable.value.clone(),
+            source: variable.source.clone(),
+            place: setting.place.clone(),
+        },
+        None => Password {
+            value: Some(text.clone()).filter(|_| !is_open),
+            source: from_file,
+            place: setting.place.clone(),
+        },
     })
 }
 
@@ -125,9 +145,19 @@ impl Redis {
     /// The settings that decide what it keeps and that the manifests do not show, each with the reason.
     pub(crate) fn unknown_settings(&self) -> Vec<(&'static str, Unknown)> {
         let config = &self.server.config;
-        let unknown = |name| config.unknown(name).or_else(|| self.hidden_start.clone().filter(|_| config.setting(name).is_none()));
-        let directory = self.unknown_dir.clone().or_else(|| unknown("dir").filter(|_| self.server.starts.is_empty()));
-        let all = ["appendonly", "save", "maxmemory"].map(|name| (name, unknown(name))).into_iter().chain([("dir", directory)]);
+        let unknown = |name| {
+            config
+                .unknown(name)
+                .or_else(|| self.hidden_start.clone().filter(|_| config.setting(name).is_none()))
+        };
+        let directory = self
+            .unknown_dir
+            .clone()
+            .or_else(|| unknown("dir").filter(|_| self.server.starts.is_empty()));
+        let all = ["appendonly", "save", "maxmemory"]
+            .map(|name| (name, unknown(name)))
+            .into_iter()
+            .chain([("dir", directory)]);
         all.filter_map(|(name, unknown)| Some((name, unknown?))).collect()
     }
 
@@ -143,21 +173,39 @@ impl ManifestSet {
     pub fn passwords_of(&self, id: &ContainerId) -> Vec<Password> {
         let set = Index::of(self);
         let workload = self.get(&id.workload).and_then(Workload::of);
-        let Some(container) = workload.as_ref().and_then(|workload| workload.containers().find(|other| other.pointer == id.pointer)) else {
+        let Some(container) = workload
+            .as_ref()
+            .and_then(|workload| workload.containers().find(|other| other.pointer == id.pointer))
+        else {
             return Vec::new();
         };
-        let is_secret = |source: &Option<(ObjectKey, String)>| source.as_ref().is_some_and(|(key, _)| key.kind == "Secret");
+        let is_secret = |source: &Option<(ObjectKey, String)>| {
+            source.as_ref().is_some_and(|(key, _)| key.kind == "Secret")
+        };
         let variables = environment::variables(&set, &container).into_iter();
-        let variables = variables.filter(|variable| is_secret(&variable.source) || mentions(&variable.name, &[Kind::Password]));
-        let variables = variables.map(|variable| Password { value: variable.value, source: variable.source, place: variable.place });
+        let variables = variables.filter(|variable| {
+            is_secret(&variable.source) || mentions(&variable.name, &[Kind::Password])
+        });
+        let variables = variables.map(|variable| Password {
+            value: variable.value,
+            source: variable.source,
+            place: variable.place,
+        });
         let files = mounted::files(&set, &container).into_iter().filter_map(|file| {
             let source = file
                 .from
                 .filter(|from| from.kind == "Secret")
                 .map(|from| (from, file.path.rsplit('/').next().unwrap_or_default().to_owned()))?;
-            Some(Password { value: Some(file.content.trim().to_owned()), source: Some(source), place: file.place })
+            Some(Password {
+                value: Some(file.content.trim().to_owned()),
+                source: Some(source),
+                place: file.place,
+            })
         });
-        variables.chain(files).filter(|password| password.value.as_ref().is_some_and(|value| !value.is_empty())).collect()
+        variables
+            .chain(files)
+            .filter(|password| password.value.as_ref().is_some_and(|value| !value.is_empty()))
+            .collect()
     }
 }
 
@@ -173,14 +221,25 @@ impl Server {
         let services = around::services_of_both(set, &container.workload, port, tls.as_ref());
         let wiring = container.workload.object.life().unwrap_or_default().wiring;
         let (id, replicas) = (ContainerId::of(container), container.workload.replicas());
-        Self { id, replicas, port, tls, services, config, starts, address: wiring.address, networks: wiring.networks }
+        Self {
+            id,
+            replicas,
+            port,
+            tls,
+            services,
+            config,
+            starts,
+            address: wiring.address,
+            networks: wiring.networks,
+        }
     }
 
     /// It was found on this port, whatever its manifests seem to say.
     pub fn listens_on(&mut self, port: u16, set: &ManifestSet) {
         let Some(workload) = set.get(&self.id.workload).and_then(Workload::of) else { return };
         self.port = port;
-        self.services = around::services_of_both(&Index::of(set), &workload, port, self.tls.as_ref());
+        self.services =
+            around::services_of_both(&Index::of(set), &workload, port, self.tls.as_ref());
     }
 }
 
@@ -191,7 +250,12 @@ pub(super) fn sentinel(set: &Index<'_>, seen: &Seen<'_>, disk: &Disk<'_>) -> Sen
 }
 
 fn monitors(config: &Config) -> Vec<Monitor> {
-    let lines = || config.settings("sentinel").iter().map(|line| (line, line.values.iter().map(String::as_str).collect::<Vec<_>>()));
+    let lines = || {
+        config
+            .settings("sentinel")
+            .iter()
+            .map(|line| (line, line.values.iter().map(String::as_str).collect::<Vec<_>>()))
+    };
     let mut found: Vec<Monitor> = Vec::new();
     for (line, words) in lines() {
         let ["monitor", name, host, port, quorum, ..] = words.as_slice() else { continue };
@@ -212,7 +276,11 @@ fn monitors(config: &Config) -> Vec<Monitor> {
         }
     }
     for (_, words) in lines() {
-        let [setting @ ("down-after-milliseconds" | "failover-timeout"), name, value, ..] = words.as_slice() else { continue };
+        let [setting @ ("down-after-milliseconds" | "failover-timeout"), name, value, ..] =
+            words.as_slice()
+        else {
+            continue;
+        };
         let Ok(millis) = value.parse() else { continue };
         for monitor in found.iter_mut().filter(|monitor| monitor.name == *name) {
             match *setting {
@@ -227,6 +295,8 @@ fn monitors(config: &Config) -> Vec<Monitor> {
 impl Monitor {
     /// How many of its parts are known before a script runs.
     fn certainty(&self) -> usize {
-        usize::from(!self.host.contains('$')) + usize::from(self.port.is_some()) + usize::from(self.quorum.is_some())
+        usize::from(!self.host.contains('$'))
+            + usize::from(self.port.is_some())
+            + usize::from(self.quorum.is_some())
     }
 }

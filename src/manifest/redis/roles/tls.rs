@@ -18,7 +18,8 @@ impl Tls {
     /// As the configuration has it; `None` where it is off.
     pub(super) fn of(container: &Container<'_>, config: &Config) -> Option<Self> {
         let port = config.value("tls-port")?.parse().ok().filter(|port| *port != 0)?;
-        let authority = config.value("tls-ca-cert-file").and_then(|path| container.source_of_file(path));
+        let authority =
+            config.value("tls-ca-cert-file").and_then(|path| container.source_of_file(path));
         Some(Self { port, authority, place: config.setting("tls-port")?.place.clone() })
     }
 }
@@ -27,7 +28,9 @@ impl Server {
     /// The port of its pods at which clients find it, and TLS where they must speak it: as the Service has it, else what is open.
     #[must_use]
     pub fn entrance(&self) -> (u16, Option<&Tls>) {
-        let tls = self.tls.as_ref().filter(|_| ServicePort::of_clients(&self.services).map_or(self.port == 0, |service| service.tls));
+        let tls = self.tls.as_ref().filter(|_| {
+            ServicePort::of_clients(&self.services).map_or(self.port == 0, |service| service.tls)
+        });
         (tls.map_or(self.port, |tls| tls.port), tls)
     }
 }

@@ -37,7 +37,11 @@ impl TlsFile {
         let mut all = BTreeSet::new();
         let Some(container) = container_with_tls(set, server) else { return all };
         for (setting, part) in SETTINGS {
-            let Some((holder, entry)) = server.config.value(setting).and_then(|path| container.source_of_file(path)) else { continue };
+            let Some((holder, entry)) =
+                server.config.value(setting).and_then(|path| container.source_of_file(path))
+            else {
+                continue;
+            };
             // A setting that names the wrong file must still fail.
             let part = part_by_ending(&entry).unwrap_or(part);
             all.insert(Self { holder, entry, part, setting: setting.replace("-client", "") });
@@ -46,7 +50,12 @@ impl TlsFile {
         for Reference { to, entry, .. } in Reference::all_of(set, &container.workload) {
             let Some(entry) = entry else { continue };
             if !all.iter().any(|known| known.holder == to && known.entry == entry) {
-                all.extend(part_by_name(&entry).map(|part| Self { holder: to, entry, part, setting: String::new() }));
+                all.extend(part_by_name(&entry).map(|part| Self {
+                    holder: to,
+                    entry,
+                    part,
+                    setting: String::new(),
+                }));
             }
         }
         all
@@ -57,7 +66,8 @@ impl ManifestSet {
     /// An object that holds a stand-in for a certificate.
     pub(crate) fn generated_certificate(&self) -> Option<ObjectKey> {
         let mut made = self.objects.iter().filter(|object| object.places.is_empty());
-        made.find(|object| object.entries().values().any(|(text, _)| x509::is_generated(text))).map(Object::key)
+        made.find(|object| object.entries().values().any(|(text, _)| x509::is_generated(text)))
+            .map(Object::key)
     }
 }
 
@@ -66,9 +76,13 @@ pub(super) fn generate(set: &ManifestSet) -> BTreeMap<ObjectKey, BTreeMap<String
     let index = Index::of(set);
     let roles = Roles::of_index(&index);
     let refusing = roles.servers().filter(|server| !accepts_stand_in(&index, server));
-    let refused: BTreeSet<ObjectKey> = refusing.flat_map(|server| TlsFile::all_of(&index, server)).map(|file| file.holder).collect();
+    let refused: BTreeSet<ObjectKey> = refusing
+        .flat_map(|server| TlsFile::all_of(&index, server))
+        .map(|file| file.holder)
+        .collect();
     let files = roles.servers().flat_map(|server| TlsFile::all_of(&index, server));
-    let files = files.filter(|file| index.get(&file.holder).is_none() && !refused.contains(&file.holder));
+    let files =
+        files.filter(|file| index.get(&file.holder).is_none() && !refused.contains(&file.holder));
     let parts: BTreeSet<_> = files.map(|file| (file.holder, file.entry, file.part)).collect();
 
     let mut all = BTreeMap::<ObjectKey, BTreeMap<String, String>>::new();
@@ -85,24 +99,38 @@ pub(super) fn generate(set: &ManifestSet) -> BTreeMap<ObjectKey, BTreeMap<String
 fn container_with_tls<'s>(set: &Index<'s>, server: &Server) -> Option<Container<'s>> {
     server.tls.as_ref()?;
 
-    Workload::of(set.get(&server.id.workload)?)?.containers().find(|container| container.pointer == server.id.pointer)
+    Workload::of(set.get(&server.id.workload)?)?
+        .containers()
+        .find(|container| container.pointer == server.id.pointer)
 }
 
 /// A pod that trusts a real CA or allows only RSA would refuse it, and that would look like a fault of the manifests.
 fn accepts_stand_in(set: &Index<'_>, server: &Server) -> bool {
     let Some(container) = container_with_tls(set, server) else { return false };
-    let has_real_file = TlsFile::all_of(set, server).iter().any(|file| set.get(&file.holder).is_some());
-    let needs_rsa = server.config.value("tls-ciphers").is_some_and(|ciphers| ciphers.contains("RSA") && !ciphers.contains("ECDSA"));
+    let has_real_file =
+        TlsFile::all_of(set, server).iter().any(|file| set.get(&file.holder).is_some());
+    let needs_rsa = server
+        .config
+        .value("tls-ciphers")
+        .is_some_and(|ciphers| ciphers.contains("RSA") && !ciphers.contains("ECDSA"));
     if has_real_file || needs_rsa || server.config.value("tls-ca-cert-dir").is_some() {
         return false;
     }
 
-    let trusts_it = server.config.value("tls-ca-cert-file").is_none_or(|path| is_in_no_file(set, &container, path));
-    trusts_it && !Script::all_commands(set, &container).iter().any(|command| needs_real_ca(set, &container, command))
+    let trusts_it = server
+        .config
+        .value("tls-ca-cert-file")
+        .is_none_or(|path| is_in_no_file(set, &container, path));
+    trusts_it
+        && !Script::all_commands(set, &container)
+            .iter()
+            .any(|command| needs_real_ca(set, &container, command))
 }
 
 fn needs_real_ca(set: &Index<'_>, container: &Container<'_>, command: &Command) -> bool {
-    let verifies = command.is_redis_cli() && command.has_argument("--tls") && !command.has_argument("--insecure");
+    let verifies = command.is_redis_cli()
+        && command.has_argument("--tls")
+        && !command.has_argument("--insecure");
     let trusted = command.arguments().iter().skip_while(|word| *word != "--cacert").nth(1);
     verifies && !trusted.is_some_and(|path| is_in_no_file(set, container, path))
 }
@@ -121,7 +149,11 @@ fn part_by_ending(entry: &str) -> Option<PemPart> {
 
 fn part_by_name(entry: &str) -> Option<PemPart> {
     let Some(stem) = entry.strip_suffix(".pem") else { return part_by_ending(entry) };
-    Some(if words(stem).iter().any(|word| word.ends_with("key")) { PemPart::Key } else { PemPart::Certificate })
+    Some(if words(stem).iter().any(|word| word.ends_with("key")) {
+        PemPart::Key
+    } else {
+        PemPart::Certificate
+    })
 }
 
 /// The names of the Services of all servers, and of their pods.
@@ -131,7 +163,10 @@ fn hosts(roles: &Roles) -> BTreeSet<String> {
         let ObjectKey { name, namespace, .. } = &service.key;
         all.insert(name.clone());
         for domain in ["", ".svc", ".svc.cluster.local"] {
-            all.extend([format!("{name}.{namespace}{domain}"), format!("*.{name}.{namespace}{domain}")]);
+            all.extend([
+                format!("{name}.{namespace}{domain}"),
+                format!("*.{name}.{namespace}{domain}"),
+            ]);
         }
     }
     all

@@ -35,7 +35,9 @@ pub(super) fn complete(draft: &mut Draft<'_>) {
     for reference in references {
         let Reference { to, entry, variable, place } = reference;
         if let Some(source) = draft.get(&to) {
-            let slip = entry.filter(|entry| !source.has_entry(entry)).and_then(|entry| Some((nearly(draft, &to, &entry)?, entry)));
+            let slip = entry
+                .filter(|entry| !source.has_entry(entry))
+                .and_then(|entry| Some((nearly(draft, &to, &entry)?, entry)));
             if let Some((meant, entry)) = slip
                 && doubted.insert((to.clone(), entry.clone()))
             {
@@ -74,12 +76,18 @@ pub(super) fn complete(draft: &mut Draft<'_>) {
             for entry in &maker.entries {
                 asked.entries.entry(entry.clone()).or_insert_with(|| meaning(entry, ""));
             }
-        } else if is_slip_for_made(draft, &key, &makers, &place) || draft.is_typing_error(&key.kind, &key.namespace, &key.name, &place) {
+        } else if is_slip_for_made(draft, &key, &makers, &place)
+            || draft.is_typing_error(&key.kind, &key.namespace, &key.name, &place)
+        {
             continue;
         }
-        let needs_address = asked.entries.values().any(|meaning| !matches!(meaning, Meaning::File | Meaning::Word));
+        let needs_address =
+            asked.entries.values().any(|meaning| !matches!(meaning, Meaning::File | Meaning::Word));
         let address = if needs_address {
-            addresses.entry(key.namespace.clone()).or_insert_with(|| Address::of(&draft.set, &key.namespace)).as_ref()
+            addresses
+                .entry(key.namespace.clone())
+                .or_insert_with(|| Address::of(&draft.set, &key.namespace))
+                .as_ref()
         } else {
             None
         };
@@ -90,13 +98,20 @@ pub(super) fn complete(draft: &mut Draft<'_>) {
 /// Gives each invented entry the value that the `other` version has for it, so that an upgrade invents no change. Returns their objects.
 pub(crate) fn take_known_values(set: &mut ManifestSet, other: &ManifestSet) -> BTreeSet<ObjectKey> {
     let (other, mut taken) = (Index::of(other), BTreeSet::new());
-    for object in set.objects.iter_mut().filter(|object| object.places.is_empty() && matches!(object.kind(), "Secret" | "ConfigMap")) {
+    for object in set.objects.iter_mut().filter(|object| {
+        object.places.is_empty() && matches!(object.kind(), "Secret" | "ConfigMap")
+    }) {
         let key = object.key();
         let known = other.get(&key).map(Object::entries).unwrap_or_default();
         for (entry, (own, _)) in object.entries() {
-            let is_invented = |value: &str| value == word(&key, &entry) || x509::is_generated(value);
-            if let Some((value, _)) = known.get(&entry).filter(|(value, _)| is_invented(&own) && !is_invented(value)) {
-                object.json["data"][&entry] = if key.kind == "Secret" { STANDARD.encode(value) } else { value.clone() }.into();
+            let is_invented =
+                |value: &str| value == word(&key, &entry) || x509::is_generated(value);
+            if let Some((value, _)) =
+                known.get(&entry).filter(|(value, _)| is_invented(&own) && !is_invented(value))
+            {
+                object.json["data"][&entry] =
+                    if key.kind == "Secret" { STANDARD.encode(value) } else { value.clone() }
+                        .into();
                 taken.insert(key.clone());
             }
         }
@@ -107,29 +122,56 @@ pub(crate) fn take_known_values(set: &mut ManifestSet, other: &ManifestSet) -> B
 /// The entry of an object that was most likely meant.
 fn nearly(draft: &Draft<'_>, of: &ObjectKey, entry: &str) -> Option<String> {
     let object = draft.get(of)?;
-    let mut names = ["/data", "/stringData", "/binaryData"].into_iter().flat_map(|field| map(&object.json, field).keys());
+    let mut names = ["/data", "/stringData", "/binaryData"]
+        .into_iter()
+        .flat_map(|field| map(&object.json, field).keys());
     names.find(|name| is_nearly(name, entry)).cloned()
 }
 
 /// Whether the name is a slip for one that an operator would make.
-fn is_slip_for_made(draft: &mut Draft<'_>, key: &ObjectKey, makers: &BTreeMap<ObjectKey, Maker>, place: &Place) -> bool {
-    let same = |made: &&ObjectKey| made.kind == key.kind && made.namespace == key.namespace && is_nearly(&made.name, &key.name);
+fn is_slip_for_made(
+    draft: &mut Draft<'_>,
+    key: &ObjectKey,
+    makers: &BTreeMap<ObjectKey, Maker>,
+    place: &Place,
+) -> bool {
+    let same = |made: &&ObjectKey| {
+        made.kind == key.kind && made.namespace == key.namespace && is_nearly(&made.name, &key.name)
+    };
     let Some(meant) = makers.keys().find(same) else { return false };
-    draft.remark(format!("{} asks for {} {}, which is in no file; {} is: a typing error?", spots([place]), key.kind, key.name, meant.name));
+    draft.remark(format!(
+        "{} asks for {} {}, which is in no file; {} is: a typing error?",
+        spots([place]),
+        key.kind,
+        key.name,
+        meant.name
+    ));
     true
 }
 
-fn make(draft: &mut Draft<'_>, key: &ObjectKey, asked: &Asked, maker: Option<&Maker>, address: Option<&Address>) {
+fn make(
+    draft: &mut Draft<'_>,
+    key: &ObjectKey,
+    asked: &Asked,
+    maker: Option<&Maker>,
+    address: Option<&Address>,
+) {
     let mut random = false;
     let mut data = Map::new();
     for (entry, meaning) in &asked.entries {
         let value = match meaning {
             Meaning::File => asked.generated.get(entry).cloned().unwrap_or_default(),
             Meaning::Word => word(key, entry),
-            _ => address.map_or_else(|| word(key, entry), |address| address.value(*meaning, &key.namespace)),
+            _ => address.map_or_else(
+                || word(key, entry),
+                |address| address.value(*meaning, &key.namespace),
+            ),
         };
         random |= value == word(key, entry);
-        data.insert(entry.clone(), if key.kind == "Secret" { STANDARD.encode(value) } else { value }.into());
+        data.insert(
+            entry.clone(),
+            if key.kind == "Secret" { STANDARD.encode(value) } else { value }.into(),
+        );
     }
     let values = match (random, data.is_empty()) {
         _ if !asked.generated.is_empty() => " with a generated certificate",
@@ -141,9 +183,17 @@ fn make(draft: &mut Draft<'_>, key: &ObjectKey, asked: &Asked, maker: Option<&Ma
     let (words, place) = match maker.map(|maker| &draft.set.objects[maker.index]) {
         Some(maker) => {
             let by = format!("{} {} ({})", maker.kind(), maker.name(), spots([&maker.place]));
-            (format!("{key} is in no file ({at}), and nothing here carries out {by}: made for this run{values}"), maker.place.clone())
+            (
+                format!(
+                    "{key} is in no file ({at}), and nothing here carries out {by}: made for this run{values}"
+                ),
+                maker.place.clone(),
+            )
         }
-        None => (format!("{key} is in no file ({at}): made for this run{values}"), asked.places.first().cloned().unwrap_or_default()),
+        None => (
+            format!("{key} is in no file ({at}): made for this run{values}"),
+            asked.places.first().cloned().unwrap_or_default(),
+        ),
     };
     draft.remark(words);
     let metadata = json!({ "name": key.name, "namespace": key.namespace });

@@ -11,25 +11,41 @@ use serde_json::Value;
 /// Remarks on each Redis that does not start as root, keeps its data on a claim and has no `fsGroup`.
 pub(super) fn check(draft: &mut Draft<'_>) {
     // Who is who is a long story; few sets have a candidate.
-    if !draft.set.workloads().any(|workload| workload.containers().any(|container| user(&container).is_some())) {
+    if !draft
+        .set
+        .workloads()
+        .any(|workload| workload.containers().any(|container| user(&container).is_some()))
+    {
         return;
     }
     for redis in Roles::of(&draft.set).redis {
         // Compose has neither a cloud's disks nor `fsGroup`.
-        let Some(object) = draft.get(&redis.server.id.workload).filter(|object| !object.is_of_compose()) else { continue };
+        let Some(object) =
+            draft.get(&redis.server.id.workload).filter(|object| !object.is_of_compose())
+        else {
+            continue;
+        };
         let Some(workload) = Workload::of(object) else { continue };
-        let Some(container) = workload.containers().find(|container| container.pointer == redis.server.id.pointer) else { continue };
+        let Some(container) =
+            workload.containers().find(|container| container.pointer == redis.server.id.pointer)
+        else {
+            continue;
+        };
         let Some((user, at)) = user(&container) else { continue };
         let class = match &redis.data.volume {
-            Volume::Claim { object, .. } => {
-                object.as_ref().and_then(|key| draft.get(key)).and_then(|claim| claim.str_at("/spec/storageClassName"))
-            }
-            Volume::Template { name } => {
-                workload.claim_template(name).and_then(|(_, template)| template.pointer("/spec/storageClassName")).and_then(Value::as_str)
-            }
+            Volume::Claim { object, .. } => object
+                .as_ref()
+                .and_then(|key| draft.get(key))
+                .and_then(|claim| claim.str_at("/spec/storageClassName")),
+            Volume::Template { name } => workload
+                .claim_template(name)
+                .and_then(|(_, template)| template.pointer("/spec/storageClassName"))
+                .and_then(Value::as_str),
             _ => continue,
         };
-        if class.is_some_and(|class| serves_all(draft, class)) || workload.containers().any(|container| gives_rights(&container)) {
+        if class.is_some_and(|class| serves_all(draft, class))
+            || workload.containers().any(|container| gives_rights(&container))
+        {
             continue;
         }
         let place = spots([&object.place_of(&at)]);
@@ -46,10 +62,17 @@ fn user(container: &Container<'_>) -> Option<(u64, String)> {
     if has(&object.json, &format!("{pod}/securityContext/fsGroup")) {
         return None;
     }
-    let written = [&container.pointer, &pod].into_iter().map(|at| format!("{at}/securityContext/runAsUser"));
+    let written =
+        [&container.pointer, &pod].into_iter().map(|at| format!("{at}/securityContext/runAsUser"));
     let written = written.filter_map(|at| Some((object.at(&at)?.as_u64()?, at))).next();
     // Bitnami's images name a user of their own.
-    let of_image = || container.image().repository.starts_with("bitnami").then(|| (1001, format!("{}/image", container.pointer)));
+    let of_image = || {
+        container
+            .image()
+            .repository
+            .starts_with("bitnami")
+            .then(|| (1001, format!("{}/image", container.pointer)))
+    };
     written.or_else(of_image).filter(|(user, _)| *user != 0)
 }
 
@@ -64,6 +87,9 @@ fn serves_all(draft: &Draft<'_>, class: &str) -> bool {
 
 /// Whether a container that runs first opens the volume to others, as charts with `volumePermissions` do.
 fn gives_rights(container: &Container<'_>) -> bool {
-    let words = ["/command", "/args"].into_iter().flat_map(|field| list(container.json, field)).filter_map(Value::as_str);
+    let words = ["/command", "/args"]
+        .into_iter()
+        .flat_map(|field| list(container.json, field))
+        .filter_map(Value::as_str);
     container.init && words.into_iter().any(|word| word.contains("chown") || word.contains("chmod"))
 }

@@ -40,10 +40,17 @@ impl Maker {
     pub(crate) fn all_of(set: &ManifestSet) -> BTreeMap<ObjectKey, Self> {
         let mut found: BTreeMap<ObjectKey, Self> = BTreeMap::new();
         for (index, object) in set.objects.iter().enumerate() {
-            let Some((_, pointer)) = NAMES.iter().find(|(kind, _)| *kind == object.kind()) else { continue };
-            let name = object.str_at(pointer).filter(|name| !name.is_empty()).unwrap_or_else(|| object.name());
+            let Some((_, pointer)) = NAMES.iter().find(|(kind, _)| *kind == object.kind()) else {
+                continue;
+            };
+            let name = object
+                .str_at(pointer)
+                .filter(|name| !name.is_empty())
+                .unwrap_or_else(|| object.name());
             let policy = text(&object.json, "/spec/target/creationPolicy");
-            let may_have_more = ["/spec/dataFrom", "/spec/target/template/templateFrom"].iter().any(|field| has(&object.json, field));
+            let may_have_more = ["/spec/dataFrom", "/spec/target/template/templateFrom"]
+                .iter()
+                .any(|field| has(&object.json, field));
             let only_adds = matches!(policy, "Merge" | "None");
             let leaves_it = object.kind() == "Certificate" || only_adds || policy == "Orphan";
             let lists_all = match object.kind() {
@@ -52,7 +59,8 @@ impl Maker {
                 _ => false,
             };
             let secret = key("Secret", object.namespace(), name);
-            let mut maker = Self { index, entries: entries(object), lists_all, only_adds, leaves_it };
+            let mut maker =
+                Self { index, entries: entries(object), lists_all, only_adds, leaves_it };
             // Several may write into one Secret.
             if let Some(earlier) = found.remove(&secret) {
                 maker.entries.extend(earlier.entries);
@@ -94,7 +102,11 @@ fn entries(object: &Object) -> Vec<String> {
     let maps = ["/spec/encryptedData", "/spec/template/data", "/spec/target/template/data"];
     let named = maps.iter().flat_map(|field| map(&object.json, field).keys().cloned());
     named
-        .chain(list(&object.json, "/spec/data").iter().map(|entry| text(entry, "/secretKey").to_owned()))
+        .chain(
+            list(&object.json, "/spec/data")
+                .iter()
+                .map(|entry| text(entry, "/secretKey").to_owned()),
+        )
         .filter(|name| !name.is_empty())
         .collect()
 }

@@ -62,7 +62,10 @@ pub fn complete(set: &ManifestSet, surroundings: &Surroundings<'_>) -> Completed
     group::check(&mut draft);
     // Of an operator's objects only what it would make was of use, unless that operator runs.
     let operated: Vec<ObjectKey> = draft.set.objects.iter().filter_map(Object::made_for).collect();
-    draft.set.objects.retain(|object| is_built_in(object.api_version()) || operated.contains(&object.key()));
+    draft
+        .set
+        .objects
+        .retain(|object| is_built_in(object.api_version()) || operated.contains(&object.key()));
     Completed { set: draft.set, remarks: draft.remarks }
 }
 
@@ -82,7 +85,13 @@ impl<'a> Draft<'a> {
     }
 
     fn reindex(&mut self) {
-        self.index = self.set.objects.iter().enumerate().map(|(index, object)| (object.key(), index)).collect();
+        self.index = self
+            .set
+            .objects
+            .iter()
+            .enumerate()
+            .map(|(index, object)| (object.key(), index))
+            .collect();
     }
 
     fn get(&self, key: &ObjectKey) -> Option<&Object> {
@@ -113,10 +122,17 @@ impl<'a> Draft<'a> {
 
     /// Whether a name that no object has looks like a slip for that of another one, which is then said: the pod fails as it would elsewhere.
     fn is_typing_error(&mut self, kind: &str, namespace: &str, name: &str, place: &Place) -> bool {
-        let Some(meant) = self.names(kind, namespace).find(|other| nearly::is_nearly(name, other)).map(ToOwned::to_owned) else {
+        let Some(meant) = self
+            .names(kind, namespace)
+            .find(|other| nearly::is_nearly(name, other))
+            .map(ToOwned::to_owned)
+        else {
             return false;
         };
-        self.remark(format!("{} asks for {kind} {name}, which is in no file; {meant} is: a typing error?", spots([place])));
+        self.remark(format!(
+            "{} asks for {kind} {name}, which is in no file; {meant} is: a typing error?",
+            spots([place])
+        ));
         true
     }
 

@@ -20,12 +20,15 @@ pub(super) fn complete(draft: &mut Draft<'_>) {
             wanted.push(("Namespace", String::new(), namespace.clone(), place));
         }
         let Some(spec) = Workload::of(object).map(|workload| workload.pod_spec()) else { continue };
-        for (field, kind) in
-            [("serviceAccountName", "ServiceAccount"), ("serviceAccount", "ServiceAccount"), ("priorityClassName", "PriorityClass")]
-        {
+        for (field, kind) in [
+            ("serviceAccountName", "ServiceAccount"),
+            ("serviceAccount", "ServiceAccount"),
+            ("priorityClassName", "PriorityClass"),
+        ] {
             let at = format!("{spec}/{field}");
             let name = text(&object.json, &at).to_owned();
-            let namespace = if kind == "ServiceAccount" { namespace.clone() } else { String::new() };
+            let namespace =
+                if kind == "ServiceAccount" { namespace.clone() } else { String::new() };
             wanted.push((kind, namespace, name, object.place_of(&at)));
         }
         let at = format!("{spec}/runtimeClassName");
@@ -48,11 +51,15 @@ pub(super) fn complete(draft: &mut Draft<'_>) {
             _ => {}
         }
         draft.make(json, place.clone());
-        let made = draft.set.objects.last().map(|object| object.key().to_string()).unwrap_or_default();
+        let made =
+            draft.set.objects.last().map(|object| object.key().to_string()).unwrap_or_default();
         draft.remark(format!("{made} is in no file ({}): made for this run", spots([&place])));
     }
     for (name, places) in runtimes {
-        let remark = format!("RuntimeClass {name} ({}) needs nodes with that runtime: the usual one runs in its place", spots(&places));
+        let remark = format!(
+            "RuntimeClass {name} ({}) needs nodes with that runtime: the usual one runs in its place",
+            spots(&places)
+        );
         draft.remark(remark);
     }
 }
@@ -69,10 +76,16 @@ fn is_everywhere(kind: &str, name: &str) -> bool {
 /// Makes a ReplicaSet of each ReplicationController, its forerunner: the same but for its selector.
 pub(super) fn run_replication_controllers(draft: &mut Draft<'_>) {
     let mut remarks = Vec::new();
-    for object in draft.set.objects.iter_mut().filter(|object| object.kind() == "ReplicationController") {
+    for object in
+        draft.set.objects.iter_mut().filter(|object| object.kind() == "ReplicationController")
+    {
         remarks.push(format!("{} ({}) runs as a ReplicaSet", object.key(), spots([&object.place])));
         let labels = object.at("/spec/template/metadata/labels").cloned().unwrap_or_default();
-        let selector = object.at("/spec/selector").filter(|selector| !selector.is_null()).cloned().unwrap_or(labels);
+        let selector = object
+            .at("/spec/selector")
+            .filter(|selector| !selector.is_null())
+            .cloned()
+            .unwrap_or(labels);
         object.json["apiVersion"] = "apps/v1".into();
         object.json["kind"] = "ReplicaSet".into();
         pointer::set(&mut object.json, "/spec/selector", json!({ "matchLabels": selector }));

@@ -7,7 +7,9 @@ pub(in crate::manifest) fn is_nearly(one: &str, other: &str) -> bool {
         return false;
     }
     let (one, other) = (one.to_lowercase(), other.to_lowercase());
-    let words = |name: &str| name.split(|c: char| !c.is_alphanumeric()).map(ToOwned::to_owned).collect::<Vec<String>>();
+    let words = |name: &str| {
+        name.split(|c: char| !c.is_alphanumeric()).map(ToOwned::to_owned).collect::<Vec<String>>()
+    };
     let (ours, theirs) = (words(&one), words(&other));
     if ours.concat() == theirs.concat() {
         return true;
@@ -21,7 +23,13 @@ fn is_slip(one: &str, other: &str) -> bool {
     let (one, other): (Vec<char>, Vec<char>) = (one.chars().collect(), other.chars().collect());
     let shorter = one.len().min(other.len());
     let start = one.iter().zip(&other).take_while(|(one, other)| one == other).count();
-    let end = one.iter().rev().zip(other.iter().rev()).take_while(|(one, other)| one == other).count().min(shorter - start);
+    let end = one
+        .iter()
+        .rev()
+        .zip(other.iter().rev())
+        .take_while(|(one, other)| one == other)
+        .count()
+        .min(shorter - start);
     let (one, other) = (&one[start..one.len() - end], &other[start..other.len() - end]);
     let right = match (one, other) {
         ([] | [_], [_]) | ([_], []) => true,
@@ -52,7 +60,11 @@ mod tests {
     #[case("cache-eu", "cache-us", false)]
     #[case("redis-auth", "redis-auth-old", false)]
     #[case("", "redis", false)]
-    fn a_slip_is_distinguished_from_another_name(#[case] one: &str, #[case] other: &str, #[case] nearly: bool) {
+    fn a_slip_is_distinguished_from_another_name(
+        #[case] one: &str,
+        #[case] other: &str,
+        #[case] nearly: bool,
+    ) {
         assert_eq!((is_nearly(one, other), is_nearly(other, one)), (nearly, nearly));
     }
 }

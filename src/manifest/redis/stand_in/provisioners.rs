@@ -27,7 +27,11 @@ const KNOWN: &[(Storage, &[&str], &[&str])] = &[
         &["ebs.csi.aws.com", "ebs.csi.eks.amazonaws.com", "kubernetes.io/aws-ebs"],
         &["-gp2-", "-gp3-", "-io1-", "-io2-", "-st1-", "-sc1-", "-ebs-"],
     ),
-    (Disk, &["pd.csi.storage.gke.io", "kubernetes.io/gce-pd"], &["-standard-rwo-", "-premium-rwo-", "-pd-", "-hyperdisk-"]),
+    (
+        Disk,
+        &["pd.csi.storage.gke.io", "kubernetes.io/gce-pd"],
+        &["-standard-rwo-", "-premium-rwo-", "-pd-", "-hyperdisk-"],
+    ),
     (
         Disk,
         &["disk.csi.azure.com", "kubernetes.io/azure-disk"],
@@ -40,21 +44,41 @@ const KNOWN: &[(Storage, &[&str], &[&str])] = &[
     (Disk, &["csi.scaleway.com"], &["-scw-"]),
     (Disk, &["blockvolume.csi.oraclecloud.com"], &["-oci-bv-"]),
     (Disk, &["cinder.csi.openstack.org", "kubernetes.io/cinder"], &["-cinder-"]),
-    (Disk, &["csi.vsphere.vmware.com", "kubernetes.io/vsphere-volume"], &["-vsphere-", "-thin-csi-"]),
+    (
+        Disk,
+        &["csi.vsphere.vmware.com", "kubernetes.io/vsphere-volume"],
+        &["-vsphere-", "-thin-csi-"],
+    ),
     (Disk, &["driver.longhorn.io"], &["-longhorn-"]),
     (Disk, &["rbd.csi.ceph.com", "kubernetes.io/rbd"], &["-ceph-block-", "-ceph-rbd-"]),
-    (Node, &["rancher.io/local-path", "hostpath", "openebs.io/local", "local.csi.openebs.io", "topolvm"], &["-local-path-", "-hostpath-"]),
+    (
+        Node,
+        &[
+            "rancher.io/local-path",
+            "hostpath",
+            "openebs.io/local",
+            "local.csi.openebs.io",
+            "topolvm",
+        ],
+        &["-local-path-", "-hostpath-"],
+    ),
 ];
 
 /// What volumes of this provisioner are; `None` where it is not known.
 pub(super) fn of_provisioner(provisioner: &str) -> Option<Storage> {
-    KNOWN.iter().find(|(_, parts, _)| parts.iter().any(|part| provisioner.contains(part))).map(|(storage, ..)| *storage)
+    KNOWN
+        .iter()
+        .find(|(_, parts, _)| parts.iter().any(|part| provisioner.contains(part)))
+        .map(|(storage, ..)| *storage)
 }
 
 /// What volumes of a class of this name most likely are; `None` where the name gives no hint.
 pub(super) fn of_class(name: &str) -> Option<Storage> {
     let padded = format!("-{}-", name.to_lowercase().replace(['.', '_'], "-"));
-    KNOWN.iter().find(|(.., parts)| parts.iter().any(|part| padded.contains(part))).map(|(storage, ..)| *storage)
+    KNOWN
+        .iter()
+        .find(|(.., parts)| parts.iter().any(|part| padded.contains(part)))
+        .map(|(storage, ..)| *storage)
 }
 
 /// Whether the volumes of a class are disks with a file system of their own, by its provisioner or else by its name.

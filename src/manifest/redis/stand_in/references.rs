@@ -34,7 +34,11 @@ impl Reference {
             if items.is_empty() {
                 found.push(whole.clone());
                 if set.get(&whole.to).is_none() {
-                    found.extend(files(set, workload, text(volume, "/name")).iter().map(|entry| whole.with_entry(entry)));
+                    found.extend(
+                        files(set, workload, text(volume, "/name"))
+                            .iter()
+                            .map(|entry| whole.with_entry(entry)),
+                    );
                 }
             }
         }
@@ -46,24 +50,41 @@ impl Reference {
         let mut found = Vec::new();
         for Mounted { whole, volume, items } in mounted(workload) {
             if items.is_empty() && volume["projected"].is_null() {
-                let mounts = workload.containers().flat_map(|container| list(container.json, "/volumeMounts"));
-                let paths = mounts.filter(|mount| mount["name"] == volume["name"]).map(|mount| text(mount, "/subPath"));
-                found.extend(paths.filter(|path| is_entry_name(path)).map(|path| whole.with_entry(path)));
+                let mounts = workload
+                    .containers()
+                    .flat_map(|container| list(container.json, "/volumeMounts"));
+                let paths = mounts
+                    .filter(|mount| mount["name"] == volume["name"])
+                    .map(|mount| text(mount, "/subPath"));
+                found.extend(
+                    paths.filter(|path| is_entry_name(path)).map(|path| whole.with_entry(path)),
+                );
             }
         }
         found
     }
 
     pub(crate) fn claims(workload: &Workload<'_>) -> Vec<Self> {
-        let pointers = volumes(workload).map(|(at, _)| format!("{at}/persistentVolumeClaim/claimName"));
-        pointers.filter_map(|pointer| Self::named_at(workload.object, "PersistentVolumeClaim", &pointer)).collect()
+        let pointers =
+            volumes(workload).map(|(at, _)| format!("{at}/persistentVolumeClaim/claimName"));
+        pointers
+            .filter_map(|pointer| {
+                Self::named_at(workload.object, "PersistentVolumeClaim", &pointer)
+            })
+            .collect()
     }
 
     /// Whether the files supply it, themselves or through an operator. `None` if they say nothing about the object.
-    pub(crate) fn is_met(&self, set: &Index<'_>, makers: &BTreeMap<ObjectKey, Maker>) -> Option<bool> {
+    pub(crate) fn is_met(
+        &self,
+        set: &Index<'_>,
+        makers: &BTreeMap<ObjectKey, Maker>,
+    ) -> Option<bool> {
         let entry = self.entry.as_deref();
         match (set.get(&self.to), makers.get(&self.to)) {
-            (Some(object), Some(maker)) => Some(entry.is_none_or(|entry| object.has_entry(entry) || maker.may_write(entry))),
+            (Some(object), Some(maker)) => {
+                Some(entry.is_none_or(|entry| object.has_entry(entry) || maker.may_write(entry)))
+            }
             (Some(object), None) => Some(entry.is_none_or(|entry| object.has_entry(entry))),
             (None, Some(maker)) => Some(entry.is_none_or(|entry| maker.may_make(entry))),
             (None, None) => None,
@@ -94,16 +115,27 @@ fn volumes<'s>(workload: &Workload<'s>) -> impl Iterator<Item = (String, &'s Val
 }
 
 fn mounted<'s>(workload: &Workload<'s>) -> Vec<Mounted<'s>> {
-    const SOURCES: [(&str, &str, &str); 3] =
-        [("Secret", "secret", "secretName"), ("Secret", "secret", "name"), ("ConfigMap", "configMap", "name")];
+    const SOURCES: [(&str, &str, &str); 3] = [
+        ("Secret", "secret", "secretName"),
+        ("Secret", "secret", "name"),
+        ("ConfigMap", "configMap", "name"),
+    ];
     let mut found = Vec::new();
     for (at, volume) in volumes(workload) {
         let projected = workload.object.items_at(&format!("{at}/projected/sources"));
         for (at, holder) in std::iter::once((at, volume)).chain(projected) {
             for (kind, field, name) in SOURCES {
-                let Some(source) = holder.get(field).filter(|source| source["optional"] != true) else { continue };
-                let whole = Reference::named_at(workload.object, kind, &format!("{at}/{field}/{name}"));
-                found.extend(whole.map(|whole| Mounted { whole, volume, items: list(source, "/items") }));
+                let Some(source) = holder.get(field).filter(|source| source["optional"] != true)
+                else {
+                    continue;
+                };
+                let whole =
+                    Reference::named_at(workload.object, kind, &format!("{at}/{field}/{name}"));
+                found.extend(whole.map(|whole| Mounted {
+                    whole,
+                    volume,
+                    items: list(source, "/items"),
+                }));
             }
         }
     }
@@ -120,7 +152,9 @@ fn variables(set: &Index<'_>, container: &Container<'_>, found: &mut Vec<Referen
     for (at, variable) in container.items("env") {
         for (kind, field) in [("Secret", "secretKeyRef"), ("ConfigMap", "configMapKeyRef")] {
             let source = &variable["valueFrom"][field];
-            if let (Some(name), Some(entry), false) = (source["name"].as_str(), source["key"].as_str(), source["optional"] == true) {
+            if let (Some(name), Some(entry), false) =
+                (source["name"].as_str(), source["key"].as_str(), source["optional"] == true)
+            {
                 found.push(Reference {
                     to: key(kind, object.namespace(), name),
                     entry: Some(entry.to_owned()),
@@ -133,33 +167,61 @@ fn variables(set: &Index<'_>, container: &Container<'_>, found: &mut Vec<Referen
     let mut wholes: Vec<(Reference, String)> = Vec::new();
     for (at, source) in container.items("envFrom") {
         for (kind, field) in [("Secret", "secretRef"), ("ConfigMap", "configMapRef")] {
-            let Some(name) = source[field]["name"].as_str().filter(|_| source[field]["optional"] != true) else { continue };
+            let Some(name) =
+                source[field]["name"].as_str().filter(|_| source[field]["optional"] != true)
+            else {
+                continue;
+            };
             let place = object.place_of(&format!("{at}/{field}/name"));
             let to = key(kind, object.namespace(), name);
-            wholes.push((Reference { to, entry: None, variable: String::new(), place }, text(source, "/prefix").to_owned()));
+            wholes.push((
+                Reference { to, entry: None, variable: String::new(), place },
+                text(source, "/prefix").to_owned(),
+            ));
         }
     }
-    let (missing, there): (Vec<_>, Vec<_>) = wholes.into_iter().partition(|(whole, _)| set.get(&whole.to).is_none());
+    let (missing, there): (Vec<_>, Vec<_>) =
+        wholes.into_iter().partition(|(whole, _)| set.get(&whole.to).is_none());
     if !missing.is_empty() {
         let is_defined = |name: &str| {
             container.items("env").any(|(_, variable)| variable["name"] == name)
                 || there.iter().any(|(whole, prefix)| {
-                    name.strip_prefix(prefix.as_str()).is_some_and(|entry| set.get(&whole.to).is_some_and(|source| source.has_entry(entry)))
+                    name.strip_prefix(prefix.as_str()).is_some_and(|entry| {
+                        set.get(&whole.to).is_some_and(|source| source.has_entry(entry))
+                    })
                 })
         };
         let mut names = words::variables(&texts(set, container));
         // Bitnami's scripts, which are in the image, refuse to start without it.
-        if container.image().repository.starts_with("bitnami") && !is_defined("ALLOW_EMPTY_PASSWORD") {
-            names.insert(if container.image().base().contains("valkey") { "VALKEY_PASSWORD" } else { "REDIS_PASSWORD" }.to_owned());
+        if container.image().repository.starts_with("bitnami")
+            && !is_defined("ALLOW_EMPTY_PASSWORD")
+        {
+            names.insert(
+                if container.image().base().contains("valkey") {
+                    "VALKEY_PASSWORD"
+                } else {
+                    "REDIS_PASSWORD"
+                }
+                .to_owned(),
+            );
         }
         for name in names.into_iter().filter(|name| !is_defined(name)) {
             let is_secret = mentions(&name, ANY);
-            let fits =
-                |(whole, prefix): &&(Reference, String)| name.starts_with(prefix.as_str()) && (whole.to.kind == "Secret") == is_secret;
-            let source = missing.iter().find(fits).or_else(|| missing.iter().find(|(_, prefix)| name.starts_with(prefix.as_str())));
+            let fits = |(whole, prefix): &&(Reference, String)| {
+                name.starts_with(prefix.as_str()) && (whole.to.kind == "Secret") == is_secret
+            };
+            let source = missing
+                .iter()
+                .find(fits)
+                .or_else(|| missing.iter().find(|(_, prefix)| name.starts_with(prefix.as_str())));
             if let Some((whole, prefix)) = source {
                 let (to, place) = (whole.to.clone(), whole.place.clone());
-                found.push(Reference { to, entry: Some(name[prefix.len()..].to_owned()), variable: name.clone(), place });
+                found.push(Reference {
+                    to,
+                    entry: Some(name[prefix.len()..].to_owned()),
+                    variable: name.clone(),
+                    place,
+                });
             }
         }
     }
@@ -169,7 +231,9 @@ fn variables(set: &Index<'_>, container: &Container<'_>, found: &mut Vec<Referen
 impl Object {
     /// Whether a Secret or ConfigMap has an entry of that name.
     pub(crate) fn has_entry(&self, entry: &str) -> bool {
-        ["/data", "/stringData", "/binaryData"].iter().any(|field| map(&self.json, field).contains_key(entry))
+        ["/data", "/stringData", "/binaryData"]
+            .iter()
+            .any(|field| map(&self.json, field).contains_key(entry))
     }
 }
 
@@ -177,7 +241,9 @@ impl Object {
 fn files(set: &Index<'_>, workload: &Workload<'_>, volume: &str) -> Vec<String> {
     let mut found = Vec::new();
     for container in workload.containers() {
-        for (_, mount) in container.items("volumeMounts").filter(|(_, mount)| mount["name"] == volume) {
+        for (_, mount) in
+            container.items("volumeMounts").filter(|(_, mount)| mount["name"] == volume)
+        {
             if has(mount, "/subPath") {
                 found.push(text(mount, "/subPath").trim_matches('/').to_owned());
             } else {
@@ -197,7 +263,9 @@ fn texts<'d>(set: &Index<'d>, container: &Container<'d>) -> Vec<&'d str> {
     for (_, mount) in container.items("volumeMounts") {
         let Some((_, volume)) = container.workload.volume(text(mount, "/name")) else { continue };
         for source in std::iter::once(volume).chain(list(volume, "/projected/sources")) {
-            if let Some(scripts) = set.get(&key("ConfigMap", object.namespace(), text(source, "/configMap/name"))) {
+            if let Some(scripts) =
+                set.get(&key("ConfigMap", object.namespace(), text(source, "/configMap/name")))
+            {
                 found.extend(map(&scripts.json, "/data").values().filter_map(Value::as_str));
             }
         }

@@ -31,17 +31,33 @@ struct Asked {
 /// Makes the claims and classes that are in no file, and gives those in a file a provisioner that the cluster has.
 pub(super) fn complete(draft: &mut Draft<'_>) {
     claims_in_no_file(draft);
-    let own = draft.surroundings.classes.iter().find(|class| text(class, DEFAULT) == "true").or_else(|| draft.surroundings.classes.first());
+    let own = draft
+        .surroundings
+        .classes
+        .iter()
+        .find(|class| text(class, DEFAULT) == "true")
+        .or_else(|| draft.surroundings.classes.first());
     for (name, asked) in asked(draft, own) {
-        if draft.surroundings.classes.iter().any(|class| text(class, "/metadata/name") == name) && !draft.has("StorageClass", "", &name) {
+        if draft.surroundings.classes.iter().any(|class| text(class, "/metadata/name") == name)
+            && !draft.has("StorageClass", "", &name)
+        {
             continue;
         }
         let places = spots(&asked.places);
         let Some(index) = draft.index.get(&key("StorageClass", "", &name)).copied() else {
-            if name != NETWORK && asked.places.first().is_some_and(|place| draft.is_typing_error("StorageClass", "", &name, place)) {
+            if name != NETWORK
+                && asked
+                    .places
+                    .first()
+                    .is_some_and(|place| draft.is_typing_error("StorageClass", "", &name, place))
+            {
                 continue;
             }
-            let storage = if asked.shared { Storage::Network } else { provisioners::of_class(&name).unwrap_or(Storage::Node) };
+            let storage = if asked.shared {
+                Storage::Network
+            } else {
+                provisioners::of_class(&name).unwrap_or(Storage::Node)
+            };
             let mut class = json!({ "apiVersion": "storage.k8s.io/v1", "kind": "StorageClass", "metadata": { "name": name } });
             let behaviour = provide(&mut class, storage, draft.surroundings.has_disks, own);
             if name != NETWORK {
@@ -74,11 +90,15 @@ fn provide(class: &mut Value, storage: Storage, has_disks: bool, own: Option<&Va
     if storage == Storage::Node || !has_disks {
         let provisioner = own.map_or(LOCAL_PATH, |own| text(own, "/provisioner"));
         class["provisioner"] = provisioner.into();
-        if let Some(parameters) = own.and_then(|own| own.get("parameters")).filter(|parameters| !parameters.is_null()) {
+        if let Some(parameters) =
+            own.and_then(|own| own.get("parameters")).filter(|parameters| !parameters.is_null())
+        {
             class["parameters"] = parameters.clone();
         }
         return match provisioner {
-            LOCAL_PATH => "its volumes are directories here, as kind's are, and stay on their node".to_owned(),
+            LOCAL_PATH => {
+                "its volumes are directories here, as kind's are, and stay on their node".to_owned()
+            }
             other => format!("its volumes are made by {other}, as the cluster's own are"),
         };
     }
@@ -91,7 +111,8 @@ fn provide(class: &mut Value, storage: Storage, has_disks: bool, own: Option<&Va
         class["parameters"]["mode"] = "0777".into();
         return "its volumes behave as network storage does, and serve pods on any node".to_owned();
     }
-    "its volumes behave as a cloud's disks do: they belong to root and follow their pod to any node".to_owned()
+    "its volumes behave as a cloud's disks do: they belong to root and follow their pod to any node"
+        .to_owned()
 }
 
 /// The specifications of claims in an object: its own, its templates', those of volumes that live with their pod.
@@ -100,19 +121,27 @@ fn specs(object: &Object) -> Vec<String> {
         return vec!["/spec".to_owned()];
     }
     let Some(workload) = Workload::of(object) else { return Vec::new() };
-    let templates = object.items_at("/spec/volumeClaimTemplates").map(|(at, _)| format!("{at}/spec"));
+    let templates =
+        object.items_at("/spec/volumeClaimTemplates").map(|(at, _)| format!("{at}/spec"));
     let volumes = object.items_at(&format!("{}/volumes", workload.pod_spec()));
-    let ephemeral =
-        volumes.filter(|(_, volume)| has(volume, "/ephemeral")).map(|(at, _)| format!("{at}/ephemeral/volumeClaimTemplate/spec"));
+    let ephemeral = volumes
+        .filter(|(_, volume)| has(volume, "/ephemeral"))
+        .map(|(at, _)| format!("{at}/ephemeral/volumeClaimTemplate/spec"));
     templates.chain(ephemeral).collect()
 }
 
 /// The classes that claims need, but for those whose volumes are in a file. Claims that no class of this cluster could serve are changed.
 fn asked(draft: &mut Draft<'_>, own: Option<&Value>) -> BTreeMap<String, Asked> {
     // A volume that is bound to its claim already serves no other.
-    let free = draft.set.of_kind("PersistentVolume").filter(|volume| !has(&volume.json, "/spec/claimRef"));
-    let by_hand: BTreeSet<String> = free.map(|volume| text(&volume.json, "/spec/storageClassName").to_owned()).collect();
-    let marked = draft.set.of_kind("StorageClass").find(|class| class.str_at(DEFAULT) == Some("true")).map(|class| class.name().to_owned());
+    let free =
+        draft.set.of_kind("PersistentVolume").filter(|volume| !has(&volume.json, "/spec/claimRef"));
+    let by_hand: BTreeSet<String> =
+        free.map(|volume| text(&volume.json, "/spec/storageClassName").to_owned()).collect();
+    let marked = draft
+        .set
+        .of_kind("StorageClass")
+        .find(|class| class.str_at(DEFAULT) == Some("true"))
+        .map(|class| class.name().to_owned());
     let is_local = |class: &Value| text(class, "/provisioner") == LOCAL_PATH;
     let mut asked: BTreeMap<String, Asked> = BTreeMap::new();
     let mut unmade = Vec::new();
@@ -121,7 +150,9 @@ fn asked(draft: &mut Draft<'_>, own: Option<&Value>) -> BTreeMap<String, Asked> 
         for spec in specs(object) {
             let field = format!("{spec}/storageClassName");
             let mut class = object.str_at(&field).map(ToOwned::to_owned);
-            if has(&object.json, &format!("{spec}/volumeName")) || class.as_ref().is_some_and(|class| by_hand.contains(class)) {
+            if has(&object.json, &format!("{spec}/volumeName"))
+                || class.as_ref().is_some_and(|class| by_hand.contains(class))
+            {
                 continue;
             }
             if class.as_deref() == Some("") {
@@ -130,10 +161,17 @@ fn asked(draft: &mut Draft<'_>, own: Option<&Value>) -> BTreeMap<String, Asked> 
                 class = None;
             }
             let modes = format!("{spec}/accessModes");
-            let shared = list(&object.json, &modes).iter().any(|mode| mode == "ReadWriteMany" || mode == "ReadOnlyMany");
+            let shared = list(&object.json, &modes)
+                .iter()
+                .any(|mode| mode == "ReadWriteMany" || mode == "ReadOnlyMany");
             let mut name = class.or_else(|| marked.clone());
-            let live =
-                name.as_ref().map_or(own, |name| draft.surroundings.classes.iter().find(|class| text(class, "/metadata/name") == name));
+            let live = name.as_ref().map_or(own, |name| {
+                draft
+                    .surroundings
+                    .classes
+                    .iter()
+                    .find(|class| text(class, "/metadata/name") == name)
+            });
             let mut place = object.place_of(&field);
             if shared && !draft.surroundings.has_disks && own.is_some_and(is_local) {
                 narrowed.push(object.place_of(&modes));
@@ -155,7 +193,11 @@ fn asked(draft: &mut Draft<'_>, own: Option<&Value>) -> BTreeMap<String, Asked> 
         draft.remark(format!("storageClassName \"\" ({}) asks for a volume that is in no file: the cluster makes one", spots(&unmade)));
     }
     if !narrowed.is_empty() {
-        let instead = if draft.surroundings.has_disks { "network storage stands in for them" } else { "ReadWriteOnce stands in for it" };
+        let instead = if draft.surroundings.has_disks {
+            "network storage stands in for them"
+        } else {
+            "ReadWriteOnce stands in for it"
+        };
         draft.remark(format!(
             "accessModes ({}) ask for volumes on several nodes, which this cluster's own are not: {instead}",
             spots(&narrowed)
@@ -172,18 +214,26 @@ fn claims_in_no_file(draft: &mut Draft<'_>) {
     for workload in draft.set.workloads() {
         let object = workload.object;
         for (_, template) in object.items_at("/spec/volumeClaimTemplates") {
-            made.insert((object.namespace().to_owned(), format!("{}-{}", text(template, "/metadata/name"), object.name())));
+            made.insert((
+                object.namespace().to_owned(),
+                format!("{}-{}", text(template, "/metadata/name"), object.name()),
+            ));
         }
         for (at, volume) in object.items_at(&format!("{}/volumes", workload.pod_spec())) {
             let name = text(volume, "/persistentVolumeClaim/claimName");
             if !name.is_empty() && !draft.has("PersistentVolumeClaim", object.namespace(), name) {
                 let place = object.place_of(&format!("{at}/persistentVolumeClaim/claimName"));
-                missing.entry((object.namespace().to_owned(), name.to_owned())).or_default().push(place);
+                missing
+                    .entry((object.namespace().to_owned(), name.to_owned()))
+                    .or_default()
+                    .push(place);
             }
         }
     }
     for ((namespace, name), places) in missing {
-        let is_made = name.rsplit_once('-').is_some_and(|(set, _)| made.contains(&(namespace.clone(), set.to_owned())));
+        let is_made = name
+            .rsplit_once('-')
+            .is_some_and(|(set, _)| made.contains(&(namespace.clone(), set.to_owned())));
         let Some(place) = places.first().filter(|_| !is_made) else { continue };
         if draft.is_typing_error("PersistentVolumeClaim", &namespace, &name, place) {
             continue;

@@ -54,17 +54,30 @@ fn at<'c>(completed: &'c Completed, kind: &str, name: &str, pointer: &str) -> Op
 /// The text behind an entry of a Secret or ConfigMap.
 fn entry(completed: &Completed, kind: &str, name: &str, entry: &str) -> Option<String> {
     let value = at(completed, kind, name, &format!("/data/{entry}"))?;
-    let bytes = if kind == "Secret" { crate::manifest::object::json::bytes(value)? } else { value.as_str()?.as_bytes().to_vec() };
+    let bytes = if kind == "Secret" {
+        crate::manifest::object::json::bytes(value)?
+    } else {
+        value.as_str()?.as_bytes().to_vec()
+    };
     String::from_utf8(bytes).ok()
 }
 
-const PASSWORD: &str = "env: [{name: PW, valueFrom: {secretKeyRef: {name: redis-auth, key: password}}}]";
+const PASSWORD: &str =
+    "env: [{name: PW, valueFrom: {secretKeyRef: {name: redis-auth, key: password}}}]";
 
 #[test]
 fn a_secret_in_no_file_is_made_and_named_once() {
-    let text = redis("terminationGracePeriodSeconds: 1", &format!("args: [--requirepass, $(PW)]\n        {PASSWORD}"));
+    let text = redis(
+        "terminationGracePeriodSeconds: 1",
+        &format!("args: [--requirepass, $(PW)]\n        {PASSWORD}"),
+    );
     let completed = on(&text, true);
-    assert_eq!(completed.remarks, ["Secret default/redis-auth is in no file (r.yaml:15): made for this run with random values"]);
+    assert_eq!(
+        completed.remarks,
+        [
+            "Secret default/redis-auth is in no file (r.yaml:15): made for this run with random values"
+        ]
+    );
     let password = entry(&completed, "Secret", "redis-auth", "password").expect("made");
     assert!(password.len() > 20 && password.chars().all(char::is_alphanumeric), "{password}");
     assert_eq!(completed.set.objects.last().expect("made").place.line, 15);
@@ -85,9 +98,16 @@ spec:
     - {name: REDIS_HOST, valueFrom: {configMapKeyRef: {name: app, key: host}}}
     - {name: REDIS_PORT, valueFrom: {configMapKeyRef: {name: app, key: port}}}
 ";
-    let completed = on(&(redis("hostname: a", &format!("args: [--requirepass, $(PW)]\n        {PASSWORD}")) + client), true);
+    let completed = on(
+        &(redis("hostname: a", &format!("args: [--requirepass, $(PW)]\n        {PASSWORD}"))
+            + client),
+        true,
+    );
     let password = entry(&completed, "Secret", "redis-auth", "password").expect("made");
-    assert_eq!(entry(&completed, "Secret", "app", "redis-url"), Some(format!("redis://:{password}@redis.default.svc:6379")));
+    assert_eq!(
+        entry(&completed, "Secret", "app", "redis-url"),
+        Some(format!("redis://:{password}@redis.default.svc:6379"))
+    );
     assert_eq!(entry(&completed, "ConfigMap", "app", "host").as_deref(), Some("redis.default.svc"));
     assert_eq!(entry(&completed, "ConfigMap", "app", "port").as_deref(), Some("6379"));
 }
@@ -98,14 +118,20 @@ spec:
 #[case::files_by_words("volumes: [{name: v, secret: {secretName: auth}}]", "args: [--aclfile, /etc/acl/users.acl]\n        volumeMounts: [{name: v, mountPath: /etc/acl}]", &["users.acl"])]
 #[case::files_by_items("volumes: [{name: v, projected: {sources: [{secret: {name: auth, items: [{key: a, path: b}]}}]}}]", "volumeMounts: [{name: v, mountPath: /x}]", &["a"])]
 #[case::one_file("volumes: [{name: v, secret: {secretName: auth}}]", "volumeMounts: [{name: v, mountPath: /x, subPath: key}]", &["key"])]
-fn entries_are_found_where_they_are_used(#[case] spec: &str, #[case] container: &str, #[case] entries: &[&str]) {
+fn entries_are_found_where_they_are_used(
+    #[case] spec: &str,
+    #[case] container: &str,
+    #[case] entries: &[&str],
+) {
     let completed = on(&redis(spec, container), true);
     let data = at(&completed, "Secret", "auth", "/data").and_then(Value::as_object).expect("made");
     assert_eq!(data.keys().collect::<Vec<_>>(), entries);
 }
 
 #[rstest]
-#[case::optional("env: [{name: PW, valueFrom: {secretKeyRef: {name: redis-auth, key: password, optional: true}}}]")]
+#[case::optional(
+    "env: [{name: PW, valueFrom: {secretKeyRef: {name: redis-auth, key: password, optional: true}}}]"
+)]
 #[case::optional_as_a_whole("envFrom: [{configMapRef: {name: settings, optional: true}}]")]
 #[case::nothing("stdin: true")]
 fn what_is_not_needed_is_not_made(#[case] container: &str) {
@@ -117,9 +143,19 @@ fn what_is_not_needed_is_not_made(#[case] container: &str) {
 fn a_typing_error_is_asked_about_and_left_alone() {
     let secret = "---\napiVersion: v1\nkind: Secret\nmetadata: {name: redis-auht}\nstringData: {pasword: x}\n";
     let completed = on(&(redis("hostname: a", PASSWORD) + secret), true);
-    assert_eq!(completed.remarks, ["r.yaml:14 asks for Secret redis-auth, which is in no file; redis-auht is: a typing error?"]);
+    assert_eq!(
+        completed.remarks,
+        [
+            "r.yaml:14 asks for Secret redis-auth, which is in no file; redis-auht is: a typing error?"
+        ]
+    );
     let completed = on(&(redis("hostname: a", PASSWORD) + &secret.replace("auht", "auth")), true);
-    assert_eq!(completed.remarks, ["r.yaml:14 asks for password of Secret redis-auth, which has none; it has pasword: a typing error?"]);
+    assert_eq!(
+        completed.remarks,
+        [
+            "r.yaml:14 asks for password of Secret redis-auth, which has none; it has pasword: a typing error?"
+        ]
+    );
     assert_eq!(completed.set.objects.len(), 3);
 }
 
@@ -155,38 +191,71 @@ fn a_class_in_no_file_behaves_as_its_name_says(
 ) {
     let completed = on(&claim(&format!("storageClassName: {name}"), "ReadWriteOnce"), has_disks);
     assert_eq!(at(&completed, "StorageClass", name, "/provisioner"), Some(&provisioner));
-    assert_eq!(at(&completed, "StorageClass", name, "/parameters").cloned().unwrap_or_default(), parameters);
-    assert!(completed.remarks[0].starts_with(&format!("StorageClass {name} is in no file (r.yaml:6): ")), "{:?}", completed.remarks);
+    assert_eq!(
+        at(&completed, "StorageClass", name, "/parameters").cloned().unwrap_or_default(),
+        parameters
+    );
+    assert!(
+        completed.remarks[0]
+            .starts_with(&format!("StorageClass {name} is in no file (r.yaml:6): ")),
+        "{:?}",
+        completed.remarks
+    );
     assert_eq!(completed.remarks.len(), 1);
 }
 
 #[rstest]
 #[case("ebs.csi.aws.com", DISK, "which this cluster does not have")]
 #[case("example.com/fast", LOCAL_PATH, "which is not known")]
-fn a_class_gets_a_provisioner_that_is_there(#[case] given: &str, #[case] here: &str, #[case] words: &str) {
+fn a_class_gets_a_provisioner_that_is_there(
+    #[case] given: &str,
+    #[case] here: &str,
+    #[case] words: &str,
+) {
     let class = format!(
         "---\napiVersion: storage.k8s.io/v1\nkind: StorageClass\nmetadata: {{name: a}}\nprovisioner: {given}\nallowVolumeExpansion: true\n"
     );
     let completed = on(&(claim("storageClassName: a", "ReadWriteOnce") + &class), true);
     assert_eq!(at(&completed, "StorageClass", "a", "/provisioner"), Some(&json!(here)));
-    assert!(completed.remarks[0].contains("(r.yaml:12)") && completed.remarks[0].contains(words), "{:?}", completed.remarks);
+    assert!(
+        completed.remarks[0].contains("(r.yaml:12)") && completed.remarks[0].contains(words),
+        "{:?}",
+        completed.remarks
+    );
 }
 
 #[test]
 fn a_claim_for_many_nodes_gets_storage_for_many() {
     let completed = on(&claim("volumeMode: Filesystem", "ReadWriteMany"), true);
-    assert_eq!(at(&completed, "PersistentVolumeClaim", "data", "/spec/storageClassName"), Some(&json!(storage::NETWORK)));
-    assert_eq!(at(&completed, "StorageClass", storage::NETWORK, "/parameters/shared"), Some(&json!("true")));
+    assert_eq!(
+        at(&completed, "PersistentVolumeClaim", "data", "/spec/storageClassName"),
+        Some(&json!(storage::NETWORK))
+    );
+    assert_eq!(
+        at(&completed, "StorageClass", storage::NETWORK, "/parameters/shared"),
+        Some(&json!("true"))
+    );
     let completed = on(&claim("volumeMode: Filesystem", "ReadWriteMany"), false);
-    assert_eq!(at(&completed, "PersistentVolumeClaim", "data", "/spec/accessModes"), Some(&json!(["ReadWriteOnce"])));
+    assert_eq!(
+        at(&completed, "PersistentVolumeClaim", "data", "/spec/accessModes"),
+        Some(&json!(["ReadWriteOnce"]))
+    );
 }
 
 #[test]
 fn a_claim_in_no_file_is_made() {
-    let completed = on(&redis("volumes: [{name: data, persistentVolumeClaim: {claimName: redis-data}}]", "stdin: true"), true);
+    let completed = on(
+        &redis(
+            "volumes: [{name: data, persistentVolumeClaim: {claimName: redis-data}}]",
+            "stdin: true",
+        ),
+        true,
+    );
     assert_eq!(
         completed.remarks,
-        ["PersistentVolumeClaim default/redis-data is in no file (r.yaml:9): made for this run with the cluster's own class"]
+        [
+            "PersistentVolumeClaim default/redis-data is in no file (r.yaml:9): made for this run with the cluster's own class"
+        ]
     );
 }
 
@@ -196,16 +265,36 @@ fn a_claim_in_no_file_is_made() {
 #[case::root("securityContext: {runAsUser: 0}", false)]
 fn a_user_without_a_group_is_named(#[case] context: &str, #[case] named: bool) {
     let volume = "volumeMounts: [{name: data, mountPath: /data}]";
-    let spec = format!("{context}\n      volumes: [{{name: data, persistentVolumeClaim: {{claimName: data}}}}]");
-    let completed = on(&(redis(&spec, volume) + "---\n" + &claim("volumeMode: Filesystem", "ReadWriteOnce")), true);
-    assert_eq!(completed.remarks.iter().any(|remark| remark.contains("set fsGroup: 1000") && remark.contains("(r.yaml:9)")), named);
+    let spec = format!(
+        "{context}\n      volumes: [{{name: data, persistentVolumeClaim: {{claimName: data}}}}]"
+    );
+    let completed = on(
+        &(redis(&spec, volume) + "---\n" + &claim("volumeMode: Filesystem", "ReadWriteOnce")),
+        true,
+    );
+    assert_eq!(
+        completed
+            .remarks
+            .iter()
+            .any(|remark| remark.contains("set fsGroup: 1000") && remark.contains("(r.yaml:9)")),
+        named
+    );
 }
 
 #[test]
 fn a_name_pins_to_a_node_and_an_unknown_label_is_left_out() {
-    let completed = on(&redis("nodeSelector: {kubernetes.io/hostname: worker-7, disk: ssd, kubernetes.io/os: linux}", "stdin: true"), true);
+    let completed = on(
+        &redis(
+            "nodeSelector: {kubernetes.io/hostname: worker-7, disk: ssd, kubernetes.io/os: linux}",
+            "stdin: true",
+        ),
+        true,
+    );
     let selector = at(&completed, "Deployment", "redis", "/spec/template/spec/nodeSelector");
-    assert_eq!(selector, Some(&json!({ "kubernetes.io/hostname": "node-1", "kubernetes.io/os": "linux" })));
+    assert_eq!(
+        selector,
+        Some(&json!({ "kubernetes.io/hostname": "node-1", "kubernetes.io/os": "linux" }))
+    );
     assert_eq!(
         completed.remarks,
         [
@@ -222,13 +311,17 @@ fn a_name_pins_to_a_node_and_an_unknown_label_is_left_out() {
 #[case::nothing("[{key: disk, operator: DoesNotExist}]", json!([{ "key": "disk", "operator": "DoesNotExist" }]))]
 fn a_required_affinity_chooses_some_node(#[case] given: &str, #[case] expected: Value) {
     let required = "requiredDuringSchedulingIgnoredDuringExecution";
-    let spec = format!("affinity: {{nodeAffinity: {{{required}: {{nodeSelectorTerms: [{{matchExpressions: {given}}}]}}}}}}");
+    let spec = format!(
+        "affinity: {{nodeAffinity: {{{required}: {{nodeSelectorTerms: [{{matchExpressions: {given}}}]}}}}}}"
+    );
     let completed = on(&redis(&spec, "stdin: true"), true);
     let at = at(
         &completed,
         "Deployment",
         "redis",
-        &format!("/spec/template/spec/affinity/nodeAffinity/{required}/nodeSelectorTerms/0/matchExpressions"),
+        &format!(
+            "/spec/template/spec/affinity/nodeAffinity/{required}/nodeSelectorTerms/0/matchExpressions"
+        ),
     );
     assert_eq!(at.cloned().unwrap_or_default(), expected);
 }
@@ -237,16 +330,25 @@ fn a_required_affinity_chooses_some_node(#[case] given: &str, #[case] expected: 
 fn fields_of_another_cluster_are_left_out_with_one_remark() {
     let service = "---\napiVersion: v1\nkind: Service\nmetadata: {name: a}\nspec: {clusterIP: 10.0.0.7, clusterIPs: [10.0.0.7], ports: [{port: 1}]}\n---\napiVersion: v1\nkind: Service\nmetadata: {name: b}\nspec: {clusterIP: None}\n";
     let completed = on(&(claim("volumeName: pvc-1", "ReadWriteOnce") + service), true);
-    assert_eq!(completed.remarks, ["volumeName, clusterIP: fields of another cluster, left out (r.yaml:6 and 1 more)"]);
+    assert_eq!(
+        completed.remarks,
+        ["volumeName, clusterIP: fields of another cluster, left out (r.yaml:6 and 1 more)"]
+    );
     assert_eq!(at(&completed, "Service", "b", "/spec/clusterIP"), Some(&json!("None")));
     assert_eq!(at(&completed, "Service", "a", "/spec/clusterIP"), None);
 }
 
 #[test]
 fn what_is_only_named_is_made() {
-    let spec = "serviceAccountName: app\n      priorityClassName: high\n      runtimeClassName: gvisor";
-    let completed = on(&redis(spec, "stdin: true").replace("name: redis}", "name: redis, namespace: shop}"), true);
-    for (kind, name) in [("Namespace", "shop"), ("ServiceAccount", "app"), ("PriorityClass", "high")] {
+    let spec =
+        "serviceAccountName: app\n      priorityClassName: high\n      runtimeClassName: gvisor";
+    let completed = on(
+        &redis(spec, "stdin: true").replace("name: redis}", "name: redis, namespace: shop}"),
+        true,
+    );
+    for (kind, name) in
+        [("Namespace", "shop"), ("ServiceAccount", "app"), ("PriorityClass", "high")]
+    {
         assert!(at(&completed, kind, name, "").is_some(), "{kind}");
     }
     assert_eq!(completed.remarks.len(), 4, "{:?}", completed.remarks);
@@ -255,17 +357,28 @@ fn what_is_only_named_is_made() {
 
 #[test]
 fn a_replication_controller_runs_as_a_replica_set() {
-    let text = redis("hostname: a", "stdin: true").replace("apps/v1", "v1").replace("kind: Deployment", "kind: ReplicationController");
+    let text = redis("hostname: a", "stdin: true")
+        .replace("apps/v1", "v1")
+        .replace("kind: Deployment", "kind: ReplicationController");
     let completed = on(&text.replace("{matchLabels: {app: redis}}", "{app: redis}"), true);
-    assert_eq!(at(&completed, "ReplicaSet", "redis", "/spec/selector"), Some(&json!({ "matchLabels": { "app": "redis" } })));
+    assert_eq!(
+        at(&completed, "ReplicaSet", "redis", "/spec/selector"),
+        Some(&json!({ "matchLabels": { "app": "redis" } }))
+    );
 }
 
 #[rstest]
 #[case::nfs("nfs: {server: nas, path: /x}", "/spec/csi/volumeAttributes/mode", json!("0777"))]
 #[case::a_disk("awsElasticBlockStore: {volumeID: vol-1}", "/spec/csi/volumeAttributes/mode", json!("0755"))]
 #[case::local("local: {path: /mnt/x}", "/spec/local/path", json!("/mnt/x"))]
-fn a_volume_that_lies_elsewhere_is_replaced(#[case] source: &str, #[case] pointer: &str, #[case] expected: Value) {
-    let volume = format!("apiVersion: v1\nkind: PersistentVolume\nmetadata: {{name: v}}\nspec:\n  {source}\n");
+fn a_volume_that_lies_elsewhere_is_replaced(
+    #[case] source: &str,
+    #[case] pointer: &str,
+    #[case] expected: Value,
+) {
+    let volume = format!(
+        "apiVersion: v1\nkind: PersistentVolume\nmetadata: {{name: v}}\nspec:\n  {source}\n"
+    );
     let completed = on(&volume, true);
     assert_eq!(at(&completed, "PersistentVolume", "v", pointer), Some(&expected));
     assert_eq!(completed.remarks.len(), 1);
@@ -273,12 +386,21 @@ fn a_volume_that_lies_elsewhere_is_replaced(#[case] source: &str, #[case] pointe
 
 #[test]
 fn a_share_of_a_pod_becomes_a_claim() {
-    let completed = on(&redis("volumes: [{name: data, nfs: {server: nas, path: /x}}]", "stdin: true"), true);
+    let completed =
+        on(&redis("volumes: [{name: data, nfs: {server: nas, path: /x}}]", "stdin: true"), true);
     assert_eq!(
-        at(&completed, "Deployment", "redis", "/spec/template/spec/volumes/0/persistentVolumeClaim/claimName"),
+        at(
+            &completed,
+            "Deployment",
+            "redis",
+            "/spec/template/spec/volumes/0/persistentVolumeClaim/claimName"
+        ),
         Some(&json!("nfs-1"))
     );
-    assert_eq!(completed.remarks, ["The share nas:/x (r.yaml:9) lies outside this cluster: an empty volume stands in for it"]);
+    assert_eq!(
+        completed.remarks,
+        ["The share nas:/x (r.yaml:9) lies outside this cluster: an empty volume stands in for it"]
+    );
 }
 
 /// Whatever is put together of these needs one completion only.
@@ -296,13 +418,21 @@ fn a_completed_set_needs_nothing_more() {
         "apiVersion: v1\nkind: PersistentVolume\nmetadata: {name: v}\nspec: {local: {path: /x}, nodeAffinity: {required: {nodeSelectorTerms: [{matchExpressions: [{key: kubernetes.io/hostname, operator: In, values: [minikube]}]}]}}}\n".to_owned(),
     ];
     for chosen in 0_u32..1 << documents.len() {
-        let some = documents.iter().enumerate().filter(|(index, _)| chosen & (1 << index) != 0).map(|(_, text)| text.as_str());
+        let some = documents
+            .iter()
+            .enumerate()
+            .filter(|(index, _)| chosen & (1 << index) != 0)
+            .map(|(_, text)| text.as_str());
         let text = some.collect::<Vec<_>>().join("---\n");
         for has_disks in [true, false] {
             let once = on(&text, has_disks);
-            let again = complete(&once.set, &Surroundings { nodes: &nodes(), classes: &standard(), has_disks });
+            let again = complete(
+                &once.set,
+                &Surroundings { nodes: &nodes(), classes: &standard(), has_disks },
+            );
             assert_eq!(once.set.hashes(), again.set.hashes(), "{chosen:b}");
-            let new: Vec<&String> = again.remarks.iter().filter(|remark| !once.remarks.contains(remark)).collect();
+            let new: Vec<&String> =
+                again.remarks.iter().filter(|remark| !once.remarks.contains(remark)).collect();
             assert!(new.is_empty(), "{chosen:b}: {new:?}");
         }
     }

@@ -38,11 +38,13 @@ pub(super) enum Meaning {
 }
 
 /// Other systems whose addresses are those of a Redis.
-const OURS: &[&str] = &["CACHE", "QUEUE", "BROKER", "CELERY", "SIDEKIQ", "SESSION", "SENTINEL", "MASTER", "PRIMARY"];
+const OURS: &[&str] =
+    &["CACHE", "QUEUE", "BROKER", "CELERY", "SIDEKIQ", "SESSION", "SENTINEL", "MASTER", "PRIMARY"];
 
 /// What an entry means, by its own name and that of the variable that it goes into.
 pub(super) fn meaning(entry: &str, variable: &str) -> Meaning {
-    let files = [".conf", ".acl", ".cfg", ".ini", ".yaml", ".yml", ".json", ".toml", ".properties", ".sh"];
+    let files =
+        [".conf", ".acl", ".cfg", ".ini", ".yaml", ".yml", ".json", ".toml", ".properties", ".sh"];
     if variable.is_empty() && files.iter().any(|end| entry.ends_with(end)) {
         return Meaning::File;
     }
@@ -63,8 +65,15 @@ pub(super) fn meaning(entry: &str, variable: &str) -> Meaning {
             found = meaning;
         }
     }
-    let is_ours = others.is_empty() || others.iter().any(|word| products::is_redis(&word.to_lowercase()) || OURS.contains(&word.as_str()));
-    let of_logins = [usual_words(&[Kind::Password, Kind::Secret, Kind::Token, Kind::Key]), vec!["user", "username"]].concat();
+    let is_ours = others.is_empty()
+        || others
+            .iter()
+            .any(|word| products::is_redis(&word.to_lowercase()) || OURS.contains(&word.as_str()));
+    let of_logins = [
+        usual_words(&[Kind::Password, Kind::Secret, Kind::Token, Kind::Key]),
+        vec!["user", "username"],
+    ]
+    .concat();
     let is_secret = others.iter().any(|word| of_logins.contains(&word.to_lowercase().as_str()));
     if is_ours && !is_secret { found } else { Meaning::Word }
 }
@@ -90,25 +99,41 @@ pub(super) struct Address {
 impl Address {
     /// That of a Redis in this namespace, else of any; one that follows no other comes first.
     pub(super) fn of(set: &ManifestSet, namespace: &str) -> Option<Self> {
-        let mut found: Vec<_> = Roles::of(set).redis.into_iter().filter(|redis| !redis.server.services.is_empty()).collect();
-        found.sort_by_key(|redis| (redis.server.id.workload.namespace != namespace, redis.replicates));
+        let mut found: Vec<_> = Roles::of(set)
+            .redis
+            .into_iter()
+            .filter(|redis| !redis.server.services.is_empty())
+            .collect();
+        found.sort_by_key(|redis| {
+            (redis.server.id.workload.namespace != namespace, redis.replicates)
+        });
         let redis = found.into_iter().next()?;
         let service = ServicePort::of_clients(&redis.server.services)?.clone();
-        let password = redis.password.and_then(|password| password.value.or_else(|| password.source.map(|(of, entry)| word(&of, &entry))));
+        let password = redis.password.and_then(|password| {
+            password.value.or_else(|| password.source.map(|(of, entry)| word(&of, &entry)))
+        });
         Some(Self { service, password })
     }
 
     /// The value of an entry that is read in this namespace.
     pub(super) fn value(&self, meaning: Meaning, namespace: &str) -> String {
         let of = &self.service.key;
-        let host = if of.namespace == namespace { of.name.clone() } else { format!("{}.{}.svc", of.name, of.namespace) };
+        let host = if of.namespace == namespace {
+            of.name.clone()
+        } else {
+            format!("{}.{}.svc", of.name, of.namespace)
+        };
         let port = self.service.port;
         match meaning {
             Meaning::Host => host,
             Meaning::Port => port.to_string(),
             Meaning::Url => {
                 let scheme = if self.service.tls { "rediss" } else { "redis" };
-                let password = self.password.as_ref().map(|password| format!(":{password}@")).unwrap_or_default();
+                let password = self
+                    .password
+                    .as_ref()
+                    .map(|password| format!(":{password}@"))
+                    .unwrap_or_default();
                 format!("{scheme}://{password}{host}:{port}")
             }
             Meaning::Endpoint | Meaning::File | Meaning::Word => format!("{host}:{port}"),
@@ -133,13 +158,21 @@ mod tests {
     #[case("REDIS_HOST_PASSWORD", "", Meaning::Word)]
     #[case("password", "REDIS_PASSWORD", Meaning::Word)]
     #[case("redis.conf", "", Meaning::File)]
-    fn a_name_shows_what_is_meant(#[case] entry: &str, #[case] variable: &str, #[case] expected: Meaning) {
+    fn a_name_shows_what_is_meant(
+        #[case] entry: &str,
+        #[case] variable: &str,
+        #[case] expected: Meaning,
+    ) {
         assert_eq!(meaning(entry, variable), expected);
     }
 
     #[test]
     fn a_word_is_the_same_for_one_entry_only() {
-        let of = ObjectKey { kind: "Secret".to_owned(), namespace: "a".to_owned(), name: "b".to_owned() };
+        let of = ObjectKey {
+            kind: "Secret".to_owned(),
+            namespace: "a".to_owned(),
+            name: "b".to_owned(),
+        };
         assert_eq!(word(&of, "password"), word(&of, "password"));
         assert_ne!(word(&of, "password"), word(&of, "other"));
         assert!(word(&of, "password").chars().all(char::is_alphanumeric));

@@ -17,14 +17,26 @@ const SHARES: &[&str] = &["nfs", "azureFile", "cephfs", "glusterfs"];
 pub(super) fn replace(draft: &mut Draft<'_>) {
     let mut gone = Vec::new();
     let mut remarks = Vec::new();
-    for (index, object) in draft.set.objects.iter_mut().enumerate().filter(|(_, object)| object.kind() == "PersistentVolume") {
+    for (index, object) in draft
+        .set
+        .objects
+        .iter_mut()
+        .enumerate()
+        .filter(|(_, object)| object.kind() == "PersistentVolume")
+    {
         let place = object.place.clone();
         let (key, at) = (object.key(), spots([&place]));
         if let Some(path) = object.str_at("/spec/local/path").map(ToOwned::to_owned) {
-            remarks.push(format!("{key} ({at}) needs the directory {path} on its node: it was made for this run"));
+            remarks.push(format!(
+                "{key} ({at}) needs the directory {path} on its node: it was made for this run"
+            ));
             if !draft.surroundings.has_disks {
                 pointer::remove(&mut object.json, "/spec/local");
-                pointer::set(&mut object.json, "/spec/hostPath", json!({ "path": path, "type": "DirectoryOrCreate" }));
+                pointer::set(
+                    &mut object.json,
+                    "/spec/hostPath",
+                    json!({ "path": path, "type": "DirectoryOrCreate" }),
+                );
             }
         } else if let Some(source) = outside(object) {
             remarks.push(format!("{key} ({at}) lies outside this cluster ({source}): an empty volume stands in for it"));
@@ -41,7 +53,10 @@ pub(super) fn replace(draft: &mut Draft<'_>) {
         }
     }
     let mut index = 0..;
-    draft.set.objects.retain(|_| index.next().is_none_or(|index| gone.binary_search(&index).is_err()));
+    draft
+        .set
+        .objects
+        .retain(|_| index.next().is_none_or(|index| gone.binary_search(&index).is_err()));
     draft.reindex();
     draft.remarks.append(&mut remarks);
     shares(draft);
@@ -56,7 +71,8 @@ fn outside(volume: &Object) -> Option<String> {
             || SHARES.contains(&name)
             || ["Disk", "Store", "Volume"].iter().any(|end| name.ends_with(end))
     };
-    let (name, source) = fields.iter().find(|(name, source)| source.is_object() && is_source(name))?;
+    let (name, source) =
+        fields.iter().find(|(name, source)| source.is_object() && is_source(name))?;
     (source["driver"] != DISK).then(|| name.clone())
 }
 
@@ -69,7 +85,11 @@ fn is_network(volume: &Object, source: &str) -> bool {
 fn shares(draft: &mut Draft<'_>) {
     let mut claims: Vec<(String, String, String, Place)> = Vec::new();
     for object in &mut draft.set.objects {
-        let Some(volumes) = Workload::of(object).map(|workload| format!("{}/volumes", workload.pod_spec())) else { continue };
+        let Some(volumes) =
+            Workload::of(object).map(|workload| format!("{}/volumes", workload.pod_spec()))
+        else {
+            continue;
+        };
         let namespace = object.namespace().to_owned();
         let found: Vec<(String, &str, String)> = object
             .items_at(&volumes)
@@ -80,10 +100,18 @@ fn shares(draft: &mut Draft<'_>) {
             .collect();
         for (at, kind, address) in found {
             let place = object.place_of(&format!("{at}/{kind}"));
-            let known = claims.iter().find(|(_, of, there, _)| *of == namespace && *there == address).map(|(name, ..)| name.clone());
-            let name = known.unwrap_or_else(|| format!("{kind}-{}", claims.len() + 1).to_lowercase());
+            let known = claims
+                .iter()
+                .find(|(_, of, there, _)| *of == namespace && *there == address)
+                .map(|(name, ..)| name.clone());
+            let name =
+                known.unwrap_or_else(|| format!("{kind}-{}", claims.len() + 1).to_lowercase());
             pointer::remove(&mut object.json, &format!("{at}/{kind}"));
-            pointer::set(&mut object.json, &format!("{at}/persistentVolumeClaim"), json!({ "claimName": name }));
+            pointer::set(
+                &mut object.json,
+                &format!("{at}/persistentVolumeClaim"),
+                json!({ "claimName": name }),
+            );
             object.places.insert(format!("{at}/persistentVolumeClaim"), place.clone());
             claims.push((name, namespace.clone(), address, place));
         }
@@ -92,9 +120,11 @@ fn shares(draft: &mut Draft<'_>) {
         if draft.has("PersistentVolumeClaim", &namespace, &name) {
             continue;
         }
-        draft.remark(format!("The share {address} ({}) lies outside this cluster: an empty volume stands in for it", spots([&place])));
-        let spec =
-            json!({ "accessModes": ["ReadWriteMany"], "storageClassName": NETWORK, "resources": { "requests": { "storage": "1Gi" } } });
+        draft.remark(format!(
+            "The share {address} ({}) lies outside this cluster: an empty volume stands in for it",
+            spots([&place])
+        ));
+        let spec = json!({ "accessModes": ["ReadWriteMany"], "storageClassName": NETWORK, "resources": { "requests": { "storage": "1Gi" } } });
         let metadata = json!({ "name": name, "namespace": namespace });
         draft.make(json!({ "apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": metadata, "spec": spec }), place);
     }
@@ -102,6 +132,9 @@ fn shares(draft: &mut Draft<'_>) {
 
 /// What distinguishes one share from another: `nas.example.com:/exports/redis`.
 fn address(source: &Value) -> String {
-    let parts: Vec<&str> = ["server", "endpoints", "shareName", "path"].iter().filter_map(|field| source[*field].as_str()).collect();
+    let parts: Vec<&str> = ["server", "endpoints", "shareName", "path"]
+        .iter()
+        .filter_map(|field| source[*field].as_str())
+        .collect();
     parts.join(":")
 }

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 /// Set by the kubelet, the shell or the image.
 const USUAL: &[&str] = &[
-    "HOME", "HOSTNAME", "IFS", "LANG", "LINENO", "LOGNAME", "OLDPWD", "OPTARG", "OPTIND", "PATH", "PPID", "PWD", "RANDOM", "SECONDS",
-    "SHELL", "TERM", "TMPDIR", "UID", "USER",
+    "HOME", "HOSTNAME", "IFS", "LANG", "LINENO", "LOGNAME", "OLDPWD", "OPTARG", "OPTIND", "PATH",
+    "PPID", "PWD", "RANDOM", "SECONDS", "SHELL", "TERM", "TMPDIR", "UID", "USER",
 ];
 
 /// The variables that texts use as `$NAME`, `${NAME}` or `$(NAME)` and do not set themselves. One with a default of its own (`${NAME:-0}`) is
@@ -24,13 +24,19 @@ pub(super) fn variables(texts: &[&str]) -> BTreeSet<String> {
             // `$$(NAME)` is no reference, and `$(hostname)` a command.
             let is_escaped = text[..at].ends_with('$') || text[..at].ends_with('\\');
             let is_command = close == ")" && name.chars().any(|letter| letter.is_ascii_lowercase());
-            if !name.is_empty() && !is_escaped && !is_command && rest[open + name.len()..].starts_with(close) {
+            if !name.is_empty()
+                && !is_escaped
+                && !is_command
+                && rest[open + name.len()..].starts_with(close)
+            {
                 found.insert(name.to_owned());
             }
         }
     }
     found.retain(|name| {
-        let is_usual = USUAL.contains(&name.as_str()) || name.ends_with("_SERVICE_HOST") || name.ends_with("_SERVICE_PORT");
+        let is_usual = USUAL.contains(&name.as_str())
+            || name.ends_with("_SERVICE_HOST")
+            || name.ends_with("_SERVICE_PORT");
         !is_usual && !texts.iter().any(|text| sets(text, name))
     });
     found
@@ -48,16 +54,27 @@ fn sets(text: &str, name: &str) -> bool {
         let (before, after) = (&text[..at], &text[at + name.len()..]);
         let is_word = !before.ends_with(|c: char| c.is_ascii_alphanumeric() || "_${-".contains(c));
         let is_read = ["for ", "read ", "read -r "].iter().any(|word| before.ends_with(word));
-        is_word && (after.starts_with('=') || (is_read && !after.starts_with(|c: char| c.is_ascii_alphanumeric() || c == '_')))
+        is_word
+            && (after.starts_with('=')
+                || (is_read && !after.starts_with(|c: char| c.is_ascii_alphanumeric() || c == '_')))
     })
 }
 
 /// The names of files right below a directory that texts name.
 pub(super) fn files(texts: &[&str], directory: &str) -> BTreeSet<String> {
     let below = format!("{}/", directory.trim_end_matches('/'));
-    let named = texts.iter().flat_map(|text| text.match_indices(&below).map(|(at, _)| &text[at + below.len()..]));
-    let names = named.map(|rest| &rest[..rest.find(|c: char| !c.is_ascii_alphanumeric() && !"-_.".contains(c)).unwrap_or(rest.len())]);
-    names.map(|name| name.trim_end_matches('.').to_owned()).filter(|name| !name.is_empty()).collect()
+    let named = texts
+        .iter()
+        .flat_map(|text| text.match_indices(&below).map(|(at, _)| &text[at + below.len()..]));
+    let names = named.map(|rest| {
+        &rest[..rest
+            .find(|c: char| !c.is_ascii_alphanumeric() && !"-_.".contains(c))
+            .unwrap_or(rest.len())]
+    });
+    names
+        .map(|name| name.trim_end_matches('.').to_owned())
+        .filter(|name| !name.is_empty())
+        .collect()
 }
 
 #[cfg(test)]
@@ -79,7 +96,13 @@ mod tests {
 
     #[test]
     fn files_below_a_mount_are_found() {
-        let found = files(&["redis-server /etc/redis/redis.conf --aclfile '/etc/redis/users.acl'", "ls /etc/redis/."], "/etc/redis/");
+        let found = files(
+            &[
+                "redis-server /etc/redis/redis.conf --aclfile '/etc/redis/users.acl'",
+                "ls /etc/redis/.",
+            ],
+            "/etc/redis/",
+        );
         assert_eq!(found, BTreeSet::from(["redis.conf".to_owned(), "users.acl".to_owned()]));
     }
 }

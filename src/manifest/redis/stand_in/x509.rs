@@ -33,9 +33,12 @@ const EC_PUBLIC_KEY: &[u8] = &[0x2a, 0x86, 0x48, 0xce, 0x3d, 2, 1];
 const P256: &[u8] = &[0x2a, 0x86, 0x48, 0xce, 0x3d, 3, 1, 7];
 const ECDSA_WITH_SHA256: &[u8] = &[0x2a, 0x86, 0x48, 0xce, 0x3d, 4, 3, 2];
 
-static CA: LazyLock<Identity> = LazyLock::new(|| Identity::generate("redis-conformance stand-in CA"));
-static SERVER: LazyLock<Identity> = LazyLock::new(|| Identity::generate("redis-conformance stand-in"));
-static CA_CERTIFICATE: LazyLock<String> = LazyLock::new(|| CA.certificate(0, BASIC_CONSTRAINTS, &der(BOOLEAN, &[0xff])));
+static CA: LazyLock<Identity> =
+    LazyLock::new(|| Identity::generate("redis-conformance stand-in CA"));
+static SERVER: LazyLock<Identity> =
+    LazyLock::new(|| Identity::generate("redis-conformance stand-in"));
+static CA_CERTIFICATE: LazyLock<String> =
+    LazyLock::new(|| CA.certificate(0, BASIC_CONSTRAINTS, &der(BOOLEAN, &[0xff])));
 /// By their hosts. Signatures are random, and equal manifests must get equal stand-ins.
 static ISSUED: Mutex<BTreeMap<BTreeSet<String>, String>> = Mutex::new(BTreeMap::new());
 
@@ -46,7 +49,12 @@ pub(super) fn chain(hosts: &BTreeSet<String>) -> String {
 
     let mut issued = ISSUED.lock().unwrap_or_else(PoisonError::into_inner);
     let serial = issued.len() + 1;
-    issued.entry(hosts.clone()).or_insert_with(|| SERVER.certificate(serial, ALTERNATIVE_NAMES, &names) + CA_CERTIFICATE.as_str()).clone()
+    issued
+        .entry(hosts.clone())
+        .or_insert_with(|| {
+            SERVER.certificate(serial, ALTERNATIVE_NAMES, &names) + CA_CERTIFICATE.as_str()
+        })
+        .clone()
 }
 
 /// The key of each [`chain`].
@@ -55,7 +63,8 @@ pub(super) fn private_key() -> &'static str {
 }
 
 pub(super) fn is_generated(text: &str) -> bool {
-    text.starts_with("-----BEGIN") && (text.contains(CA_CERTIFICATE.as_str()) || text.contains(private_key()))
+    text.starts_with("-----BEGIN")
+        && (text.contains(CA_CERTIFICATE.as_str()) || text.contains(private_key()))
 }
 
 struct Identity {
@@ -69,17 +78,26 @@ struct Identity {
 impl Identity {
     fn generate(name: &str) -> Self {
         let random = SystemRandom::new();
-        let document = EcdsaKeyPair::generate_pkcs8(&ECDSA_P256_SHA256_ASN1_SIGNING, &random).expect("the system has random numbers");
-        let keys = EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_ASN1_SIGNING, document.as_ref(), &random).expect("a new key is valid");
-        let common_name = sequence(&[der(IDENTIFIER, COMMON_NAME), der(UTF8_STRING, name.as_bytes())]);
-        Self { name: sequence(&[der(SET, &common_name)]), keys, private_key: pem("PRIVATE KEY", document.as_ref()) }
+        let document = EcdsaKeyPair::generate_pkcs8(&ECDSA_P256_SHA256_ASN1_SIGNING, &random)
+            .expect("the system has random numbers");
+        let keys =
+            EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_ASN1_SIGNING, document.as_ref(), &random)
+                .expect("a new key is valid");
+        let common_name =
+            sequence(&[der(IDENTIFIER, COMMON_NAME), der(UTF8_STRING, name.as_bytes())]);
+        Self {
+            name: sequence(&[der(SET, &common_name)]),
+            keys,
+            private_key: pem("PRIVATE KEY", document.as_ref()),
+        }
     }
 
     /// Its certificate from the CA, with one extension that is a sequence of `items`.
     fn certificate(&self, serial: usize, extension: &[u8], items: &[u8]) -> String {
         let algorithm = sequence(&[der(IDENTIFIER, ECDSA_WITH_SHA256)]);
         let curve = sequence(&[der(IDENTIFIER, EC_PUBLIC_KEY), der(IDENTIFIER, P256)]);
-        let extension = sequence(&[der(IDENTIFIER, extension), der(OCTET_STRING, &der(SEQUENCE, items))]);
+        let extension =
+            sequence(&[der(IDENTIFIER, extension), der(OCTET_STRING, &der(SEQUENCE, items))]);
         let signed = sequence(&[
             der(VERSION, &der(INTEGER, &[2])),
             // An integer may not begin with a zero.
@@ -92,13 +110,15 @@ impl Identity {
             der(EXTENSIONS, &sequence(&[extension])),
         ]);
 
-        let signature = CA.keys.sign(&SystemRandom::new(), &signed).expect("the system has random numbers");
+        let signature =
+            CA.keys.sign(&SystemRandom::new(), &signed).expect("the system has random numbers");
         pem("CERTIFICATE", &sequence(&[signed, algorithm, bits(signature.as_ref())]))
     }
 }
 
 fn der(tag: u8, content: &[u8]) -> Vec<u8> {
-    let digits: Vec<u8> = content.len().to_be_bytes().into_iter().skip_while(|byte| *byte == 0).collect();
+    let digits: Vec<u8> =
+        content.len().to_be_bytes().into_iter().skip_while(|byte| *byte == 0).collect();
     let length = match u8::try_from(content.len()) {
         Ok(short @ ..0x80) => vec![short],
         _ => [vec![0x80 | digits.len().to_le_bytes()[0]], digits].concat(),

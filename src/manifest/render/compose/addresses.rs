@@ -23,7 +23,8 @@ pub(crate) const HOST_NAME: &str = "host.docker.internal";
 /// The run keeps these for its own Services and pods.
 const RESERVED: [&str; 2] = ["10.96.0.0/12", "10.244.0.0/16"];
 /// The settings in which a server names itself or a peer.
-const PEER_SETTINGS: [&str; 5] = ["replicaof", "sentinel", "replica-announce-ip", "slave-announce-ip", "cluster-announce-ip"];
+const PEER_SETTINGS: [&str; 5] =
+    ["replicaof", "sentinel", "replica-announce-ip", "slave-announce-ip", "cluster-announce-ip"];
 /// How far the bus of a Cluster node is above its port by default.
 const BUS_OFFSET: u16 = 10_000;
 
@@ -38,8 +39,11 @@ pub(crate) struct AssumedHost {
 impl AssumedHost {
     pub(crate) fn assumption(&self) -> Assumption {
         let name = self.variable.clone().unwrap_or_else(|| self.address.to_string());
-        let unknown = if self.variable.is_some() { "is unset" } else { "is the address of no service" };
-        let text = format!("{name} {unknown}, and the project publishes each port that Redis uses with it; here it leads to those ports");
+        let unknown =
+            if self.variable.is_some() { "is unset" } else { "is the address of no service" };
+        let text = format!(
+            "{name} {unknown}, and the project publishes each port that Redis uses with it; here it leads to those ports"
+        );
         Assumption::new(Kind::Interpreted, Effect::Helps, format!("that {name} is the host"), text)
     }
 }
@@ -99,23 +103,33 @@ impl Addresses {
 
 fn is_in_subnet(address: Ipv4Addr, subnet: &str) -> bool {
     let Some((first, prefix)) = subnet.split_once('/') else { return false };
-    let (Ok(first), Ok(prefix @ 0..=32)) = (first.parse::<Ipv4Addr>(), prefix.parse::<u32>()) else { return false };
+    let (Ok(first), Ok(prefix @ 0..=32)) = (first.parse::<Ipv4Addr>(), prefix.parse::<u32>())
+    else {
+        return false;
+    };
     (address.to_bits() ^ first.to_bits()).leading_zeros() >= prefix
 }
 
 fn fixed_addresses(service: &Value) -> Vec<Ipv4Addr> {
-    map(service, "/networks").values().filter_map(|network| text(network, "/ipv4_address").parse().ok()).collect()
+    map(service, "/networks")
+        .values()
+        .filter_map(|network| text(network, "/ipv4_address").parse().ok())
+        .collect()
 }
 
 /// The one of them that its pod gets.
 pub(super) fn address_of(service: &Value) -> Option<Ipv4Addr> {
-    let is_free = |address: &Ipv4Addr| *address != HOST_GATEWAY && !RESERVED.iter().any(|subnet| is_in_subnet(*address, subnet));
+    let is_free = |address: &Ipv4Addr| {
+        *address != HOST_GATEWAY && !RESERVED.iter().any(|subnet| is_in_subnet(*address, subnet))
+    };
     fixed_addresses(service).into_iter().find(is_free).filter(|_| replicas(service) <= 1)
 }
 
 fn extra_hosts(service: &Value) -> BTreeMap<String, Ipv4Addr> {
     let mut hosts = BTreeMap::new();
-    for (name, address) in list(service, "/extra_hosts").iter().filter_map(|entry| entry.as_str()?.split_once('=')) {
+    for (name, address) in
+        list(service, "/extra_hosts").iter().filter_map(|entry| entry.as_str()?.split_once('='))
+    {
         let address = if address == "host-gateway" { Ok(HOST_GATEWAY) } else { address.parse() };
         if let Ok(address) = address {
             hosts.entry(name.to_lowercase()).or_insert(address);
@@ -130,13 +144,18 @@ fn words_of(set: &ManifestSet, deployment: &Object) -> BTreeSet<String> {
     let mut texts = Vec::new();
     every_text(&pod["containers"], &mut texts);
     for volume in list(pod, "/volumes") {
-        if let Some(files) = set.of_kind("ConfigMap").find(|files| files.name() == text(volume, "/configMap/name")) {
+        if let Some(files) =
+            set.of_kind("ConfigMap").find(|files| files.name() == text(volume, "/configMap/name"))
+        {
             every_text(&files.json["data"], &mut texts);
         }
     }
 
-    let lines = texts.into_iter().flat_map(str::lines).filter(|line| !line.trim_start().starts_with('#'));
-    let words = lines.flat_map(|line| line.split(|letter: char| !letter.is_ascii_alphanumeric() && !"._-".contains(letter)));
+    let lines =
+        texts.into_iter().flat_map(str::lines).filter(|line| !line.trim_start().starts_with('#'));
+    let words = lines.flat_map(|line| {
+        line.split(|letter: char| !letter.is_ascii_alphanumeric() && !"._-".contains(letter))
+    });
     // A dash may be that of a default, as in `${HOST:-name}`.
     words.map(|word| word.trim_start_matches('-').to_lowercase()).collect()
 }
@@ -149,7 +168,11 @@ fn addresses_in(server: &Server, settings: &[&str]) -> Vec<Ipv4Addr> {
 
 /// The last value of `sentinel NAME VALUE`.
 fn sentinel_option<'s>(server: &'s Server, name: &str) -> Option<&'s str> {
-    let line = server.config.settings("sentinel").iter().rfind(|line| line.values.first().is_some_and(|word| word == name))?;
+    let line = server
+        .config
+        .settings("sentinel")
+        .iter()
+        .rfind(|line| line.values.first().is_some_and(|word| word == name))?;
     line.values.get(1).map(String::as_str)
 }
 
@@ -166,15 +189,21 @@ fn announced_by(server: &Server) -> Vec<SocketAddrV4> {
         (value("cluster-announce-ip"), port(value("cluster-announce-port"))),
         (value("cluster-announce-ip"), bus.or(Some(server.port.saturating_add(BUS_OFFSET)))),
     ];
-    all.into_iter().filter_map(|(address, port)| Some(SocketAddrV4::new(address?.parse().ok()?, port.unwrap_or(server.port)))).collect()
+    all.into_iter()
+        .filter_map(|(address, port)| {
+            Some(SocketAddrV4::new(address?.parse().ok()?, port.unwrap_or(server.port)))
+        })
+        .collect()
 }
 
 /// The peers that a server names by an address, or by an entry of its `extra_hosts`.
 fn dialed_by(server: &Server, hosts: &BTreeMap<String, Ipv4Addr>) -> Vec<SocketAddrV4> {
     let mut found = Vec::new();
-    for line in ["replicaof", "sentinel"].iter().flat_map(|setting| server.config.settings(setting)) {
+    for line in ["replicaof", "sentinel"].iter().flat_map(|setting| server.config.settings(setting))
+    {
         // One argument may hold the host and the port.
-        let words: Vec<&str> = line.values.iter().flat_map(|value| value.split_whitespace()).collect();
+        let words: Vec<&str> =
+            line.values.iter().flat_map(|value| value.split_whitespace()).collect();
         for (host, port) in words.iter().zip(words.iter().skip(1)) {
             let address = host.parse::<Ipv4Addr>().ok().or_else(|| hosts.get(*host).copied());
             if let (Some(address), Ok(port)) = (address, port.parse::<u16>()) {
@@ -191,7 +220,10 @@ fn cluster_nodes(service: &Value) -> Vec<SocketAddrV4> {
     if !command.contains("--cluster") {
         return Vec::new();
     }
-    command.split(|letter: char| !letter.is_ascii_digit() && !".:".contains(letter)).filter_map(|word| word.parse().ok()).collect()
+    command
+        .split(|letter: char| !letter.is_ascii_digit() && !".:".contains(letter))
+        .filter_map(|word| word.parse().ok())
+        .collect()
 }
 
 /// Whether an entry of `ports` names the port of the host. Otherwise Docker chooses one.
@@ -204,7 +236,8 @@ fn has_host_port(entry: &Value) -> bool {
 
 /// The TCP ports of a service by those of the host.
 fn published(service: &Value, only_open: bool) -> BTreeMap<u16, u16> {
-    let ports = list(service, "/ports").iter().filter(|entry| has_host_port(entry)).flat_map(Port::all);
+    let ports =
+        list(service, "/ports").iter().filter(|entry| has_host_port(entry)).flat_map(Port::all);
     let reached = ports.filter(|port| port.protocol == "TCP" && (port.is_open || !only_open));
     reached.filter_map(|port| Some((port.published.parse().ok()?, port.target))).collect()
 }
@@ -212,7 +245,8 @@ fn published(service: &Value, only_open: bool) -> BTreeMap<u16, u16> {
 impl Project {
     pub(super) fn addresses(&self, set: &ManifestSet, roles: &Roles) -> Addresses {
         let services = map(&self.model, "/services");
-        let fixed: Vec<String> = services.values().filter_map(address_of).map(|address| address.to_string()).collect();
+        let fixed: Vec<String> =
+            services.values().filter_map(address_of).map(|address| address.to_string()).collect();
         let contacts = self.contacts(set, roles);
         let host = self.assumed_host(&contacts).filter(|_| roles.servers().count() > 1);
         let mut all = BTreeMap::new();
@@ -221,7 +255,9 @@ impl Project {
             let words = words_of(set, deployment);
             let mut wiring = self.wiring(&self.model["services"][name], &words, &fixed);
             if let Some(host) = &host {
-                let is_dialed = contacts.iter().any(|contact| contact.service == name && *contact.at.ip() == host.address);
+                let is_dialed = contacts
+                    .iter()
+                    .any(|contact| contact.service == name && *contact.at.ip() == host.address);
                 if is_dialed || words.contains(&host.address.to_string()) {
                     wiring.uses.get_or_insert_with(|| host.address.to_string());
                 }
@@ -232,8 +268,11 @@ impl Project {
 
         if host.is_some() || all.values().any(|wiring| !wiring.host_names.is_empty()) {
             // Only Docker Desktop leads a container to the ports on the host's loopback interface.
-            let is_for_linux = all.values().any(|wiring| wiring.hosts.values().any(|address| *address == HOST_GATEWAY));
-            let has_name = all.values().any(|wiring| wiring.host_names.iter().any(|name| name == HOST_NAME));
+            let is_for_linux = all
+                .values()
+                .any(|wiring| wiring.hosts.values().any(|address| *address == HOST_GATEWAY));
+            let has_name =
+                all.values().any(|wiring| wiring.host_names.iter().any(|name| name == HOST_NAME));
             let only_open = is_for_linux || host.is_some() && !has_name;
             for (name, wiring) in &mut all {
                 wiring.published = published(&self.model["services"][name], only_open);
@@ -245,11 +284,22 @@ impl Project {
     fn contacts<'s>(&self, set: &'s ManifestSet, roles: &Roles) -> Vec<Contact<'s>> {
         let mut all = Vec::new();
         for server in roles.servers() {
-            let Some(object) = set.objects.iter().find(|object| object.key() == server.id.workload) else { continue };
+            let Some(object) = set.objects.iter().find(|object| object.key() == server.id.workload)
+            else {
+                continue;
+            };
             let service = object.service_name();
             let hosts = extra_hosts(&self.model["services"][service]);
-            all.extend(announced_by(server).into_iter().map(|at| Contact { service, at, is_announced: true }));
-            all.extend(dialed_by(server, &hosts).into_iter().map(|at| Contact { service, at, is_announced: false }));
+            all.extend(announced_by(server).into_iter().map(|at| Contact {
+                service,
+                at,
+                is_announced: true,
+            }));
+            all.extend(dialed_by(server, &hosts).into_iter().map(|at| Contact {
+                service,
+                at,
+                is_announced: false,
+            }));
         }
         all
     }
@@ -257,10 +307,14 @@ impl Project {
     /// The one address of the servers that no container has, if all signs say that it is the host's.
     fn assumed_host(&self, contacts: &[Contact<'_>]) -> Option<AssumedHost> {
         let variables = self.announced_variables();
-        let is_unknown = |address: Ipv4Addr| if address == HOST_GATEWAY { !variables.is_empty() } else { !self.is_inside(address) };
-        let unknown: Vec<&Contact<'_>> = contacts.iter().filter(|contact| is_unknown(*contact.at.ip())).collect();
+        let is_unknown = |address: Ipv4Addr| {
+            if address == HOST_GATEWAY { !variables.is_empty() } else { !self.is_inside(address) }
+        };
+        let unknown: Vec<&Contact<'_>> =
+            contacts.iter().filter(|contact| is_unknown(*contact.at.ip())).collect();
         let address = *unknown.first()?.at.ip();
-        let has_several_machines = variables.len() > 1 || unknown.iter().any(|contact| *contact.at.ip() != address);
+        let has_several_machines =
+            variables.len() > 1 || unknown.iter().any(|contact| *contact.at.ip() != address);
         let lacks_variable = !variables.is_empty() && address != HOST_GATEWAY;
         if has_several_machines || lacks_variable {
             return None;
@@ -295,39 +349,71 @@ impl Project {
 
     /// Whether the files give the address to a container.
     fn is_inside(&self, address: Ipv4Addr) -> bool {
-        let is_fixed = map(&self.model, "/services").values().any(|service| fixed_addresses(service).contains(&address));
+        let is_fixed = map(&self.model, "/services")
+            .values()
+            .any(|service| fixed_addresses(service).contains(&address));
         let is_own = address.is_loopback() || address.is_unspecified();
         is_own || is_fixed || self.is_of_container(address)
     }
 
     fn wiring(&self, service: &Value, words: &BTreeSet<String>, fixed: &[String]) -> Wiring {
         let hosts = extra_hosts(service);
-        let mut host_names: Vec<String> = hosts.keys().filter(|name| hosts[*name] == HOST_GATEWAY).cloned().collect();
+        let mut host_names: Vec<String> =
+            hosts.keys().filter(|name| hosts[*name] == HOST_GATEWAY).cloned().collect();
         host_names.push(HOST_GATEWAY.to_string());
         if !hosts.contains_key(HOST_NAME) {
             host_names.push(HOST_NAME.to_owned());
         }
         host_names.retain(|name| words.contains(name));
 
-        let uses = host_names.iter().chain(hosts.keys()).chain(fixed).find(|word| words.contains(*word)).cloned();
+        let uses = host_names
+            .iter()
+            .chain(hosts.keys())
+            .chain(fixed)
+            .find(|word| words.contains(*word))
+            .cloned();
         let networks = self.network_names(service);
-        Wiring { address: address_of(service), hosts, published: BTreeMap::new(), host_names, assumed_host: None, uses, networks }
+        Wiring {
+            address: address_of(service),
+            hosts,
+            published: BTreeMap::new(),
+            host_names,
+            assumed_host: None,
+            uses,
+            networks,
+        }
     }
 
     /// Why a server would reach a peer in Docker, and would not here.
-    pub(super) fn unknown_address(&self, name: &str, server: &Server, roles: &Roles, addresses: &Addresses) -> Option<(Place, String)> {
+    pub(super) fn unknown_address(
+        &self,
+        name: &str,
+        server: &Server,
+        roles: &Roles,
+        addresses: &Addresses,
+    ) -> Option<(Place, String)> {
         let services = map(&self.model, "/services");
         let wiring = addresses.wiring(name);
         let mut of_peers = addresses_in(server, &PEER_SETTINGS);
-        let by_name: Vec<Ipv4Addr> = server.configured_masters().filter_map(|host| wiring.hosts.get(host)).copied().collect();
+        let by_name: Vec<Ipv4Addr> = server
+            .configured_masters()
+            .filter_map(|host| wiring.hosts.get(host))
+            .copied()
+            .collect();
         of_peers.extend(&by_name);
 
-        for address in
-            of_peers.iter().copied().chain(addresses_in(server, &["bind"])).filter(|address| !addresses.leads_somewhere(*address))
+        for address in of_peers
+            .iter()
+            .copied()
+            .chain(addresses_in(server, &["bind"]))
+            .filter(|address| !addresses.leads_somewhere(*address))
         {
-            if let Some((other, _)) = services.iter().find(|(_, other)| fixed_addresses(other).contains(&address)) {
-                let reason =
-                    format!("{name} uses the fixed address {address}, which {other} cannot get here; to test it, use the name {other}");
+            if let Some((other, _)) =
+                services.iter().find(|(_, other)| fixed_addresses(other).contains(&address))
+            {
+                let reason = format!(
+                    "{name} uses the fixed address {address}, which {other} cannot get here; to test it, use the name {other}"
+                );
                 return Some((self.place(other, "networks", ""), reason));
             }
         }
@@ -336,15 +422,23 @@ impl Project {
         if roles.servers().count() < 2 || !publishes_ports && by_name.is_empty() {
             return None;
         }
-        let address = of_peers.into_iter().find(|address| !addresses.leads_somewhere(*address) && !self.is_of_container(*address))?;
-        let reason = format!("{name} uses the address {address}, which no service has; if it is that of the host, write {HOST_NAME}");
+        let address = of_peers.into_iter().find(|address| {
+            !addresses.leads_somewhere(*address) && !self.is_of_container(*address)
+        })?;
+        let reason = format!(
+            "{name} uses the address {address}, which no service has; if it is that of the host, write {HOST_NAME}"
+        );
         Some((self.place(name, "", ""), reason))
     }
 
     /// Whether a network of the project has the address for its containers. The first of a subnet is the host's.
     fn is_of_container(&self, address: Ipv4Addr) -> bool {
-        let mut ranges = map(&self.model, "/networks").values().flat_map(|network| list(network, "/ipam/config"));
-        let is_gateway = |range: &Value| text(range, "/gateway") == address.to_string() || address.octets()[3] == 1;
+        let mut ranges = map(&self.model, "/networks")
+            .values()
+            .flat_map(|network| list(network, "/ipam/config"));
+        let is_gateway = |range: &Value| {
+            text(range, "/gateway") == address.to_string() || address.octets()[3] == 1
+        };
         ranges.any(|range| is_in_subnet(address, text(range, "/subnet")) && !is_gateway(range))
     }
 }

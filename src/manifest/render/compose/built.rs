@@ -63,7 +63,10 @@ impl BuiltImage {
     }
 
     pub(crate) fn remedy(&self) -> String {
-        format!("run `docker compose build {0}`, or name a program in redis-conformance.yaml:  images: {{ {0}: ./program }}", self.service)
+        format!(
+            "run `docker compose build {0}`, or name a program in redis-conformance.yaml:  images: {{ {0}: ./program }}",
+            self.service
+        )
     }
 }
 
@@ -75,13 +78,16 @@ impl Project {
         }
         let start = format!("{}{}", service["command"], service["entrypoint"]);
         if text(service, "/image").is_empty() {
-            let names_server = ["-server", "-sentinel"].iter().any(|program| products::mentions_redis_with(&start, program));
+            let names_server = ["-server", "-sentinel"]
+                .iter()
+                .any(|program| products::mentions_redis_with(&start, program));
             return !names_server && self.looks_like_redis(name, service);
         }
 
         let has_own_start = ["command", "entrypoint"].iter().any(|field| !service[field].is_null());
         let is_unknown = ImageRef::parse(text(service, "/image")).family().is_none();
-        !has_own_start && self.redis_build(service).is_some_and(|build| is_unknown || build.sets_command)
+        !has_own_start
+            && self.redis_build(service).is_some_and(|build| is_unknown || build.sets_command)
     }
 
     /// Whether a service without an image has no `build`, or gets its image from an unset variable.
@@ -91,7 +97,8 @@ impl Project {
 
     /// Records the mounts of an application that hold less here than in Docker.
     pub(super) fn describe_mounts(&self, name: &str, service: &Value, deployment: &mut Object) {
-        let is_server = ImageRef::parse(text(service, "/image")).family().is_some() || self.looks_like_redis(name, service);
+        let is_server = ImageRef::parse(text(service, "/image")).family().is_some()
+            || self.looks_like_redis(name, service);
         if is_server {
             return;
         }
@@ -119,9 +126,15 @@ impl Project {
 
     fn has_subfolders(&self, folder: &Path) -> bool {
         let root = self.trust.root();
-        let is_visible = |entry: &Path| !entry.file_name().unwrap_or_default().to_string_lossy().starts_with('.');
+        let is_visible = |entry: &Path| {
+            !entry.file_name().unwrap_or_default().to_string_lossy().starts_with('.')
+        };
         self.trust.admits_path(folder)
-            && root.entries(folder).into_iter().flatten().any(|entry| is_visible(&entry) && entry.under(root).is_dir())
+            && root
+                .entries(folder)
+                .into_iter()
+                .flatten()
+                .any(|entry| is_visible(&entry) && entry.under(root).is_dir())
     }
 }
 
@@ -144,7 +157,10 @@ mod tests {
     #[test]
     fn the_reference_leads_to_the_name_in_docker_and_is_no_known_image() {
         let reference = BuiltImage::new("redis", "Sentinel.a").reference();
-        assert_eq!(BuiltImage::of(&reference).map(|image| image.name()).as_deref(), Some("redis-sentinel.a"));
+        assert_eq!(
+            BuiltImage::of(&reference).map(|image| image.name()).as_deref(),
+            Some("redis-sentinel.a")
+        );
         assert_eq!(ImageRef::parse(&reference).to_string(), reference);
         assert_eq!(ImageRef::parse(&reference).family(), None);
     }

@@ -28,12 +28,16 @@ const LONG_FORMS: &[(&str, Expansion)] = &[
     ("services/*/tmpfs", as_list),
     ("services/*/dns", as_list),
     ("services/*/volumes/*", mount),
-    ("services/*/volumes/*/target", |target| files::normal(Path::new(&scalar(&target))).to_string_lossy().into()),
+    ("services/*/volumes/*/target", |target| {
+        files::normal(Path::new(&scalar(&target))).to_string_lossy().into()
+    }),
     ("services/*/volumes/*/read_only", typed),
     ("services/*/configs/*", |entry| file_mount("/", entry)),
     ("services/*/secrets/*", |entry| file_mount("/run/secrets", entry)),
     ("services/*/ports/*/target", typed),
-    ("services/*/healthcheck/test", |test| if test.is_string() { json!(["CMD-SHELL", test]) } else { test }),
+    ("services/*/healthcheck/test", |test| {
+        if test.is_string() { json!(["CMD-SHELL", test]) } else { test }
+    }),
     ("services/*/healthcheck/disable", typed),
     ("services/*/healthcheck/retries", typed),
     ("services/*/deploy/replicas", typed),
@@ -61,7 +65,9 @@ pub(super) fn expand(document: &mut Value, way: &Path) {
         visit(document, pattern, &mut |value| *value = long_form(value.take()));
     }
     let mut rebase = |value: &mut Value| {
-        if let Some(path) = value.as_str().filter(|path| !path.is_empty() && !is_rooted(path) && !is_remote(path)) {
+        if let Some(path) =
+            value.as_str().filter(|path| !path.is_empty() && !is_rooted(path) && !is_remote(path))
+        {
             *value = format!("./{}", files::normal(&way.join(path)).display()).into();
         }
     };
@@ -82,12 +88,17 @@ pub(super) fn visit(value: &mut Value, pattern: &str, each: &mut dyn FnMut(&mut 
         (_, Value::Null) => {}
         ("", value) => each(value),
         ("*", Value::Array(items)) => items.iter_mut().for_each(|item| visit(item, rest, each)),
-        ("*", Value::Object(fields)) => fields.values_mut().for_each(|field| visit(field, rest, each)),
+        ("*", Value::Object(fields)) => {
+            fields.values_mut().for_each(|field| visit(field, rest, each))
+        }
         (key, value) => value.get_mut(key).into_iter().for_each(|field| visit(field, rest, each)),
     }
 }
 
-pub(super) fn entries_mut<'v>(value: &'v mut Value, field: &str) -> impl Iterator<Item = (&'v String, &'v mut Value)> + use<'v> {
+pub(super) fn entries_mut<'v>(
+    value: &'v mut Value,
+    field: &str,
+) -> impl Iterator<Item = (&'v String, &'v mut Value)> + use<'v> {
     value.get_mut(field).and_then(Value::as_object_mut).into_iter().flatten()
 }
 
@@ -122,7 +133,11 @@ fn as_list(value: Value) -> Value {
 
 pub(super) fn as_map(value: Value) -> Value {
     let Value::Array(entries) = value else { return value };
-    let pair = |entry: String| entry.split_once('=').map_or((entry.clone(), Value::Null), |(name, value)| (name.into(), value.into()));
+    let pair = |entry: String| {
+        entry
+            .split_once('=')
+            .map_or((entry.clone(), Value::Null), |(name, value)| (name.into(), value.into()))
+    };
     entries.iter().map(scalar).map(pair).collect()
 }
 
@@ -137,14 +152,19 @@ fn typed(value: Value) -> Value {
 
 fn dependencies(value: Value) -> Value {
     let Value::Array(names) = value else { return value };
-    names.iter().map(|name| (scalar(name), json!({"condition": "service_started", "required": true}))).collect()
+    names
+        .iter()
+        .map(|name| (scalar(name), json!({"condition": "service_started", "required": true})))
+        .collect()
 }
 
 /// A list of `host=address`.
 fn hosts(value: Value) -> Value {
     let entry = |text: String| if text.contains('=') { text } else { text.replacen(':', "=", 1) };
     let entries = |(host, addresses): (String, Value)| match addresses {
-        Value::Array(all) => all.iter().map(|address| format!("{host}={}", scalar(address))).collect(),
+        Value::Array(all) => {
+            all.iter().map(|address| format!("{host}={}", scalar(address))).collect()
+        }
         one => vec![format!("{host}={}", scalar(&one))],
     };
     match value {
@@ -173,7 +193,8 @@ fn split_path(text: &str) -> Option<(&str, &str)> {
 /// A config or secret with its absolute target.
 fn file_mount(folder: &str, entry: Value) -> Value {
     let mut entry = under("source", entry);
-    let target = Path::new(folder).join(entry["target"].as_str().unwrap_or(text(&entry, "/source")));
+    let target =
+        Path::new(folder).join(entry["target"].as_str().unwrap_or(text(&entry, "/source")));
     entry["target"] = target.to_string_lossy().into();
     entry
 }
@@ -183,6 +204,8 @@ fn external(mut resource: Value) -> Value {
     if let Some(name) = resource["external"].get("name").cloned() {
         resource["name"] = name;
     }
-    visit(&mut resource, "external", &mut |external| *external = if external.is_object() { true.into() } else { typed(external.take()) });
+    visit(&mut resource, "external", &mut |external| {
+        *external = if external.is_object() { true.into() } else { typed(external.take()) }
+    });
     resource
 }

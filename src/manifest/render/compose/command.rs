@@ -15,7 +15,9 @@ impl Command {
     /// `None` if a quote or a parenthesis has no partner.
     pub(super) fn of(field: &Value) -> Option<Self> {
         match field {
-            Value::Array(items) => Some(Self { words: items.iter().map(scalar).collect(), cut_at: None }),
+            Value::Array(items) => {
+                Some(Self { words: items.iter().map(scalar).collect(), cut_at: None })
+            }
             text => split(&scalar(text)),
         }
     }

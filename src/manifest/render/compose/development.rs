@@ -20,8 +20,20 @@ const DEBUGGED: &str = "/debugged";
 const LIKELY: &str = "/likely-development";
 const UNATTENDED: &str = "/unattended";
 
-const DEVELOPMENT: [&str; 12] =
-    ["dev", "devel", "develop", "development", "devcontainer", "devenv", "debug", "test", "tests", "testing", "e2e", "ci"];
+const DEVELOPMENT: [&str; 12] = [
+    "dev",
+    "devel",
+    "develop",
+    "development",
+    "devcontainer",
+    "devenv",
+    "debug",
+    "test",
+    "tests",
+    "testing",
+    "e2e",
+    "ci",
+];
 const PRODUCTION: [&str; 4] = ["prod", "production", "staging", "live"];
 /// Words that may stand beside one of [`DEVELOPMENT`] in the name of a folder.
 const NEUTRAL: [&str; 14] = [
@@ -67,8 +79,14 @@ impl Development {
 
 impl Object {
     pub(crate) fn development(&self) -> Option<Development> {
-        let marks = [(NAMED, Development::Named), (DEBUGGED, Development::Debugged), (LIKELY, Development::Likely)];
-        marks.into_iter().find_map(|(key, development)| self.places.contains_key(key).then_some(development))
+        let marks = [
+            (NAMED, Development::Named),
+            (DEBUGGED, Development::Debugged),
+            (LIKELY, Development::Likely),
+        ];
+        marks
+            .into_iter()
+            .find_map(|(key, development)| self.places.contains_key(key).then_some(development))
     }
 
     /// Whether its Compose project is meant to keep running: it is named for production, or restarts a service after a reboot.
@@ -82,23 +100,39 @@ pub(super) fn mark(set: &mut ManifestSet, files: &[PathBuf], services: &Value, r
     let paths: Vec<PathBuf> = files.iter().map(|file| within_repository(file, root)).collect();
     let is_for_production = paths.iter().any(|path| has_word(&path.to_string_lossy(), &PRODUCTION));
     let is_named = paths.iter().any(|path| is_named_for_development(path));
-    let (all, has) = (map(services, ""), |service: &Value, fields: &[&str]| fields.iter().any(|field| !service[field].is_null()));
-    let restarts = all.values().any(|service| matches!(text(service, "/restart"), "always" | "unless-stopped"));
-    let is_started_by_hand = !is_for_production && !all.values().any(|one| has(one, &["restart", "deploy"]));
-    let (builds, is_debugged) = (all.values().any(|one| has(one, &["build"])), all.values().any(has_option_for_developers));
+    let (all, has) = (map(services, ""), |service: &Value, fields: &[&str]| {
+        fields.iter().any(|field| !service[field].is_null())
+    });
+    let restarts = all
+        .values()
+        .any(|service| matches!(text(service, "/restart"), "always" | "unless-stopped"));
+    let is_started_by_hand =
+        !is_for_production && !all.values().any(|one| has(one, &["restart", "deploy"]));
+    let (builds, is_debugged) =
+        (all.values().any(|one| has(one, &["build"])), all.values().any(has_option_for_developers));
     for object in set.objects.iter_mut().filter(|object| object.kind() == "Deployment") {
         let service = &services[object.service_name()];
         let profiles = list(service, "/profiles");
-        let has_profile = !profiles.is_empty() && profiles.iter().all(|profile| is_only_development(text(profile, "")));
-        let is_bare = list(service, "/volumes").is_empty() && !has(service, &["command", "entrypoint", "build"]);
+        let has_profile = !profiles.is_empty()
+            && profiles.iter().all(|profile| is_only_development(text(profile, "")));
+        let is_bare = list(service, "/volumes").is_empty()
+            && !has(service, &["command", "entrypoint", "build"]);
         let marks = [
             (NAMED, !is_for_production && (is_named || has_profile)),
             (DEBUGGED, is_started_by_hand && is_debugged && list(service, "/volumes").is_empty()),
-            (LIKELY, is_started_by_hand && builds && is_bare && !list(service, "/ports").is_empty()),
+            (
+                LIKELY,
+                is_started_by_hand && builds && is_bare && !list(service, "/ports").is_empty(),
+            ),
             (UNATTENDED, is_for_production || restarts),
         ];
         let place = object.place.clone();
-        object.places.extend(marks.into_iter().filter(|(_, holds)| *holds).map(|(key, _)| (key.to_owned(), place.clone())));
+        object.places.extend(
+            marks
+                .into_iter()
+                .filter(|(_, holds)| *holds)
+                .map(|(key, _)| (key.to_owned(), place.clone())),
+        );
     }
 }
 
@@ -113,7 +147,12 @@ pub(crate) fn is_for_development(path: &Path, root: &Root) -> bool {
 /// Whether its command reloads changed code, or lets every client send `DEBUG` to Redis.
 fn has_option_for_developers(service: &Value) -> bool {
     let command = &service["command"];
-    let words: Vec<&str> = list(command, "").iter().chain([command]).filter_map(Value::as_str).flat_map(str::split_whitespace).collect();
+    let words: Vec<&str> = list(command, "")
+        .iter()
+        .chain([command])
+        .filter_map(Value::as_str)
+        .flat_map(str::split_whitespace)
+        .collect();
     words.iter().any(|word| ["--reload", "nodemon"].contains(word))
         || words.windows(2).any(|pair| pair == ["--enable-debug-command", "yes"])
 }
@@ -123,7 +162,8 @@ fn within_repository(file: &Path, root: &Root) -> PathBuf {
     let here = root.folder().unwrap_or_default();
     let path = files::normal(&here.join(file));
     let top = path.ancestors().skip(1).find(|folder| folder.join(".git").exists()).unwrap_or(&here);
-    path.strip_prefix(top).map_or_else(|_| file.file_name().unwrap_or_default().into(), Path::to_path_buf)
+    path.strip_prefix(top)
+        .map_or_else(|_| file.file_name().unwrap_or_default().into(), Path::to_path_buf)
 }
 
 fn has_word(name: &str, list: &[&str]) -> bool {
@@ -132,7 +172,10 @@ fn has_word(name: &str, list: &[&str]) -> bool {
 
 /// `integration-tests` is such a name, and `speed-test` is that of an application.
 fn is_only_development(name: &str) -> bool {
-    has_word(name, &DEVELOPMENT) && words(name).iter().all(|word| DEVELOPMENT.contains(&word.as_str()) || NEUTRAL.contains(&word.as_str()))
+    has_word(name, &DEVELOPMENT)
+        && words(name)
+            .iter()
+            .all(|word| DEVELOPMENT.contains(&word.as_str()) || NEUTRAL.contains(&word.as_str()))
 }
 
 fn is_named_for_development(path: &Path) -> bool {

@@ -41,19 +41,28 @@ pub(super) struct Endpoint {
 impl Endpoint {
     /// What owns its network interfaces: the host, another service, or itself.
     fn stack(&self) -> String {
-        if self.mode == HOST_MODE || self.mode.contains(':') { self.mode.clone() } else { format!("service:{}", self.service) }
+        if self.mode == HOST_MODE || self.mode.contains(':') {
+            self.mode.clone()
+        } else {
+            format!("service:{}", self.service)
+        }
     }
 
     fn location(&self) -> String {
         match self.mode.as_str() {
-            "" => format!("is on the network {}", self.networks.keys().map(String::as_str).collect::<Vec<_>>().join(", ")),
+            "" => format!(
+                "is on the network {}",
+                self.networks.keys().map(String::as_str).collect::<Vec<_>>().join(", ")
+            ),
             mode => format!("has `network_mode: {mode}`"),
         }
     }
 
     /// How it is known that a name does not resolve for it.
     fn absence(&self) -> Source {
-        self.outside.as_ref().map_or(Source::Written, |outside| Source::inferred(format!("{outside} does not have this name")))
+        self.outside.as_ref().map_or(Source::Written, |outside| {
+            Source::inferred(format!("{outside} does not have this name"))
+        })
     }
 }
 
@@ -91,15 +100,26 @@ pub(crate) fn is_loopback(host: &str) -> bool {
 
 impl<'s> Dns<'s> {
     pub(in crate::manifest) fn of(set: &'s ManifestSet) -> Self {
-        let read = |object: &'s Object| Some((serde_json::from_str::<Endpoint>(object.annotation(ENDPOINT)?).ok()?, object));
-        let endpoints = set.of_kind("Service").filter_map(read).map(|found| (found.0.service.clone(), found)).collect();
+        let read = |object: &'s Object| {
+            Some((serde_json::from_str::<Endpoint>(object.annotation(ENDPOINT)?).ok()?, object))
+        };
+        let endpoints = set
+            .of_kind("Service")
+            .filter_map(read)
+            .map(|found| (found.0.service.clone(), found))
+            .collect();
         let mut dns = Self { endpoints, ..Self::default() };
         for (service, (endpoint, object)) in &dns.endpoints {
             for name in endpoint.networks.values().flatten().chain([service]) {
                 dns.names.entry(name.to_lowercase()).or_default().push(service.clone());
             }
             dns.stacks.entry(endpoint.stack()).or_default().push(object);
-            dns.published.extend(endpoint.published.iter().map(|(outer, inner)| (*outer, (endpoint.stack(), *inner))));
+            dns.published.extend(
+                endpoint
+                    .published
+                    .iter()
+                    .map(|(outer, inner)| (*outer, (endpoint.stack(), *inner))),
+            );
         }
         dns
     }
@@ -114,19 +134,30 @@ impl<'s> Dns<'s> {
 
     /// The Services of the services that a client depends on.
     pub(in crate::manifest) fn dependencies(&self, client: &Object) -> Vec<&'s Object> {
-        let names = self.endpoint(client.service_name()).into_iter().flat_map(|endpoint| &endpoint.depends_on);
+        let names = self
+            .endpoint(client.service_name())
+            .into_iter()
+            .flat_map(|endpoint| &endpoint.depends_on);
         names.filter_map(|name| Some(self.endpoints.get(name)?.1)).collect()
     }
 
     /// `None` if the client is no Compose service.
-    pub(in crate::manifest) fn resolve(&self, host: &str, port: u16, client: &Object) -> Option<Lookup<'s>> {
+    pub(in crate::manifest) fn resolve(
+        &self,
+        host: &str,
+        port: u16,
+        client: &Object,
+    ) -> Option<Lookup<'s>> {
         let own = self.endpoint(client.service_name())?;
         // It has the networks and the hosts file of the container that it joins.
-        let client = own.mode.strip_prefix("service:").and_then(|owner| self.endpoint(owner)).unwrap_or(own);
+        let client =
+            own.mode.strip_prefix("service:").and_then(|owner| self.endpoint(owner)).unwrap_or(own);
         let address = client.extra_hosts.get(host).map(String::as_str);
         let at_address = self.by_address(address.unwrap_or(host), client);
         Some(match address {
-            _ if client.mode.contains(':') => Lookup::Unknown("it has the network of another container"),
+            _ if client.mode.contains(':') => {
+                Lookup::Unknown("it has the network of another container")
+            }
             _ if is_loopback(address.unwrap_or(host)) => self.on_loopback(client, port),
             _ if !at_address.is_empty() => Lookup::Containers(at_address, None),
             Some(_) => Lookup::External,
@@ -138,7 +169,9 @@ impl<'s> Dns<'s> {
     fn by_address(&self, address: &str, client: &Endpoint) -> Vec<&'s Object> {
         let mut endpoints = self.endpoints.values().map(|(endpoint, _)| endpoint);
         let owner = endpoints.find(|other| other.address.as_deref() == Some(address));
-        let visible = owner.filter(|owner| owner.networks.keys().any(|network| client.networks.contains_key(network)));
+        let visible = owner.filter(|owner| {
+            owner.networks.keys().any(|network| client.networks.contains_key(network))
+        });
         visible.map(|owner| self.containers(&owner.stack())).unwrap_or_default()
     }
 
@@ -152,12 +185,20 @@ impl<'s> Dns<'s> {
 
     fn by_name(&self, host: &str, client: &Endpoint) -> Lookup<'s> {
         let link = client.links.get(host);
-        let named = || link.into_iter().chain(self.names.get(host).into_iter().flatten()).filter_map(|service| self.endpoint(service));
-        let is_visible = |other: &&Endpoint| {
-            let mut common = other.networks.iter().filter(|(network, _)| client.networks.contains_key(*network));
-            common.any(|(_, names)| link == Some(&other.service) || names.iter().any(|name| name == host))
+        let named = || {
+            link.into_iter()
+                .chain(self.names.get(host).into_iter().flatten())
+                .filter_map(|service| self.endpoint(service))
         };
-        let visible: Vec<&Object> = named().filter(is_visible).flat_map(|other| self.containers(&other.stack())).collect();
+        let is_visible = |other: &&Endpoint| {
+            let mut common =
+                other.networks.iter().filter(|(network, _)| client.networks.contains_key(*network));
+            common.any(|(_, names)| {
+                link == Some(&other.service) || names.iter().any(|name| name == host)
+            })
+        };
+        let visible: Vec<&Object> =
+            named().filter(is_visible).flat_map(|other| self.containers(&other.stack())).collect();
         match named().next() {
             Some(_) if !visible.is_empty() => Lookup::Containers(visible, None),
             Some(other) if [client, other].iter().any(|one| one.networks.contains_key("")) => {
@@ -168,21 +209,31 @@ impl<'s> Dns<'s> {
             }
             Some(other) => {
                 let (own, theirs) = (client.location(), other.location());
-                let why = format!("no common network has this name: it {own}, and service {} {theirs}", other.service);
+                let why = format!(
+                    "no common network has this name: it {own}, and service {} {theirs}",
+                    other.service
+                );
                 Lookup::Apart(vec![self.endpoints[&other.service].1], why, client.absence())
             }
             None if host.contains(['.', ':']) => Lookup::External,
-            None if !client.is_named && (self.is_container_name(host, '-') || self.is_container_name(host, '_')) => {
+            None if !client.is_named
+                && (self.is_container_name(host, '-') || self.is_container_name(host, '_')) =>
+            {
                 Lookup::Unknown("it is the name of a container only if the project has that name")
             }
-            None if self.is_container_name(host, '_') => Lookup::Unknown("only Docker Compose 1 gives a container this name"),
+            None if self.is_container_name(host, '_') => {
+                Lookup::Unknown("only Docker Compose 1 gives a container this name")
+            }
             None => Lookup::Missing(client.absence()),
         }
     }
 
     /// Whether it has the form `PROJECT-SERVICE-1`.
     fn is_container_name(&self, host: &str, separator: char) -> bool {
-        let start = host.rsplit_once(separator).filter(|(_, number)| number.parse::<u16>().is_ok()).map_or("", |(start, _)| start);
+        let start = host
+            .rsplit_once(separator)
+            .filter(|(_, number)| number.parse::<u16>().is_ok())
+            .map_or("", |(start, _)| start);
         start.match_indices(separator).any(|(at, _)| self.endpoints.contains_key(&start[at + 1..]))
     }
 }

@@ -43,16 +43,25 @@ impl Project {
     pub(super) fn redis_build(&self, service: &Value) -> Option<RedisBuild> {
         let build = service.get("build")?;
         let context = self.path(text(build, "/context"));
-        let file = files::normal(&context.join(build["dockerfile"].as_str().unwrap_or("Dockerfile")));
+        let file =
+            files::normal(&context.join(build["dockerfile"].as_str().unwrap_or("Dockerfile")));
         let inline = build["dockerfile_inline"].as_str().map(str::to_owned);
-        let instructions =
-            instructions(&inline.or_else(|| self.trust.is_inside(&file).then(|| files::read_text(&file, self.trust.root()).ok())?)?);
+        let instructions = instructions(&inline.or_else(|| {
+            self.trust.is_inside(&file).then(|| files::read_text(&file, self.trust.root()).ok())?
+        })?);
         ImageRef::parse(&base_image(&instructions, build)?).family()?;
         let copies = instructions.iter().filter(|(name, _)| name == "COPY" || name == "ADD");
-        let sources = copies.filter_map(|(_, words)| words.split_last()).flat_map(|(_, sources)| sources);
+        let sources =
+            copies.filter_map(|(_, words)| words.split_last()).flat_map(|(_, sources)| sources);
         // A pattern stands for its folder.
-        let fixed = |source: &String| source.split('/').take_while(|part| !part.contains(['*', '?', '$'])).collect::<PathBuf>();
-        let copied = files_below(sources.map(|source| context.join(fixed(source))).collect(), &self.trust);
+        let fixed = |source: &String| {
+            source
+                .split('/')
+                .take_while(|part| !part.contains(['*', '?', '$']))
+                .collect::<PathBuf>()
+        };
+        let copied =
+            files_below(sources.map(|source| context.join(fixed(source))).collect(), &self.trust);
         let starts = instructions.iter().filter(|(name, _)| name == "CMD" || name == "ENTRYPOINT");
         let start: Vec<&String> = starts.flat_map(|(_, words)| words).collect();
         Some(RedisBuild {
@@ -70,8 +79,14 @@ impl RedisBuild {
         let mut hash = Sha256::new();
         hash.update(&self.options);
         // The build would report a file that cannot be read.
-        for bytes in self.files.iter().filter(|file| trust.is_inside(file)).filter_map(|file| fs::read(file.under(trust.root())).ok()) {
-            code_lines(&String::from_utf8_lossy(&bytes)).for_each(|line| hash.update(format!("{line}\n")));
+        for bytes in self
+            .files
+            .iter()
+            .filter(|file| trust.is_inside(file))
+            .filter_map(|file| fs::read(file.under(trust.root())).ok())
+        {
+            code_lines(&String::from_utf8_lossy(&bytes))
+                .for_each(|line| hash.update(format!("{line}\n")));
         }
         format!("{:x}", hash.finalize())
     }
@@ -82,7 +97,9 @@ pub(super) fn digest_of_options(build: &Value) -> String {
     let mut hash = Sha256::new();
     for field in OPTIONS {
         let written = match as_map(build[field].clone()) {
-            Value::Object(entries) => entries.iter().map(|(name, value)| format!("{name}={}", scalar(value))).collect(),
+            Value::Object(entries) => {
+                entries.iter().map(|(name, value)| format!("{name}={}", scalar(value))).collect()
+            }
             Value::Null => BTreeSet::new(),
             other => BTreeSet::from([scalar(&other)]),
         };
@@ -109,9 +126,15 @@ fn code_lines(text: &str) -> impl Iterator<Item = &str> {
 
 /// Each instruction in upper case, with its words but without flags.
 fn instructions(text: &str) -> Vec<(String, Vec<String>)> {
-    let joined = code_lines(text).collect::<Vec<_>>().join("\n").replace("\\\n", " ").replace(['"', '\''], "");
+    let joined = code_lines(text)
+        .collect::<Vec<_>>()
+        .join("\n")
+        .replace("\\\n", " ")
+        .replace(['"', '\''], "");
     let instruction = |line: &str| {
-        let mut words = line.split([' ', '\t', '[', ']', ',']).filter(|word| !word.is_empty() && !word.starts_with("--"));
+        let mut words = line
+            .split([' ', '\t', '[', ']', ','])
+            .filter(|word| !word.is_empty() && !word.starts_with("--"));
         Some((words.next()?.to_uppercase(), words.map(str::to_owned).collect()))
     };
     joined.lines().filter_map(instruction).collect()
@@ -120,8 +143,12 @@ fn instructions(text: &str) -> Vec<(String, Vec<String>)> {
 /// The image on which the target stage, or else the last one, is built.
 fn base_image(instructions: &[(String, Vec<String>)], build: &Value) -> Option<String> {
     let listed = list(build, "/args").iter().filter_map(|entry| entry.as_str()?.split_once('='));
-    let given = map(build, "/args").iter().filter_map(|(name, value)| Some((name.as_str(), value.as_str()?))).chain(listed);
-    let mut arguments: BTreeMap<&str, String> = given.map(|(name, value)| (name, value.to_owned())).collect();
+    let given = map(build, "/args")
+        .iter()
+        .filter_map(|(name, value)| Some((name.as_str(), value.as_str()?)))
+        .chain(listed);
+    let mut arguments: BTreeMap<&str, String> =
+        given.map(|(name, value)| (name, value.to_owned())).collect();
     let (mut stages, mut last) = (BTreeMap::<String, String>::new(), None);
     for (name, words) in instructions {
         if name == "ARG" && last.is_none() {
@@ -144,8 +171,11 @@ fn expand(word: &str, arguments: &BTreeMap<&str, String>) -> String {
     let mut parts = word.split('$');
     let start = parts.next();
     let others = parts.flat_map(|part| {
-        let bare = part.split_at(part.find(|c: char| !c.is_ascii_alphanumeric() && c != '_').unwrap_or(part.len()));
-        let (reference, rest) = part.strip_prefix('{').and_then(|part| part.split_once('}')).unwrap_or(bare);
+        let bare = part.split_at(
+            part.find(|c: char| !c.is_ascii_alphanumeric() && c != '_').unwrap_or(part.len()),
+        );
+        let (reference, rest) =
+            part.strip_prefix('{').and_then(|part| part.split_once('}')).unwrap_or(bare);
         let (name, default) = reference.split_once(":-").unwrap_or((reference, ""));
         [arguments.get(name).map_or(default, String::as_str), rest]
     });
@@ -165,7 +195,11 @@ mod tests {
     #[case("FROM redis as Base\nFROM base", json!({}), "redis")]
     #[case("ARG A=\"redis\"\nFROM $A:${B:-7}", json!({}), "redis:7")]
     #[case("ARG A=alpine\nFROM ${A}", json!({"args": {"A": "redis"}}), "redis")]
-    fn the_base_is_that_of_the_stage_that_is_built(#[case] text: &str, #[case] build: Value, #[case] image: &str) {
+    fn the_base_is_that_of_the_stage_that_is_built(
+        #[case] text: &str,
+        #[case] build: Value,
+        #[case] image: &str,
+    ) {
         assert_eq!(base_image(&instructions(text), &build).as_deref(), Some(image));
     }
 

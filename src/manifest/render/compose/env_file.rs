@@ -38,22 +38,30 @@ pub(super) fn parse(
     let (mut rest, mut invalid) = (text.trim_start_matches('\u{feff}').trim_start(), None);
     while !rest.is_empty() {
         let before = &text[..text.len() - rest.len()];
-        let place = || Place { line: before.split('\n').count() as u64, ..Place::of_file(files::normal(file)) };
+        let place = || Place {
+            line: before.split('\n').count() as u64,
+            ..Place::of_file(files::normal(file))
+        };
         let (statement, after) = statement(rest, format);
-        let spent = guard.spend(Cost::Values, 1).and_then(|()| guard.spend(Cost::Content, rest.len() - after.len()));
+        let spent = guard
+            .spend(Cost::Values, 1)
+            .and_then(|()| guard.spend(Cost::Content, rest.len() - after.len()));
         spent.map_err(|refused| refused.at(place()))?;
         rest = after.trim_start();
         let (name, template) = match statement {
             Statement::Interpolated(name, template) => (name, template),
             Statement::Literal(name, value) => (name, value.replace('$', "$$")),
-            Statement::Inherited(name) if lookup(outer, name).is_some() => (name, format!("${{{name}}}")),
+            Statement::Inherited(name) if lookup(outer, name).is_some() => {
+                (name, format!("${{{name}}}"))
+            }
             Statement::Invalid if invalid.is_none() => {
                 invalid = Some(place());
                 continue;
             }
             _ => continue,
         };
-        let value = interpolate(&template, &[outer, &[own]].concat(), &mut |_, _| String::new(), guard);
+        let value =
+            interpolate(&template, &[outer, &[own]].concat(), &mut |_, _| String::new(), guard);
         own.insert(name.to_owned(), value.map_err(|refused| refused.at(place()))?);
     }
     Ok(invalid)
@@ -71,24 +79,39 @@ fn statement(text: &str, format: Format) -> (Statement<'_>, &str) {
     }
     if format == Format::Raw {
         let (line, rest) = split_line(text);
-        return (line.split_once('=').map_or(Statement::Inherited(line), |(name, value)| Statement::Literal(name, value.into())), rest);
+        return (
+            line.split_once('=').map_or(Statement::Inherited(line), |(name, value)| {
+                Statement::Literal(name, value.into())
+            }),
+            rest,
+        );
     }
     assignment(text).unwrap_or_else(|| (Statement::Invalid, split_line(text).1))
 }
 
 fn assignment(text: &str) -> Option<(Statement<'_>, &str)> {
-    let text = text.strip_prefix("export").filter(|rest| rest.starts_with([' ', '\t'])).unwrap_or(text);
+    let text =
+        text.strip_prefix("export").filter(|rest| rest.starts_with([' ', '\t'])).unwrap_or(text);
     let (name, rest) = text.split_at(text.find(['=', ':', '\n']).unwrap_or(text.len()));
     let is_of_name = |letter: char| letter.is_alphanumeric() || "_.-[]".contains(letter);
     let name = Some(name.trim()).filter(|name| !name.is_empty() && name.chars().all(is_of_name))?;
-    let Some(value) = rest.strip_prefix(['=', ':']) else { return Some((Statement::Inherited(name), rest)) };
+    let Some(value) = rest.strip_prefix(['=', ':']) else {
+        return Some((Statement::Inherited(name), rest));
+    };
     let value = value.trim_start_matches(|letter: char| letter.is_whitespace() && letter != '\n');
     match value.split_at_checked(1) {
-        Some(("'", inner)) => quoted(inner, '\'').map(|(value, rest)| (Statement::Literal(name, value), rest)),
-        Some(("\"", inner)) => quoted(inner, '"').map(|(value, rest)| (Statement::Interpolated(name, value), rest)),
+        Some(("'", inner)) => {
+            quoted(inner, '\'').map(|(value, rest)| (Statement::Literal(name, value), rest))
+        }
+        Some(("\"", inner)) => {
+            quoted(inner, '"').map(|(value, rest)| (Statement::Interpolated(name, value), rest))
+        }
         _ => {
             let (line, rest) = split_line(value);
-            Some((Statement::Interpolated(name, line.split(" #").next()?.trim_end().to_owned()), rest))
+            Some((
+                Statement::Interpolated(name, line.split(" #").next()?.trim_end().to_owned()),
+                rest,
+            ))
         }
     }
 }
@@ -120,8 +143,13 @@ mod tests {
 
     fn parsed(text: &str) -> (Vec<String>, Option<u64>) {
         let mut own = Variables::new();
-        let invalid = parse((Path::new(".env"), text), Format::Dotenv, &[], &mut own, &Guard::default()).expect("a short file");
-        (own.into_iter().map(|(name, value)| name + "=" + &value).collect(), invalid.map(|place| place.line))
+        let invalid =
+            parse((Path::new(".env"), text), Format::Dotenv, &[], &mut own, &Guard::default())
+                .expect("a short file");
+        (
+            own.into_iter().map(|(name, value)| name + "=" + &value).collect(),
+            invalid.map(|place| place.line),
+        )
     }
 
     #[test]
@@ -132,7 +160,10 @@ mod tests {
 
     #[test]
     fn an_invalid_line_is_skipped_and_named() {
-        assert_eq!(parsed("A='1\n2'\n\nset -a\nB=\"open\nC: 3"), (vec!["A=1\n2".into(), "C=3".into()], Some(4)));
+        assert_eq!(
+            parsed("A='1\n2'\n\nset -a\nB=\"open\nC: 3"),
+            (vec!["A=1\n2".into(), "C=3".into()], Some(4))
+        );
     }
 
     proptest! {

@@ -57,18 +57,31 @@ impl Ignored {
     /// The value in this service, if it needs a record.
     fn value<'s>(&self, service: &'s Value) -> Option<&'s Value> {
         let value = service.pointer(&format!("/{}", field_of(self.key).replace('.', "/")))?;
-        let is_empty = value.is_null() || *value == false || value.as_array().is_some_and(Vec::is_empty);
+        let is_empty =
+            value.is_null() || *value == false || value.as_array().is_some_and(Vec::is_empty);
         (!is_empty && (self.matters)(value)).then_some(value)
     }
 
     fn record(&self, subject: String, service: &Object, place: &Place) -> Assumption {
-        let remedy = if matches!(self.effect, Effect::Decides | Effect::Hinders) { "; test a copy that does without it" } else { "" };
-        let text = format!("{} of {} ({place}) is ignored here{remedy}", self.name(), service.service_name());
+        let remedy = if matches!(self.effect, Effect::Decides | Effect::Hinders) {
+            "; test a copy that does without it"
+        } else {
+            ""
+        };
+        let text = format!(
+            "{} of {} ({place}) is ignored here{remedy}",
+            self.name(),
+            service.service_name()
+        );
         Assumption::new(Kind::Ignored, self.effect, subject, text).about(self.topic)
     }
 
     fn name(&self) -> String {
-        if self.key == SETUP { "another service's setup".to_owned() } else { format!("`{}`", field_of(self.key)) }
+        if self.key == SETUP {
+            "another service's setup".to_owned()
+        } else {
+            format!("`{}`", field_of(self.key))
+        }
     }
 }
 
@@ -91,7 +104,10 @@ const RECORDED: &[Ignored] = &[
     in_context("depends_on-start", Effect::Hinders, Topic::Start),
     in_context("depends_on-success", Effect::Helps, Topic::Start),
     always("deploy.resources.limits.cpus", Effect::Helps, Topic::Capacity),
-    Ignored { matters: is_few_processes, ..always("deploy.resources.limits.pids", Effect::Decides, Topic::Any) },
+    Ignored {
+        matters: is_few_processes,
+        ..always("deploy.resources.limits.pids", Effect::Decides, Topic::Any)
+    },
     always("devices", Effect::Hinders, Topic::Start),
     always("dns", Effect::None, Topic::Any),
     always("dns_opt", Effect::None, Topic::Any),
@@ -125,7 +141,10 @@ const RECORDED: &[Ignored] = &[
     Ignored { matters: is_unknown_user, ..always("user", Effect::Decides, Topic::Any) },
     always("userns_mode", Effect::None, Topic::Any),
     always("uts", Effect::None, Topic::Any),
-    Ignored { matters: |name| name != "local", ..always("volume_driver", Effect::Helps, Topic::Any) },
+    Ignored {
+        matters: |name| name != "local",
+        ..always("volume_driver", Effect::Helps, Topic::Any)
+    },
 ];
 
 /// These differ for a service that is no Redis or Sentinel.
@@ -137,12 +156,15 @@ const RECORDED_IN_APPLICATION: &[Ignored] = &[
 ];
 
 fn rows_of_application() -> impl Iterator<Item = &'static Ignored> {
-    let common = RECORDED.iter().filter(|row| RECORDED_IN_APPLICATION.iter().all(|own| own.key != row.key));
+    let common =
+        RECORDED.iter().filter(|row| RECORDED_IN_APPLICATION.iter().all(|own| own.key != row.key));
     common.chain(RECORDED_IN_APPLICATION)
 }
 
 fn awaits_completion(dependencies: &Value) -> bool {
-    map(dependencies, "").values().any(|needs| needs["condition"] == "service_completed_successfully")
+    map(dependencies, "")
+        .values()
+        .any(|needs| needs["condition"] == "service_completed_successfully")
 }
 
 /// `deploy.replicas` for the key of a row.
@@ -153,12 +175,19 @@ fn field_of(key: &str) -> &str {
 /// Whether Docker Compose knows a field of this name.
 pub(crate) fn is_field(name: &str) -> bool {
     let recorded = RECORDED.iter().map(|row| row.key).filter(|key| !key.contains(['.', '-']));
-    name.starts_with("x-") || ENFORCED.split(' ').chain(WITHOUT_EFFECT.split(' ')).chain(recorded).any(|field| field == name)
+    name.starts_with("x-")
+        || ENFORCED
+            .split(' ')
+            .chain(WITHOUT_EFFECT.split(' '))
+            .chain(recorded)
+            .any(|field| field == name)
 }
 
 /// Zero and -1 are no limit.
 fn is_below(limit: &Value, enough: i64) -> bool {
-    scalar(limit.get("soft").unwrap_or(limit)).parse::<i64>().is_ok_and(|limit| (1..enough).contains(&limit))
+    scalar(limit.get("soft").unwrap_or(limit))
+        .parse::<i64>()
+        .is_ok_and(|limit| (1..enough).contains(&limit))
 }
 
 fn is_few_processes(limit: &Value) -> bool {
@@ -175,14 +204,18 @@ fn has_tight_limit(limits: &Value) -> bool {
 }
 
 fn has_own_profile(options: &Value) -> bool {
-    let is_harmless =
-        |option: &str| ["no-new-privileges", "label", "unconfined", "docker-default"].iter().any(|word| option.contains(word));
+    let is_harmless = |option: &str| {
+        ["no-new-privileges", "label", "unconfined", "docker-default"]
+            .iter()
+            .any(|word| option.contains(word))
+    };
     !list(options, "").iter().filter_map(Value::as_str).all(is_harmless)
 }
 
 /// Redis saves at SIGTERM and SIGINT.
 fn is_other_signal(signal: &Value) -> bool {
-    !["", "TERM", "INT", "15", "2"].contains(&scalar(signal).to_uppercase().trim_start_matches("SIG"))
+    !["", "TERM", "INT", "15", "2"]
+        .contains(&scalar(signal).to_uppercase().trim_start_matches("SIG"))
 }
 
 fn is_unknown_user(user: &Value) -> bool {
@@ -195,7 +228,8 @@ fn has_unknown_group(groups: &Value) -> bool {
 
 /// The words of `entrypoint` and `command`.
 fn command_line(service: &Value) -> Vec<String> {
-    let fields = [&service["entrypoint"], &service["command"]].into_iter().filter(|field| !field.is_null());
+    let fields =
+        [&service["entrypoint"], &service["command"]].into_iter().filter(|field| !field.is_null());
     fields.filter_map(Command::of).flat_map(|command| command.words).collect()
 }
 
@@ -213,21 +247,38 @@ fn keeps_content(command: &roles::Command) -> bool {
     match command.program() {
         _ if command.output.as_ref().is_some_and(|file| !file.starts_with("/dev/")) => false,
         "find" => command.has_argument("chown") || command.has_argument("chmod"),
-        program => ["chown", "chmod", "chgrp", "mkdir", "ls", "set", "true", "exit"].contains(&program),
+        program => {
+            ["chown", "chmod", "chgrp", "mkdir", "ls", "set", "true", "exit"].contains(&program)
+        }
     }
 }
 
 /// Whether a service that starts with the project flushes the Redis of this name, or sets its persistence.
 fn changes_what_is_kept(service: &Value, redis: &str) -> bool {
-    const CHANGES: [&str; 5] = ["flushall", "flushdb", "config set appendonly", "config set appendfsync", "config set save"];
-    let is_change = |command: &roles::Command| command.is_given(redis) && CHANGES.iter().any(|words| command.is_given(words));
-    let may_call = ["entrypoint", "command"].iter().any(|field| service[*field].to_string().contains("-cli"));
-    may_call && service["profiles"].is_null() && commands(service).iter().any(|command| command.is_redis_cli() && is_change(command))
+    const CHANGES: [&str; 5] = [
+        "flushall",
+        "flushdb",
+        "config set appendonly",
+        "config set appendfsync",
+        "config set save",
+    ];
+    let is_change = |command: &roles::Command| {
+        command.is_given(redis) && CHANGES.iter().any(|words| command.is_given(words))
+    };
+    let may_call =
+        ["entrypoint", "command"].iter().any(|field| service[*field].to_string().contains("-cli"));
+    may_call
+        && service["profiles"].is_null()
+        && commands(service).iter().any(|command| command.is_redis_cli() && is_change(command))
 }
 
 /// The folders of a service to which the other one can write.
 fn shared_folders<'s>(service: &'s Value, other: &Value) -> Vec<&'s str> {
-    let can_write = |source: &str| list(other, "/volumes").iter().any(|mount| mount["read_only"] != true && mount["source"] == source);
+    let can_write = |source: &str| {
+        list(other, "/volumes")
+            .iter()
+            .any(|mount| mount["read_only"] != true && mount["source"] == source)
+    };
     let mounts = list(service, "/volumes").iter().filter(|mount| can_write(text(mount, "/source")));
     mounts.map(|mount| text(mount, "/target")).collect()
 }
@@ -235,24 +286,33 @@ fn shared_folders<'s>(service: &'s Value, other: &Value) -> Vec<&'s str> {
 /// Whether a folder holds the data or the settings of a server.
 fn holds_state(folder: &str, server: &Server) -> bool {
     let config = &server.config;
-    let files = config.files.iter().chain(config.missing.iter().map(|(file, _)| file)).map(String::as_str);
+    let files =
+        config.files.iter().chain(config.missing.iter().map(|(file, _)| file)).map(String::as_str);
     let data = config.value("dir").filter(|dir| dir.starts_with('/')).unwrap_or("/data");
     files.chain([data]).any(|path| Path::new(path).starts_with(folder))
 }
 
 /// The key of the record for a service that a server depends on.
-fn of_dependency(service: &Value, server: &Server, other: &Value, needs: &Value) -> Option<&'static str> {
+fn of_dependency(
+    service: &Value,
+    server: &Server,
+    other: &Value,
+    needs: &Value,
+) -> Option<&'static str> {
     let must_complete = needs["condition"] == "service_completed_successfully";
     let shared = shared_folders(service, other);
     if shared.is_empty() {
         return must_complete.then_some("depends_on-success");
     }
-    let is_server = |command: &roles::Command| ["-server", "-sentinel"].iter().any(|end| is_redis_with(command.program(), end));
+    let is_server = |command: &roles::Command| {
+        ["-server", "-sentinel"].iter().any(|end| is_redis_with(command.program(), end))
+    };
     let own = commands(other);
     if !must_complete && (own.is_empty() || own.iter().any(is_server)) {
         return None;
     }
-    let may_write_state = shared.iter().any(|folder| holds_state(folder, server)) && !only_sets_owners(other);
+    let may_write_state =
+        shared.iter().any(|folder| holds_state(folder, server)) && !only_sets_owners(other);
     Some(if may_write_state { "depends_on-files" } else { "depends_on-start" })
 }
 
@@ -272,18 +332,27 @@ impl Project {
                 self.ignore(object, key, &command_line(other).into());
             }
         }
-        if service["privileged"] == true && command_line(service).first().is_some_and(|program| program.ends_with("sh")) {
+        if service["privileged"] == true
+            && command_line(service).first().is_some_and(|program| program.ends_with("sh"))
+        {
             self.ignore(object, "privileged-script", &Value::Null);
         }
-        if let Some((other, setup)) = map(services, "").iter().find(|(other, setup)| *other != name && changes_what_is_kept(setup, name)) {
+        if let Some((other, setup)) = map(services, "")
+            .iter()
+            .find(|(other, setup)| *other != name && changes_what_is_kept(setup, name))
+        {
             self.ignore(object, SETUP, &command_line(setup).into());
             object.places.insert(format!("{IGNORED}{SETUP}"), self.place(other, "", ""));
         }
         // Compose refuses this, unless it is given another file that declares the network.
-        if network_keys(service).any(|key| !["default", ""].contains(&key) && self.model["networks"].get(key).is_none()) {
+        if network_keys(service)
+            .any(|key| !["default", ""].contains(&key) && self.model["networks"].get(key).is_none())
+        {
             self.ignore(object, "networks-undeclared", &Value::Null);
         }
-        let is_apart = |master: &Value| network_keys(master).all(|key| network_keys(service).all(|own| own != key));
+        let is_apart = |master: &Value| {
+            network_keys(master).all(|key| network_keys(service).all(|own| own != key))
+        };
         if server.configured_masters().filter_map(|host| services.get(host)).any(is_apart) {
             self.ignore(object, "networks", &service["networks"]);
         }
@@ -294,9 +363,12 @@ impl Project {
         let name = object.service_name().to_owned();
         let service = &self.model["services"][&name];
         // A container gets the capabilities of `cap_add` only together with a `cap_drop`.
-        let has_capabilities = object.at(&format!("{CONTAINER}/securityContext/capabilities")).is_some();
+        let has_capabilities =
+            object.at(&format!("{CONTAINER}/securityContext/capabilities")).is_some();
         let is_enforced = |row: &Ignored| row.key == "cap_add" && has_capabilities;
-        for row in rows_of_application().filter(|row| row.value(service).is_some() && !is_enforced(row)) {
+        for row in
+            rows_of_application().filter(|row| row.value(service).is_some() && !is_enforced(row))
+        {
             let place = self.place(&name, &field_of(row.key).replace('.', "/"), "");
             object.places.insert(format!("{IGNORED_IN_APPLICATION}{}", row.key), place);
         }
@@ -314,7 +386,8 @@ impl Project {
 impl Object {
     fn ignored_rows(&self) -> impl Iterator<Item = (&'static Ignored, &Place)> {
         let rows = if self.is_of_compose() { RECORDED } else { &[] };
-        rows.iter().filter_map(|row| Some((row, self.places.get(&format!("{IGNORED}{}", row.key))?)))
+        rows.iter()
+            .filter_map(|row| Some((row, self.places.get(&format!("{IGNORED}{}", row.key))?)))
     }
 
     /// The records of a Compose service that is no Redis or Sentinel. Their effects are those on the service itself.
@@ -322,7 +395,11 @@ impl Object {
         let mut records = Vec::new();
         for row in rows_of_application().filter(|_| self.is_of_compose()) {
             if let Some(place) = self.places.get(&format!("{IGNORED_IN_APPLICATION}{}", row.key)) {
-                records.push(row.record(format!("{} of {}", row.name(), self.service_name()), self, place));
+                records.push(row.record(
+                    format!("{} of {}", row.name(), self.service_name()),
+                    self,
+                    place,
+                ));
             }
         }
         records
@@ -336,7 +413,8 @@ impl Object {
     /// The same as remarks of its manifest set.
     pub(super) fn remarks_on_ignored_fields(&self) -> Vec<(Place, String)> {
         let text = |row: &Ignored| format!("{} of {} is ignored", row.name(), self.service_name());
-        let mut remarks: Vec<_> = self.ignored_rows().map(|(row, place)| (place.clone(), text(row))).collect();
+        let mut remarks: Vec<_> =
+            self.ignored_rows().map(|(row, place)| (place.clone(), text(row))).collect();
         remarks.dedup();
         remarks
     }
@@ -348,7 +426,8 @@ mod tests {
 
     #[test]
     fn each_field_in_the_schema_of_docker_compose_has_a_class() {
-        let fields = std::fs::read_to_string("fixtures/docker-compose/fields.txt").expect("the recorded fields");
+        let fields = std::fs::read_to_string("fixtures/docker-compose/fields.txt")
+            .expect("the recorded fields");
         let without_class: Vec<&str> = fields.lines().filter(|field| !is_field(field)).collect();
         assert!(fields.lines().count() > 80 && without_class.is_empty(), "{without_class:?}");
     }

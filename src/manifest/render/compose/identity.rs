@@ -22,22 +22,42 @@ const CONTEXT: &str = "/compose-context/";
 const DOCKERFILE: &str = "/compose-dockerfile/";
 const BUILD_OPTIONS: &str = "/compose-build-options/";
 
-pub(super) fn record(set: &mut ManifestSet, project: &str, folder: &Path, files: &[PathBuf], services: &Value) {
+pub(super) fn record(
+    set: &mut ManifestSet,
+    project: &str,
+    folder: &Path,
+    files: &[PathBuf],
+    services: &Value,
+) {
     for service in set.objects.iter_mut().filter(|object| object.is_of_compose()) {
         service.places.insert(format!("{PROJECT}{project}"), service.place.clone());
         if let Some(name) = services[service.service_name()]["container_name"].as_str() {
             service.places.insert(format!("{CONTAINER_NAME}{name}"), service.place.clone());
         }
-        for bind in list(&services[service.service_name()], "/volumes").iter().filter(|volume| volume["type"] == "bind") {
+        for bind in list(&services[service.service_name()], "/volumes")
+            .iter()
+            .filter(|volume| volume["type"] == "bind")
+        {
             let source = normal(&folder.join(text(bind, "/source")));
-            service.places.insert(format!("{BINDS}{}:{}", text(bind, "/target"), source.display()), service.place.clone());
+            service.places.insert(
+                format!("{BINDS}{}:{}", text(bind, "/target"), source.display()),
+                service.place.clone(),
+            );
         }
-        if let Some(build) = services[service.service_name()].get("build").filter(|build| !build.is_null()) {
+        if let Some(build) =
+            services[service.service_name()].get("build").filter(|build| !build.is_null())
+        {
             let context = normal(&folder.join(text(build, "/context")));
-            let dockerfile = normal(&context.join(build["dockerfile"].as_str().unwrap_or("Dockerfile")));
+            let dockerfile =
+                normal(&context.join(build["dockerfile"].as_str().unwrap_or("Dockerfile")));
             service.places.insert(format!("{CONTEXT}{}", context.display()), service.place.clone());
-            service.places.insert(format!("{DOCKERFILE}{}", dockerfile.display()), service.place.clone());
-            service.places.insert(format!("{BUILD_OPTIONS}{}", digest_of_options(build)), service.place.clone());
+            service
+                .places
+                .insert(format!("{DOCKERFILE}{}", dockerfile.display()), service.place.clone());
+            service.places.insert(
+                format!("{BUILD_OPTIONS}{}", digest_of_options(build)),
+                service.place.clone(),
+            );
         }
         for file in files.iter().filter_map(|file| file.file_name()) {
             service.places.insert(format!("{FILES}{}", file.display()), service.place.clone());
@@ -51,8 +71,11 @@ impl ManifestSet {
         let mut folders = Vec::new();
         for redis in Roles::of(self).redis {
             let Some(service) = self.get(&redis.server.id.workload) else { continue };
-            for (target, source) in service.recorded(BINDS).filter_map(|bind| bind.split_once(':')) {
-                if Path::new(&redis.data.dir).starts_with(target) && Path::new(source).file_name().is_some() {
+            for (target, source) in service.recorded(BINDS).filter_map(|bind| bind.split_once(':'))
+            {
+                if Path::new(&redis.data.dir).starts_with(target)
+                    && Path::new(source).file_name().is_some()
+                {
                     folders.push(PathBuf::from(source));
                 }
             }
@@ -76,7 +99,11 @@ impl Object {
     pub(crate) fn container_name(&self, number: i64) -> String {
         match self.recorded(CONTAINER_NAME).next() {
             Some(name) => name.to_owned(),
-            None => format!("{}-{}-{number}", self.project_name().unwrap_or_default(), self.service_name()),
+            None => format!(
+                "{}-{}-{number}",
+                self.project_name().unwrap_or_default(),
+                self.service_name()
+            ),
         }
     }
 
@@ -87,7 +114,10 @@ impl Object {
 
     /// The context and the Dockerfile of a Compose service that has `build`.
     pub(crate) fn build_sources(&self) -> Option<(&Path, &Path)> {
-        Some((Path::new(self.recorded(CONTEXT).next()?), Path::new(self.recorded(DOCKERFILE).next()?)))
+        Some((
+            Path::new(self.recorded(CONTEXT).next()?),
+            Path::new(self.recorded(DOCKERFILE).next()?),
+        ))
     }
 
     /// A hash of the arguments, the target and the other options of its `build`.

@@ -79,21 +79,32 @@ impl Project {
             let server = roles.servers().find(|server| server.id.workload == object.key());
             let life = Life {
                 restart: self.restart_of(name, server),
-                depends_on: map(service, "/depends_on").iter().map(|(other, entry)| (other.clone(), Dependency::of(entry))).collect(),
+                depends_on: map(service, "/depends_on")
+                    .iter()
+                    .map(|(other, entry)| (other.clone(), Dependency::of(entry)))
+                    .collect(),
                 tmpfs: storage::in_memory(&self.model, service),
-                root_folders: if server.is_some() { self.missing_folders(service) } else { Vec::new() },
+                root_folders: if server.is_some() {
+                    self.missing_folders(service)
+                } else {
+                    Vec::new()
+                },
                 external_volumes: self.external_volumes(service),
                 is_for_swarm: self.is_for_swarm(&object.place.file),
                 wiring: addresses.wiring(name),
             };
-            object.places.insert(format!("{LIFE}{}", serde_json::json!(life)), object.place.clone());
+            object
+                .places
+                .insert(format!("{LIFE}{}", serde_json::json!(life)), object.place.clone());
         }
     }
 
     fn restart_of(&self, name: &str, server: Option<&Server>) -> Restart {
         let service = &self.model["services"][name];
         // A server that daemonizes exits with 0 at its start. It is retried like any other that fails there.
-        if self.starts_after_reboot(name, service) || server.is_some_and(|server| server.config.is_on("daemonize", false)) {
+        if self.starts_after_reboot(name, service)
+            || server.is_some_and(|server| server.config.is_on("daemonize", false))
+        {
             return Restart::Always;
         }
         Restart::of(service)
@@ -114,7 +125,9 @@ impl Project {
     /// The mount points of a service's bound folders that the project lacks.
     fn missing_folders(&self, service: &Value) -> Vec<String> {
         // The run may start a service that opens such a folder before Docker would have created it.
-        let opens_folders = |other: &Value| format!("{}{}", other["entrypoint"], other["command"]).contains("chmod");
+        let opens_folders = |other: &Value| {
+            format!("{}{}", other["entrypoint"], other["command"]).contains("chmod")
+        };
         if map(&self.model, "/services").values().any(opens_folders) {
             return Vec::new();
         }
@@ -123,7 +136,9 @@ impl Project {
         for bind in list(service, "/volumes").iter().filter(|mount| mount["type"] == "bind") {
             let source = text(bind, "/source");
             // A folder outside the project is one of the server, and its owner is unknown.
-            let is_in_project = !source.starts_with(['/', '~']) && self.path(source).starts_with(&self.folder) && !source.starts_with("..");
+            let is_in_project = !source.starts_with(['/', '~'])
+                && self.path(source).starts_with(&self.folder)
+                && !source.starts_with("..");
             if is_in_project && !self.path(source).under(self.trust.root()).exists() {
                 targets.push(text(bind, "/target").to_owned());
             }
@@ -138,7 +153,8 @@ impl ManifestSet {
         let mut set = self.clone();
         for object in &mut set.objects {
             let Some(life) = object.life() else { continue };
-            object.json["metadata"]["annotations"][LIFE_ANNOTATION] = serde_json::json!(life).to_string().into();
+            object.json["metadata"]["annotations"][LIFE_ANNOTATION] =
+                serde_json::json!(life).to_string().into();
         }
         set
     }
@@ -162,7 +178,9 @@ impl Object {
     /// The records for a service on a cluster, whose kubelet gives a container new files at each start.
     pub(crate) fn files_lost_on_cluster(&self, on_pass: Effect) -> [Assumption; 2] {
         let files = format!("the files of {}", self.subject());
-        let text = format!("on a cluster a restart keeps only the volumes, and Docker also keeps {files}; use the target local or docker");
+        let text = format!(
+            "on a cluster a restart keeps only the volumes, and Docker also keeps {files}; use the target local or docker"
+        );
         let of_pass = Assumption::new(Kind::LostFiles, on_pass, &files, &text);
         [of_pass, Assumption::hindering(Kind::LostFiles, files, text).about(Topic::MissingFile)]
     }

@@ -41,7 +41,13 @@ pub(super) fn reset(lower: &mut Value, tags: &Value) {
 pub(super) fn merge(path: &[&str], lower: &mut Value, upper: Value) {
     let field = if let ["services", _, field @ ..] = path { field } else { &[] };
     match upper {
-        _ if matches!(field, [.., "command" | "entrypoint"] | ["healthcheck", "test"] | ["environment", _]) => *lower = upper,
+        _ if matches!(
+            field,
+            [.., "command" | "entrypoint"] | ["healthcheck", "test"] | ["environment", _]
+        ) =>
+        {
+            *lower = upper
+        }
         Value::Null => {}
         Value::Object(upper) => {
             if !lower.is_object() {
@@ -85,10 +91,15 @@ mod tests {
 
     fn service() -> impl Strategy<Value = Value> {
         let map = || prop::collection::btree_map("[ab]", "[xy]", 0..3);
-        (map(), prop::collection::vec("[ab]", 0..3), map()).prop_map(|(mounts, command, environment)| {
-            let volumes: Value = mounts.iter().map(|(target, source)| json!({"source": source, "target": target})).collect();
-            json!({"volumes": volumes, "command": command, "environment": environment})
-        })
+        (map(), prop::collection::vec("[ab]", 0..3), map()).prop_map(
+            |(mounts, command, environment)| {
+                let volumes: Value = mounts
+                    .iter()
+                    .map(|(target, source)| json!({"source": source, "target": target}))
+                    .collect();
+                json!({"volumes": volumes, "command": command, "environment": environment})
+            },
+        )
     }
 
     proptest! {

@@ -74,7 +74,8 @@ pub(crate) use life::{Condition, LIFE_ANNOTATION, Life};
 pub(crate) use misplaced::MISPLACED_VOLUME;
 pub(crate) use names::{Names, scaled_services};
 pub(in crate::manifest) use paths::{
-    ServiceNames, chosen_by_env, has_redis_image, is_named_for_compose, mounted_folders, only_changes, sources,
+    ServiceNames, chosen_by_env, has_redis_image, is_named_for_compose, mounted_folders,
+    only_changes, sources,
 };
 pub(crate) use paths::{files_of, has_default_name, is_compose_file, override_of};
 pub(crate) use resolve::project_name;
@@ -86,7 +87,10 @@ use std::{
 };
 #[cfg(target_os = "linux")]
 pub(crate) use storage::directory_of_image;
-pub(crate) use storage::{CONTAINER_LAYER, has_owner_of_image, keep_anonymous_volumes, prepares_volume, with_image_volumes};
+pub(crate) use storage::{
+    CONTAINER_LAYER, has_owner_of_image, keep_anonymous_volumes, prepares_volume,
+    with_image_volumes,
+};
 pub(crate) use volume_names::with_claim_names_of;
 pub(crate) use words::in_compose_words;
 
@@ -147,10 +151,18 @@ pub(crate) fn load(
         return Ok(None);
     }
     let unread = project.set_aside_unread(&mut remarks);
-    for (name, service) in canonical::entries_mut(&mut project.model, "services").filter(|(_, service)| service["image"].is_null()) {
-        if let Some(image) = list(service, "/ports").iter().flat_map(Port::all).find_map(|port| images.get(&port.target)) {
+    for (name, service) in canonical::entries_mut(&mut project.model, "services")
+        .filter(|(_, service)| service["image"].is_null())
+    {
+        if let Some(image) = list(service, "/ports")
+            .iter()
+            .flat_map(Port::all)
+            .find_map(|port| images.get(&port.target))
+        {
             service["image"] = json!(image);
-            let words = format!("{name} is not built: it runs {image}, which the manifests have for its port");
+            let words = format!(
+                "{name} is not built: it runs {image}, which the manifests have for its port"
+            );
             remarks.push((project.written.place(&format!("/services/{name}/build"), ""), words));
         }
     }
@@ -188,7 +200,9 @@ impl Project {
 
     /// A path of the model, as it is from the current folder.
     fn path(&self, path: &str) -> PathBuf {
-        Some(files::normal(&self.folder.join(path))).filter(|path| !path.as_os_str().is_empty()).unwrap_or_else(|| ".".into())
+        Some(files::normal(&self.folder.join(path)))
+            .filter(|path| !path.as_os_str().is_empty())
+            .unwrap_or_else(|| ".".into())
     }
 
     fn place(&self, service: &str, field: &str, holding: &str) -> Place {
@@ -197,24 +211,39 @@ impl Project {
 
     /// Refuses what Docker Compose refuses in a service.
     fn check(&self, name: &str, service: &Value) -> Result<(), ManifestError> {
-        let is_whole = self.unread.is_empty() && !self.unset_in(name).any(|(_, usage)| ["volumes", "depends_on"].contains(&&*usage.field));
-        let is_needed = |(other, needs): &(&String, &Value)| self.model["services"].get(other).is_none() && needs["required"] != false;
+        let is_whole = self.unread.is_empty()
+            && !self
+                .unset_in(name)
+                .any(|(_, usage)| ["volumes", "depends_on"].contains(&&*usage.field));
+        let is_needed = |(other, needs): &(&String, &Value)| {
+            self.model["services"].get(other).is_none() && needs["required"] != false
+        };
         if let Some(place) = self.written.files.iter().find_map(|file| file.repeated_key.clone()) {
             let words = "this key is defined twice, which Docker Compose refuses: merge the two, or remove one".to_owned();
             return Err(ManifestError::NotYaml { place, words });
         }
-        let (place, words) = if let Some((other, _)) = map(service, "/depends_on").iter().find(is_needed).filter(|_| is_whole) {
+        let (place, words) = if let Some((other, _)) =
+            map(service, "/depends_on").iter().find(is_needed).filter(|_| is_whole)
+        {
             (
                 self.place(name, "depends_on", other),
-                format!("{name} depends on {other}, and there is no such service: add it or correct the name"),
+                format!(
+                    "{name} depends on {other}, and there is no such service: add it or correct the name"
+                ),
             )
         } else if let Some(field) = map(service, "").keys().find(|field| !fields::is_field(field)) {
-            (self.place(name, field, ""), format!("Docker Compose knows no field `{field}`: correct the name"))
-        } else if let Some(volume) = storage::named_volumes(service).find(|volume| is_whole && self.model["volumes"].get(volume).is_none())
+            (
+                self.place(name, field, ""),
+                format!("Docker Compose knows no field `{field}`: correct the name"),
+            )
+        } else if let Some(volume) = storage::named_volumes(service)
+            .find(|volume| is_whole && self.model["volumes"].get(volume).is_none())
         {
             (
                 self.place(name, "volumes", &volume),
-                format!("{name} mounts the volume {volume}, which is not declared: add it to the top-level `volumes`"),
+                format!(
+                    "{name} mounts the volume {volume}, which is not declared: add it to the top-level `volumes`"
+                ),
             )
         } else {
             return Ok(());
@@ -225,10 +254,17 @@ impl Project {
     /// A service without a known image: untested if it may be a Redis, otherwise a remark.
     fn leave_out(&self, name: &str, service: &Value, set: &mut ManifestSet) -> Option<Untested> {
         let (place, reason) = if service["build"].is_null() {
-            (self.place(name, "image", ""), format!("{name} has no image: name one, such as `image: redis:7`"))
+            (
+                self.place(name, "image", ""),
+                format!("{name} has no image: name one, such as `image: redis:7`"),
+            )
         } else {
-            let remedy = format!("name the server in `command`, and run `docker compose build {name}`");
-            (self.place(name, "build", ""), format!("{name} is built, and only its image shows how it starts: {remedy}"))
+            let remedy =
+                format!("name the server in `command`, and run `docker compose build {name}`");
+            (
+                self.place(name, "build", ""),
+                format!("{name} is built, and only its image shows how it starts: {remedy}"),
+            )
         };
         let has_unset_image = self.unset_in(name).any(|(_, usage)| usage.field == "image");
         if has_unset_image || self.looks_like_redis(name, service) {
@@ -246,26 +282,43 @@ impl Project {
 
     /// Whether something other than its image suggests that a service is a Redis.
     fn looks_like_redis(&self, name: &str, service: &Value) -> bool {
-        let mut ports = ["/ports", "/expose"].into_iter().flat_map(|field| list(service, field)).flat_map(Port::all);
-        let starts_one = products::mentions_redis_with(&format!("{}{}", service["command"], service["entrypoint"]), "-server");
-        is_name_of_a_server(name) || starts_one || self.redis_build(service).is_some() || ports.any(|port| port.target == 6379)
+        let mut ports = ["/ports", "/expose"]
+            .into_iter()
+            .flat_map(|field| list(service, field))
+            .flat_map(Port::all);
+        let starts_one = products::mentions_redis_with(
+            &format!("{}{}", service["command"], service["entrypoint"]),
+            "-server",
+        );
+        is_name_of_a_server(name)
+            || starts_one
+            || self.redis_build(service).is_some()
+            || ports.any(|port| port.target == 6379)
     }
 
     /// Changes with all that a service which cannot run is made from.
     fn fingerprint(&self, service: &Value) -> String {
-        let volumes: Vec<String> = storage::named_volumes(service).map(|key| self.volume(&key)).collect();
-        format!("{service}{volumes:?}{:?}", self.redis_build(service).map(|build| build.digest(&self.trust)))
+        let volumes: Vec<String> =
+            storage::named_volumes(service).map(|key| self.volume(&key)).collect();
+        format!(
+            "{service}{volumes:?}{:?}",
+            self.redis_build(service).map(|build| build.digest(&self.trust))
+        )
     }
 
     fn add_services(&self, set: &mut ManifestSet, untested: &mut Vec<Untested>) {
         let services = map(&self.model, "/services");
-        let is_client = |service: &Value| products::mentions_redis(&service["environment"].to_string());
-        let concerns_redis = services.iter().any(|(name, service)| is_redis_service(name, service) || is_client(service));
+        let is_client =
+            |service: &Value| products::mentions_redis(&service["environment"].to_string());
+        let concerns_redis = services
+            .iter()
+            .any(|(name, service)| is_redis_service(name, service) || is_client(service));
         let mut taken = services.keys().cloned().collect();
         for (name, service) in services {
             let mut service = Cow::Borrowed(service);
             let lacks_image = text(&service, "/image").is_empty();
-            let is_left_out = self.hides_redis(name, &service) || lacks_image && self.cannot_be_built(name, &service);
+            let is_left_out = self.hides_redis(name, &service)
+                || lacks_image && self.cannot_be_built(name, &service);
             if is_left_out && let Some(reason) = self.leave_out(name, &service, set) {
                 untested.push(reason);
                 continue;
@@ -274,13 +327,15 @@ impl Project {
                 continue;
             }
             if lacks_image {
-                service.to_mut()["image"] = json!(BuiltImage::new(text(&self.model, "/name"), name).reference());
+                service.to_mut()["image"] =
+                    json!(BuiltImage::new(text(&self.model, "/name"), name).reference());
             }
             if is_left_out {
                 // Only its connections are read.
                 service.to_mut()["deploy"] = json!({ "replicas": 0 });
             }
-            let (mut objects, remarks) = Pod::of(self, name, &service, &names::substitute(name, &mut taken));
+            let (mut objects, remarks) =
+                Pod::of(self, name, &service, &names::substitute(name, &mut taken));
             self.describe_application(name, &service, &mut objects[0]);
             set.objects.extend(objects);
             set.remarks.extend(remarks.into_iter().filter(|_| is_redis_service(name, &service)));
@@ -291,7 +346,8 @@ impl Project {
     }
 
     fn into_set(mut self, remarks: Remarks) -> Result<(ManifestSet, Vec<Untested>), ManifestError> {
-        let (mut set, mut untested) = (ManifestSet { remarks, ..ManifestSet::default() }, Vec::new());
+        let (mut set, mut untested) =
+            (ManifestSet { remarks, ..ManifestSet::default() }, Vec::new());
         self.add_services(&mut set, &mut untested);
         set.settle();
         let roles = Roles::of(&set);
@@ -301,22 +357,39 @@ impl Project {
         }
         self.record_lives(&mut set, &roles, &addresses);
         for server in roles.servers() {
-            let Some(object) = set.objects.iter_mut().find(|object| object.key() == server.id.workload) else { continue };
+            let Some(object) =
+                set.objects.iter_mut().find(|object| object.key() == server.id.workload)
+            else {
+                continue;
+            };
             let name = object.service_name().to_owned();
             self.check(&name, &self.model["services"][&name])?;
             self.note_unset(object, &name);
             if self.is_for_swarm(&object.place.file) {
                 object.places.insert(network::IN_SWARM.to_owned(), object.place.clone());
             }
-            self.restrict(object, &name, roles.redis.iter().find(|redis| redis.server.id == server.id));
+            self.restrict(
+                object,
+                &name,
+                roles.redis.iter().find(|redis| redis.server.id == server.id),
+            );
             self.record_ignored(object, &name, server);
             if let Some(build) = self.redis_build(&self.model["services"][&name]) {
                 annotate(object, BUILD, build.digest(&self.trust));
             }
-            let env_files = self.env_files.iter().filter(|file| file.under(self.trust.root()).is_file() && self.trust.admits_path(file));
-            object.places.extend(env_files.zip(0..).map(|(file, index)| (format!("{ENV_FILES}{index}"), Place::of_file(file))));
-            let obstacle = self.missing_config(&name, server).or_else(|| self.obstacle(&name, server, &roles));
-            if let Some((place, reason)) = obstacle.or_else(|| self.unknown_address(&name, server, &roles, &addresses)) {
+            let env_files = self.env_files.iter().filter(|file| {
+                file.under(self.trust.root()).is_file() && self.trust.admits_path(file)
+            });
+            object.places.extend(
+                env_files
+                    .zip(0..)
+                    .map(|(file, index)| (format!("{ENV_FILES}{index}"), Place::of_file(file))),
+            );
+            let obstacle =
+                self.missing_config(&name, server).or_else(|| self.obstacle(&name, server, &roles));
+            if let Some((place, reason)) =
+                obstacle.or_else(|| self.unknown_address(&name, server, &roles, &addresses))
+            {
                 object.set_obstacle(place, reason);
             }
         }
@@ -340,7 +413,9 @@ impl Project {
             }
         }
         for sentinel in &roles.sentinels {
-            if let Some(claim) = storage::claim_for_sentinel_folder(&mut set, sentinel, &roles.sentinels) {
+            if let Some(claim) =
+                storage::claim_for_sentinel_folder(&mut set, sentinel, &roles.sentinels)
+            {
                 set.objects.push(claim);
                 set.settle();
             }
@@ -351,16 +426,23 @@ impl Project {
 
     /// The unset variables of a service that are no passwords.
     fn unset_in<'p>(&'p self, service: &'p str) -> impl Iterator<Item = (&'p String, &'p Usage)> {
-        let all = self.unset.iter().flat_map(|(name, usages)| usages.iter().map(move |usage| (name, usage)));
-        all.filter(move |(name, usage)| usage.service == service && !is_password(usage.option().unwrap_or(name)))
+        let all = self
+            .unset
+            .iter()
+            .flat_map(|(name, usages)| usages.iter().map(move |usage| (name, usage)));
+        all.filter(move |(name, usage)| {
+            usage.service == service && !is_password(usage.option().unwrap_or(name))
+        })
     }
 
     fn note_unset(&self, object: &mut Object, name: &str) {
-        let settings = self
-            .unset_in(name)
-            .filter_map(|(variable, usage)| Some(format!("{}={variable}", usage.option().filter(|name| *name != "port")?)));
+        let settings = self.unset_in(name).filter_map(|(variable, usage)| {
+            Some(format!("{}={variable}", usage.option().filter(|name| *name != "port")?))
+        });
         let variables = self.unset_in(name).map(|(variable, _)| variable.clone());
-        for (key, names) in [(UNSET_SETTINGS, settings.collect::<Vec<_>>()), (UNSET_VARIABLES, variables.collect())] {
+        for (key, names) in
+            [(UNSET_SETTINGS, settings.collect::<Vec<_>>()), (UNSET_VARIABLES, variables.collect())]
+        {
             if !names.is_empty() {
                 annotate(object, key, names.join(","));
             }
@@ -383,19 +465,36 @@ impl Project {
     /// Why a server would not behave here as it does in Docker.
     fn obstacle(&self, name: &str, server: &Server, roles: &Roles) -> Option<(Place, String)> {
         if let Some((variable, usage)) = self.unset_in(name).find(|(_, usage)| usage.decides()) {
-            let reason = format!("the unset variable {variable} decides `{}`; set it in the environment or in .env", usage.option()?);
+            let reason = format!(
+                "the unset variable {variable} decides `{}`; set it in the environment or in .env",
+                usage.option()?
+            );
             return Some((self.written.place_of_variable(variable), reason));
         }
         let service = &self.model["services"][name];
-        let has_master = ["replicaof", "sentinel"].iter().any(|setting| !server.config.settings(setting).is_empty());
+        let has_master = ["replicaof", "sentinel"]
+            .iter()
+            .any(|setting| !server.config.settings(setting).is_empty());
         if let Some(unread) = self.unread.first().filter(|_| has_master) {
-            return Some((unread.place.clone(), format!("{name} may need a service that is left out, because {}", unread.reason)));
+            return Some((
+                unread.place.clone(),
+                format!("{name} may need a service that is left out, because {}", unread.reason),
+            ));
         }
         let has_peers = has_master && roles.servers().count() > 1;
-        let has_aliases = list(service, "/links").iter().filter_map(Value::as_str).any(|link| link.contains(':'));
-        let fields = [("volumes_from", true), ("network_mode", has_peers), ("links", has_peers && has_aliases)];
-        let (field, _) = fields.into_iter().find(|(field, matters)| *matters && !service[field].is_null())?;
-        Some((self.place(name, field, ""), format!("`{field}` of {name} is not supported here; test a copy without it")))
+        let has_aliases =
+            list(service, "/links").iter().filter_map(Value::as_str).any(|link| link.contains(':'));
+        let fields = [
+            ("volumes_from", true),
+            ("network_mode", has_peers),
+            ("links", has_peers && has_aliases),
+        ];
+        let (field, _) =
+            fields.into_iter().find(|(field, matters)| *matters && !service[field].is_null())?;
+        Some((
+            self.place(name, field, ""),
+            format!("`{field}` of {name} is not supported here; test a copy without it"),
+        ))
     }
 
     fn starts_after_reboot(&self, name: &str, service: &Value) -> bool {
@@ -413,13 +512,16 @@ impl Project {
             || name.starts_with("docker-stack")
             || name == "stack"
             || map(&self.model, "/networks").values().any(|network| network["driver"] == "overlay")
-            || map(&self.model, "/services").values().any(|service| fields.iter().any(|field| !service["deploy"][field].is_null()))
+            || map(&self.model, "/services")
+                .values()
+                .any(|service| fields.iter().any(|field| !service["deploy"][field].is_null()))
     }
 
     /// The service whose network and published ports this one uses.
     fn network_owner<'n>(&'n self, name: &'n str) -> &'n str {
-        let chain =
-            std::iter::successors(Some(name), |name| text(&self.model["services"][*name], "/network_mode").strip_prefix("service:"));
+        let chain = std::iter::successors(Some(name), |name| {
+            text(&self.model["services"][*name], "/network_mode").strip_prefix("service:")
+        });
         // A cycle has no end.
         chain.take(map(&self.model, "/services").len()).last().unwrap_or(name)
     }
@@ -433,33 +535,54 @@ impl Project {
     }
 
     fn mark_open_listener(&self, set: &mut ManifestSet, listener: &Listener) {
-        let Some(object) = set.objects.iter_mut().find(|object| object.key() == listener.id.workload) else { return };
+        let Some(object) =
+            set.objects.iter_mut().find(|object| object.key() == listener.id.workload)
+        else {
+            return;
+        };
         let owner = self.network_owner(object.service_name()).to_owned();
-        let mut entries = list(&self.model["services"][&owner], "/ports").iter().flat_map(Port::all);
-        if let Some(Port { target, .. }) = entries.find(|entry| entry.is_open && listener.may_have(entry.target)) {
-            object.places.insert(format!("{OPEN_LISTENER}{target}"), self.place(&owner, "ports", &target.to_string()));
+        let mut entries =
+            list(&self.model["services"][&owner], "/ports").iter().flat_map(Port::all);
+        if let Some(Port { target, .. }) =
+            entries.find(|entry| entry.is_open && listener.may_have(entry.target))
+        {
+            object.places.insert(
+                format!("{OPEN_LISTENER}{target}"),
+                self.place(&owner, "ports", &target.to_string()),
+            );
         }
     }
 
     /// What holds for a Redis alone: its image's volume, and what its host makes of it.
     fn around(&self, set: &mut ManifestSet, redis: &Redis) {
         let (id, port, dir) = (&redis.server.id, redis.server.port, &redis.data.dir);
-        let Some(object) = set.objects.iter_mut().find(|object| object.key() == id.workload) else { return };
+        let Some(object) = set.objects.iter_mut().find(|object| object.key() == id.workload) else {
+            return;
+        };
         let name = object.service_name().to_owned();
         let service = &self.model["services"][&name];
         let place = |field: &str, holding: &str| self.place(&name, field, holding);
         let is_in_data = Path::new(dir).starts_with("/data");
         // Docker Compose keeps a volume that the image declares until `down`.
-        let is_declared = if is_in_data { id.image.declares_data_volume() } else { id.image.is_official().then_some(false) };
+        let is_declared = if is_in_data {
+            id.image.declares_data_volume()
+        } else {
+            id.image.is_official().then_some(false)
+        };
         let is_writable = !security::is_read_only(service) || is_declared != Some(false);
-        if redis.data.volume == Volume::Container && is_writable && !storage::is_in_memory(&self.model, service, dir) {
+        if redis.data.volume == Volume::Container
+            && is_writable
+            && !storage::is_in_memory(&self.model, service, dir)
+        {
             self.mark_misplaced_volume(object, redis);
             storage::implicit(object, dir, is_declared == Some(true), &place("image", ""));
             if security::is_read_only(service) && is_declared.is_none() {
                 self.ignore(object, "read_only", &Value::Null);
             }
             if !is_in_data {
-                let words = format!("{name} keeps its data in {dir}, in the container itself: `up --force-recreate` loses it as well");
+                let words = format!(
+                    "{name} keeps its data in {dir}, in the container itself: `up --force-recreate` loses it as well"
+                );
                 set.remarks.push((place("command", ""), words));
             }
         }
@@ -473,12 +596,16 @@ impl Project {
             object.places.insert(OPEN_PORT.to_owned(), entry);
         }
         if text(&self.model["services"][self.network_owner(&name)], "/network_mode") == "host" {
-            let words = format!("port {port} of {name} is open to every machine that reaches this host, unless Redis has `bind 127.0.0.1`");
+            let words = format!(
+                "port {port} of {name} is open to every machine that reaches this host, unless Redis has `bind 127.0.0.1`"
+            );
             set.remarks.push((place("network_mode", ""), words));
         }
         if !self.starts_after_reboot(&name, service) {
             object.places.insert(NO_RESTART.to_owned(), place("restart", ""));
-            let words = format!("after a reboot of the host {name} stays down until `docker compose up`: set `restart: unless-stopped`");
+            let words = format!(
+                "after a reboot of the host {name} stays down until `docker compose up`: set `restart: unless-stopped`"
+            );
             set.remarks.push((place("restart", ""), words));
         }
     }
@@ -499,7 +626,9 @@ impl Object {
 
     /// The ports of a Redis, a Sentinel or a proxy for them that a Compose file publishes to other machines.
     pub(crate) fn open_listeners(&self) -> impl Iterator<Item = (u16, &Place)> {
-        self.places.iter().filter_map(|(mark, place)| Some((mark.strip_prefix(OPEN_LISTENER)?.parse().ok()?, place)))
+        self.places.iter().filter_map(|(mark, place)| {
+            Some((mark.strip_prefix(OPEN_LISTENER)?.parse().ok()?, place))
+        })
     }
 
     /// Where a Redis of a Compose file publishes its port to other machines.
@@ -509,7 +638,8 @@ impl Object {
 
     /// Publishes that port in this set only; `false` if it is published already.
     pub(crate) fn publish_port(&mut self) -> bool {
-        self.open_port().is_none() && self.places.insert(OPEN_PORT.to_owned(), self.place.clone()).is_none()
+        self.open_port().is_none()
+            && self.places.insert(OPEN_PORT.to_owned(), self.place.clone()).is_none()
     }
 
     /// The edits that give a service of a Compose file a volume at this path: its misplaced one, or a new named one.
@@ -518,25 +648,37 @@ impl Object {
             return self.move_misplaced_volume(path, root).map(|edit| vec![edit]);
         }
         let written = File::read(&self.place.file, root).ok()?;
-        let file = written.documents.iter().rfind(|document| document.place.line <= self.place.line)?;
+        let file =
+            written.documents.iter().rfind(|document| document.place.line <= self.place.line)?;
         let name = format!("{}-data", self.service_name());
-        let (mounts, declared) = (pointer::join("/services", self.service_name()) + "/volumes", pointer::join("/volumes", &name));
+        let (mounts, declared) = (
+            pointer::join("/services", self.service_name()) + "/volumes",
+            pointer::join("/volumes", &name),
+        );
         let entry = Value::from(format!("{name}:{path}"));
         let mount = match file.items_at(&mounts).find(|(_, mount)| *mount == path) {
             Some((anonymous, _)) => Edit::set(file, &anonymous, entry),
             None => Edit::push(file, &mounts, entry),
         };
-        (!file.places.contains_key(&declared)).then(|| vec![mount, Edit::set(file, &declared, Value::Null)])
+        (!file.places.contains_key(&declared))
+            .then(|| vec![mount, Edit::set(file, &declared, Value::Null)])
     }
 
     /// Whether it is a Redis of a Compose file that keeps its data in the container itself.
     pub(crate) fn has_data_in_container(&self) -> bool {
-        self.is_of_compose() && list(&self.json, "/spec/template/spec/volumes").iter().any(|volume| volume["name"] == CONTAINER_LAYER)
+        self.is_of_compose()
+            && list(&self.json, "/spec/template/spec/volumes")
+                .iter()
+                .any(|volume| volume["name"] == CONTAINER_LAYER)
     }
 
     /// What a report calls it: `Deployment shop/redis`, or `service redis`.
     pub(crate) fn subject(&self) -> String {
-        if self.is_of_compose() { format!("service {}", self.service_name()) } else { self.key().to_string() }
+        if self.is_of_compose() {
+            format!("service {}", self.service_name())
+        } else {
+            self.key().to_string()
+        }
     }
 
     fn service_name(&self) -> &str {
@@ -559,12 +701,18 @@ impl Object {
 
     /// The env files that fill in the project of a Redis.
     pub(in crate::manifest) fn env_files(&self) -> impl Iterator<Item = &Path> {
-        self.places.iter().filter(|(key, _)| key.starts_with(ENV_FILES)).map(|(_, place)| place.file.as_path())
+        self.places
+            .iter()
+            .filter(|(key, _)| key.starts_with(ENV_FILES))
+            .map(|(_, place)| place.file.as_path())
     }
 
     /// The settings whose value is a stand-in, each with its variable.
     pub(in crate::manifest) fn unset_settings(&self) -> impl Iterator<Item = (&str, &str)> {
-        self.annotation(UNSET_SETTINGS).unwrap_or_default().split(',').filter_map(|pair| pair.split_once('='))
+        self.annotation(UNSET_SETTINGS)
+            .unwrap_or_default()
+            .split(',')
+            .filter_map(|pair| pair.split_once('='))
     }
 
     /// The variables of a service whose stand-ins may be why it crashes.

@@ -45,7 +45,8 @@ pub(super) fn substitute(name: &str, taken: &mut HashSet<String>) -> String {
 
 /// The same for a Service, whose name must start with a letter.
 pub(super) fn substitute_host(host: &str, taken: &mut HashSet<String>) -> String {
-    let prefix = if host.starts_with(|first: char| first.is_ascii_alphabetic()) { "" } else { "host_" };
+    let prefix =
+        if host.starts_with(|first: char| first.is_ascii_alphabetic()) { "" } else { "host_" };
     substitute(&format!("{prefix}{host}"), taken)
 }
 
@@ -67,9 +68,16 @@ fn replace_words<'t>(text: &'t str, new: impl Fn(&str, &'t str) -> Option<&'t st
 /// The words with a dash in the commands, variables and files of all services, in lower case. Substitutes and container names have one.
 pub(super) fn mentioned(objects: &[Object]) -> HashSet<String> {
     let mut texts = Vec::new();
-    objects.iter().flat_map(|object| TEXTS.iter().filter_map(|at| object.at(at))).for_each(|value| every_text(value, &mut texts));
+    objects
+        .iter()
+        .flat_map(|object| TEXTS.iter().filter_map(|at| object.at(at)))
+        .for_each(|value| every_text(value, &mut texts));
     let lines = texts.into_iter().flat_map(str::lines).filter(|line| line.contains('-'));
-    lines.flat_map(|line| line.split(|letter| !is_of_name(letter))).filter(|word| word.contains('-')).map(str::to_lowercase).collect()
+    lines
+        .flat_map(|line| line.split(|letter| !is_of_name(letter)))
+        .filter(|word| word.contains('-'))
+        .map(str::to_lowercase)
+        .collect()
 }
 
 /// Replaces host names in the commands, variables and files of all services, but not in paths.
@@ -84,7 +92,10 @@ pub(super) fn rename_hosts(objects: &mut [Object], substitutes: &HashMap<String,
 fn rename_in(value: &mut Value, substitutes: &HashMap<String, String>) {
     strings_mut(value, &mut |text| {
         *text = replace_words(text, |before, word| {
-            substitutes.get(word).map(String::as_str).filter(|_| !before.ends_with('/') || before.ends_with("://"))
+            substitutes
+                .get(word)
+                .map(String::as_str)
+                .filter(|_| !before.ends_with('/') || before.ends_with("://"))
         });
     });
 }
@@ -96,7 +107,11 @@ pub(crate) struct Names(BTreeMap<String, String>);
 impl Names {
     pub(crate) fn of(set: &ManifestSet) -> Self {
         let renamed = set.objects.iter().filter(|object| object.name() != object.written_name());
-        Self(renamed.map(|object| (object.name().to_owned(), object.written_name().to_owned())).collect())
+        Self(
+            renamed
+                .map(|object| (object.name().to_owned(), object.written_name().to_owned()))
+                .collect(),
+        )
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -106,14 +121,18 @@ impl Names {
     /// Puts them back into a text that is still in the words of Kubernetes.
     pub(crate) fn restore(&self, text: &str) -> String {
         replace_words(text, |before, word| {
-            self.0.get(word).map(String::as_str).filter(|_| BEFORE_NAMES.iter().any(|end| before.ends_with(end)))
+            self.0
+                .get(word)
+                .map(String::as_str)
+                .filter(|_| BEFORE_NAMES.iter().any(|end| before.ends_with(end)))
         })
     }
 
     /// Replaces the name of each pod by that of its service, unless that is one of the `scaled` ones.
     pub(crate) fn without_pods(&self, text: &str, scaled: &[String]) -> String {
         replace_words(text, |_, word| {
-            let service = deployment_of(word).filter(|service| scaled.iter().all(|other| other != service))?;
+            let service = deployment_of(word)
+                .filter(|service| scaled.iter().all(|other| other != service))?;
             Some(self.0.get(service).map_or(service, String::as_str))
         })
     }
@@ -129,7 +148,9 @@ fn deployment_of(pod: &str) -> Option<&str> {
 
 /// The names of the Deployments that stand for services with several containers.
 pub(crate) fn scaled_services(set: &ManifestSet) -> Vec<String> {
-    let scaled = set.objects.iter().filter(|object| object.is_of_compose() && object.json["spec"]["replicas"].as_u64() > Some(1));
+    let scaled = set.objects.iter().filter(|object| {
+        object.is_of_compose() && object.json["spec"]["replicas"].as_u64() > Some(1)
+    });
     scaled.map(|object| object.name().to_owned()).collect()
 }
 
@@ -137,7 +158,11 @@ impl Object {
     /// Its name in the user's files.
     pub(crate) fn written_name(&self) -> &str {
         let volume = || self.docker_volume().filter(|name| allowed(name) == self.name());
-        if self.is_of_compose() { self.service_name() } else { self.annotation(HOST).or_else(volume).unwrap_or(self.name()) }
+        if self.is_of_compose() {
+            self.service_name()
+        } else {
+            self.annotation(HOST).or_else(volume).unwrap_or(self.name())
+        }
     }
 
     /// Whether it is the claim for the volume with this key in a Compose file.

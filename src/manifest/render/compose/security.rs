@@ -11,7 +11,10 @@ use serde_json::{Value, json};
 
 /// Compose takes `cap_chown` for `CHOWN`.
 fn capabilities(service: &Value, field: &str) -> Vec<String> {
-    list(&service[field], "").iter().map(|name| scalar(name).to_uppercase().trim_start_matches("CAP_").to_owned()).collect()
+    list(&service[field], "")
+        .iter()
+        .map(|name| scalar(name).to_uppercase().trim_start_matches("CAP_").to_owned())
+        .collect()
 }
 
 pub(super) fn is_read_only(service: &Value) -> bool {
@@ -25,11 +28,24 @@ impl Project {
         let dropped = capabilities(service, "cap_drop");
         if !dropped.is_empty() && service["privileged"] != true {
             let both = json!({ "drop": dropped, "add": capabilities(service, "cap_add") });
-            put(object, &format!("{CONTAINER}/securityContext/capabilities"), both, &self.place(name, "cap_drop", ""));
+            put(
+                object,
+                &format!("{CONTAINER}/securityContext/capabilities"),
+                both,
+                &self.place(name, "cap_drop", ""),
+            );
         }
-        let groups: Vec<u32> = list(service, "/group_add").iter().filter_map(|group| user_id(&scalar(group))).collect();
+        let groups: Vec<u32> = list(service, "/group_add")
+            .iter()
+            .filter_map(|group| user_id(&scalar(group)))
+            .collect();
         if !groups.is_empty() {
-            put(object, &format!("{POD}/securityContext/supplementalGroups"), json!(groups), &self.place(name, "group_add", ""));
+            put(
+                object,
+                &format!("{POD}/securityContext/supplementalGroups"),
+                json!(groups),
+                &self.place(name, "group_add", ""),
+            );
         }
         if !is_read_only(service) {
             return;
@@ -39,7 +55,12 @@ impl Project {
             return self.ignore(object, "read_only", &Value::Null);
         }
         let place = self.place(name, "read_only", "");
-        put(object, &format!("{CONTAINER}/securityContext/readOnlyRootFilesystem"), json!(true), &place);
+        put(
+            object,
+            &format!("{CONTAINER}/securityContext/readOnlyRootFilesystem"),
+            json!(true),
+            &place,
+        );
         storage::mount_memory(object, &self.model, service, &place);
     }
 }

@@ -55,7 +55,12 @@ pub(super) fn put(object: &mut Object, at: &str, value: Value, place: &Place) {
 
 impl<'p> Pod<'p> {
     /// The objects of a service that has an image, and what is to be said of it.
-    pub(super) fn of(project: &'p Project, name: &'p str, service: &'p Value, workload: &str) -> (Vec<Object>, Remarks) {
+    pub(super) fn of(
+        project: &'p Project,
+        name: &'p str,
+        service: &'p Value,
+        workload: &str,
+    ) -> (Vec<Object>, Remarks) {
         let (labels, place) = (json!({ SERVICE: name }), project.place(name, "", ""));
         let json = json!({
             "apiVersion": "apps/v1", "kind": "Deployment",
@@ -78,7 +83,14 @@ impl<'p> Pod<'p> {
         });
         let mut deployment = Object::made(json, place.clone());
         deployment.places.insert(CONTAINER.to_owned(), place);
-        let mut pod = Self { project, name, service, deployment, others: Vec::new(), remarks: Remarks::new() };
+        let mut pod = Self {
+            project,
+            name,
+            service,
+            deployment,
+            others: Vec::new(),
+            remarks: Remarks::new(),
+        };
         pod.put(&format!("{CONTAINER}/image"), service["image"].clone(), "image");
         pod.environment();
         pod.words("entrypoint", "command");
@@ -105,7 +117,9 @@ impl<'p> Pod<'p> {
     }
 
     fn environment(&mut self) {
-        for (name, value) in map(self.service, "/environment").iter().filter(|(_, value)| !value.is_null()) {
+        for (name, value) in
+            map(self.service, "/environment").iter().filter(|(_, value)| !value.is_null())
+        {
             let value = scalar(value);
             let place = self.place("environment", name);
             let variable = json!({ "name": name, "value": literal(&value) });
@@ -114,7 +128,11 @@ impl<'p> Pod<'p> {
     }
 
     fn words(&mut self, field: &str, to: &str) {
-        let Some(Command { words, cut_at }) = Command::of(&self.service[field]).filter(|_| !self.service[field].is_null()) else { return };
+        let Some(Command { words, cut_at }) =
+            Command::of(&self.service[field]).filter(|_| !self.service[field].is_null())
+        else {
+            return;
+        };
         if let Some(operator) = cut_at {
             self.remark(
                 field,
@@ -130,13 +148,18 @@ impl<'p> Pod<'p> {
         if let Some(folder) = self.service["working_dir"].as_str() {
             self.put(&format!("{CONTAINER}/workingDir"), json!(folder), "working_dir");
         }
-        if let Some(host) =
-            self.service["hostname"].as_str().filter(|host| (1..64).contains(&host.len()) && super::names::allowed(host) == *host)
+        if let Some(host) = self.service["hostname"]
+            .as_str()
+            .filter(|host| (1..64).contains(&host.len()) && super::names::allowed(host) == *host)
         {
             self.put(&format!("{POD}/hostname"), json!(host), "hostname");
         }
         let grace = seconds(&self.service["stop_grace_period"]).unwrap_or(10);
-        self.put(&format!("{POD}/terminationGracePeriodSeconds"), json!(grace), "stop_grace_period");
+        self.put(
+            &format!("{POD}/terminationGracePeriodSeconds"),
+            json!(grace),
+            "stop_grace_period",
+        );
         let user = scalar(&self.service["user"]);
         let mut ids = user.split(':').map(user_id);
         if let Some(id) = ids.next().flatten() {
@@ -148,25 +171,44 @@ impl<'p> Pod<'p> {
                 "user",
             );
         } else if has(self.service, "/user") {
-            self.remark("user", "", format!("the user {user} of {} is known to its image alone: give its number", self.name));
+            self.remark(
+                "user",
+                "",
+                format!(
+                    "the user {user} of {} is known to its image alone: give its number",
+                    self.name
+                ),
+            );
         }
         if let Some((field, Some(limit))) = memory_limit(self.service) {
-            self.put(&format!("{CONTAINER}/resources"), json!({ "limits": { "memory": limit } }), field);
+            self.put(
+                &format!("{CONTAINER}/resources"),
+                json!({ "limits": { "memory": limit } }),
+                field,
+            );
         }
     }
 
     /// The health check is asked each second, so that nobody waits for the first answer, and takes as long to give up.
     fn health(&mut self) {
         let check = &self.service["healthcheck"];
-        let words = match list(check, "/test").iter().filter_map(Value::as_str).collect::<Vec<_>>().split_first() {
+        let words = match list(check, "/test")
+            .iter()
+            .filter_map(Value::as_str)
+            .collect::<Vec<_>>()
+            .split_first()
+        {
             Some((&"CMD", words)) => words.to_vec(),
-            Some((&"CMD-SHELL", words)) => ["sh", "-c"].into_iter().chain(words.iter().copied()).collect(),
+            Some((&"CMD-SHELL", words)) => {
+                ["sh", "-c"].into_iter().chain(words.iter().copied()).collect()
+            }
             _ => return,
         };
         if check["disable"] == true || words.is_empty() {
             return;
         }
-        let threshold = seconds(&check["interval"]).unwrap_or(30) * check["retries"].as_i64().unwrap_or(3);
+        let threshold =
+            seconds(&check["interval"]).unwrap_or(30) * check["retries"].as_i64().unwrap_or(3);
         let probe = json!({
             "exec": { "command": words }, "periodSeconds": 1, "failureThreshold": threshold.max(1),
             "timeoutSeconds": seconds(&check["timeout"]).unwrap_or(30).max(1),
@@ -178,7 +220,11 @@ impl<'p> Pod<'p> {
         let (service, mut seen) = (self.service, HashSet::new());
         for entry in ["/ports", "/expose"].into_iter().flat_map(|field| list(service, field)) {
             let Some(port) = Port::of(entry) else {
-                self.remark("ports", text(entry, ""), format!("a range of ports of {} is ignored", self.name));
+                self.remark(
+                    "ports",
+                    text(entry, ""),
+                    format!("a range of ports of {} is ignored", self.name),
+                );
                 continue;
             };
             if seen.insert(port.name()) {
@@ -200,10 +246,14 @@ fn seconds(time: &Value) -> Option<i64> {
 pub(super) fn memory_limit(service: &Value) -> Option<(&'static str, Option<String>)> {
     ["deploy/resources/limits/memory", "mem_limit"].into_iter().find_map(|field| {
         let size = scalar(service.pointer(&format!("/{field}"))?).to_uppercase();
-        let (number, unit) = size.split_at(size.find(|letter: char| letter.is_alphabetic() || letter == ' ').unwrap_or(size.len()));
+        let (number, unit) = size.split_at(
+            size.find(|letter: char| letter.is_alphabetic() || letter == ' ').unwrap_or(size.len()),
+        );
         let unit = match unit.trim_start().split_at_checked(1) {
             None | Some(("B", "")) => Some(String::new()),
-            Some((prefix @ ("K" | "M" | "G" | "T" | "P"), "" | "B" | "IB")) => Some(format!("{prefix}i")),
+            Some((prefix @ ("K" | "M" | "G" | "T" | "P"), "" | "B" | "IB")) => {
+                Some(format!("{prefix}i"))
+            }
             Some(_) => None,
         };
         let number = number.parse::<f64>().ok();
@@ -233,9 +283,15 @@ mod tests {
     fn every_text_reaches_the_container_unchanged() {
         let mut texts = vec![String::new()];
         for _ in 0..7 {
-            texts = texts.iter().flat_map(|text| "$()A".chars().map(move |letter| format!("{text}{letter}"))).collect();
+            texts = texts
+                .iter()
+                .flat_map(|text| "$()A".chars().map(move |letter| format!("{text}{letter}")))
+                .collect();
             for text in &texts {
-                assert_eq!(&expand(&literal(text), &|name| (name == "A").then(|| "value".to_owned())), text);
+                assert_eq!(
+                    &expand(&literal(text), &|name| (name == "A").then(|| "value".to_owned())),
+                    text
+                );
             }
         }
     }

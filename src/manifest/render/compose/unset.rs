@@ -48,12 +48,16 @@ impl Usage {
     /// The option of Redis whose value the variable is.
     pub(super) fn option(&self) -> Option<&str> {
         let last = self.before.trim_end_matches(['"', '\'']).split_whitespace().next_back();
-        last?.strip_prefix("--").filter(|_| ["command", "entrypoint"].contains(&self.field.as_str()))
+        last?
+            .strip_prefix("--")
+            .filter(|_| ["command", "entrypoint"].contains(&self.field.as_str()))
     }
 
     /// Whether the variable is a setting that no stand-in may choose, such as `appendonly`.
     pub(super) fn decides(&self) -> bool {
-        self.option().is_some_and(|option| !is_password(option) && HARMLESS_OPTIONS.iter().all(|(name, _)| *name != option))
+        self.option().is_some_and(|option| {
+            !is_password(option) && HARMLESS_OPTIONS.iter().all(|(name, _)| *name != option)
+        })
     }
 
     /// Whether the variable is the address that a server announces as its own.
@@ -62,11 +66,13 @@ impl Usage {
     }
 
     fn stand_in(&self, name: &str) -> Option<&'static str> {
-        let (before, name) = (self.before.rsplit(' ').next().unwrap_or_default(), name.to_lowercase());
+        let (before, name) =
+            (self.before.rsplit(' ').next().unwrap_or_default(), name.to_lowercase());
         match self.field.as_str() {
-            _ if self.option().is_some() => {
-                HARMLESS_OPTIONS.iter().find(|(option, _)| Some(*option) == self.option()).map(|(_, value)| *value)
-            }
+            _ if self.option().is_some() => HARMLESS_OPTIONS
+                .iter()
+                .find(|(option, _)| Some(*option) == self.option())
+                .map(|(_, value)| *value),
             "image" if before.ends_with(':') => Some("7"),
             "image" if name.contains("registry") => Some("docker.io"),
             "ports" | "expose" if name.contains("port") => Some("6379"),
@@ -81,7 +87,11 @@ impl Usage {
 impl Project {
     /// The unset variables whose stand-in is the address of the host.
     pub(super) fn announced_variables(&self) -> Vec<&String> {
-        self.unset.iter().filter(|(_, usages)| usages.iter().any(Usage::is_announced)).map(|(name, _)| name).collect()
+        self.unset
+            .iter()
+            .filter(|(_, usages)| usages.iter().any(Usage::is_announced))
+            .map(|(name, _)| name)
+            .collect()
     }
 }
 
@@ -117,8 +127,10 @@ impl Filler<'_> {
 
     fn fill_fields(&self, owner: &mut Value) {
         let Some(fields) = owner.as_object_mut() else { return };
-        let read = fields.iter_mut().filter(|(field, _)| *field != "services" && !field.starts_with("x-"));
-        let usages = read.map(|(field, value)| (field.clone(), self.fill_field(field, value))).collect();
+        let read =
+            fields.iter_mut().filter(|(field, _)| *field != "services" && !field.starts_with("x-"));
+        let usages =
+            read.map(|(field, value)| (field.clone(), self.fill_field(field, value))).collect();
         fields.insert(USAGES.into(), usages);
     }
 
@@ -128,13 +140,23 @@ impl Filler<'_> {
         strings_mut(value, &mut |text| {
             let known = usages.len();
             let mut stand_in = |name: &str, before: &str| {
-                let before = if before.is_empty() && field != "volumes" { &previous } else { before };
-                usages.push(json!([name, before[before.ceil_char_boundary(before.len().saturating_sub(64))..]]));
+                let before =
+                    if before.is_empty() && field != "volumes" { &previous } else { before };
+                usages.push(json!([
+                    name,
+                    before[before.ceil_char_boundary(before.len().saturating_sub(64))..]
+                ]));
                 self.stand_ins.get(name).cloned().unwrap_or_default()
             };
-            *text = interpolate(text, &self.variables, &mut stand_in, self.guard).unwrap_or_default();
-            let lacking = usages[known..].iter_mut().find(|usage| usage[0].as_str().is_some_and(|name| !self.stand_ins.contains_key(name)));
-            lacking.and_then(Value::as_array_mut).into_iter().for_each(|usage| usage.push(text.as_str().into()));
+            *text =
+                interpolate(text, &self.variables, &mut stand_in, self.guard).unwrap_or_default();
+            let lacking = usages[known..].iter_mut().find(|usage| {
+                usage[0].as_str().is_some_and(|name| !self.stand_ins.contains_key(name))
+            });
+            lacking
+                .and_then(Value::as_array_mut)
+                .into_iter()
+                .for_each(|usage| usage.push(text.as_str().into()));
             previous.clone_from(text);
         });
         usages
@@ -142,10 +164,17 @@ impl Filler<'_> {
 
     /// Gives values to the variables, configs and secrets that only name a variable. The fields must be in their long forms.
     pub(super) fn pass_on(&self, document: &mut Value) {
-        let value_of = |name: &str| lookup(&self.variables, name).filter(|value| self.guard.spend(Cost::Text, value.len()).is_ok());
-        for (_, service) in entries_mut(document, "services").filter(|(_, service)| service["environment"].is_object()) {
+        let value_of = |name: &str| {
+            lookup(&self.variables, name)
+                .filter(|value| self.guard.spend(Cost::Text, value.len()).is_ok())
+        };
+        for (_, service) in entries_mut(document, "services")
+            .filter(|(_, service)| service["environment"].is_object())
+        {
             let mut usages = Vec::new();
-            for (name, value) in entries_mut(service, "environment").filter(|(_, value)| value.is_null()) {
+            for (name, value) in
+                entries_mut(service, "environment").filter(|(_, value)| value.is_null())
+            {
                 *value = json!(value_of(name));
                 if value.is_null() && is_password(name) {
                     *value = self.stand_ins.get(name).cloned().unwrap_or_default().into();
@@ -155,7 +184,9 @@ impl Filler<'_> {
             merge(&[], &mut service[USAGES]["environment"], usages.into());
         }
         for kind in ["configs", "secrets"] {
-            for (_, entry) in entries_mut(document, kind).filter(|(_, entry)| entry["environment"].is_string()) {
+            for (_, entry) in
+                entries_mut(document, kind).filter(|(_, entry)| entry["environment"].is_string())
+            {
                 entry["content"] = json!(value_of(text(entry, "/environment")));
             }
         }
@@ -165,15 +196,23 @@ impl Filler<'_> {
 /// The entries of each service's `environment` in which an unset variable leaves a gap.
 pub(super) fn incomplete(model: &Value) -> BTreeMap<String, Vec<String>> {
     let of_service = |service: &Value| {
-        let values: HashSet<&str> = list(&service[USAGES], "/environment").iter().filter_map(|usage| usage[2].as_str()).collect();
-        let has_gap = |name: &str, value: &str| values.contains(value) || values.contains(format!("{name}={value}").as_str());
+        let values: HashSet<&str> = list(&service[USAGES], "/environment")
+            .iter()
+            .filter_map(|usage| usage[2].as_str())
+            .collect();
+        let has_gap = |name: &str, value: &str| {
+            values.contains(value) || values.contains(format!("{name}={value}").as_str())
+        };
         map(service, "/environment")
             .iter()
             .filter(|(name, value)| value.as_str().is_some_and(|value| has_gap(name, value)))
             .map(|(name, _)| name.clone())
             .collect()
     };
-    map(model, "/services").iter().map(|(name, service)| (name.clone(), of_service(service))).collect()
+    map(model, "/services")
+        .iter()
+        .map(|(name, service)| (name.clone(), of_service(service)))
+        .collect()
 }
 
 /// Takes the uses of unset variables out of a model. Returns those that may concern a Redis, by variable.
@@ -182,10 +221,19 @@ pub(super) fn take_usages(model: &mut Value) -> BTreeMap<String, Vec<Usage>> {
     let mut take = |service: &str, owner: &mut Value| {
         let usages = pointer::remove(owner, &format!("/{USAGES}")).unwrap_or_default();
         let is_of_redis = service.is_empty() || is_redis_service(service, owner);
-        for (field, uses) in map(&usages, "").iter().filter(|(field, _)| owner.get(field).is_some() || *field == "extends") {
+        for (field, uses) in map(&usages, "")
+            .iter()
+            .filter(|(field, _)| owner.get(field).is_some() || *field == "extends")
+        {
             let uses = list(uses, "").iter().map(|usage| (text(usage, "/0"), text(usage, "/1")));
-            for (name, before) in uses.filter(|(name, _)| is_of_redis || field == "image" && mentions_redis(name)) {
-                all.entry(name.into()).or_default().push(Usage { service: service.into(), field: field.clone(), before: before.into() });
+            for (name, before) in
+                uses.filter(|(name, _)| is_of_redis || field == "image" && mentions_redis(name))
+            {
+                all.entry(name.into()).or_default().push(Usage {
+                    service: service.into(),
+                    field: field.clone(),
+                    before: before.into(),
+                });
             }
         }
     };

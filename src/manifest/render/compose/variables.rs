@@ -34,7 +34,9 @@ pub(super) fn strings_mut(value: &mut Value, each: &mut dyn FnMut(&mut String)) 
 }
 
 fn name_length(text: &str) -> usize {
-    let length = text.find(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_').unwrap_or(text.len());
+    let length = text
+        .find(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_')
+        .unwrap_or(text.len());
     if text.starts_with(|first: char| first.is_ascii_digit()) { 0 } else { length }
 }
 
@@ -73,7 +75,8 @@ fn fill(
             filled.push('$');
             continue;
         }
-        let value = lookup(variables, name).filter(|value| !value.is_empty() || !form.starts_with(':'));
+        let value =
+            lookup(variables, name).filter(|value| !value.is_empty() || !form.starts_with(':'));
         let inserted = match (form.trim_start_matches(':').split_at_checked(1), value) {
             (Some(("-", operand)), None) | (Some(("+", operand)), Some(_)) => {
                 fill(operand, variables, unset, filled, &guard.nest()?)?;
@@ -97,8 +100,11 @@ mod tests {
     use rstest::rstest;
 
     fn filled(text: &str) -> String {
-        let variables = [("A", "a"), ("EMPTY", "")].map(|(name, value)| (name.to_owned(), value.to_owned())).into();
-        interpolate(text, &[&variables], &mut |name, _| format!("<{name}>"), &Guard::default()).expect("a short text")
+        let variables = [("A", "a"), ("EMPTY", "")]
+            .map(|(name, value)| (name.to_owned(), value.to_owned()))
+            .into();
+        interpolate(text, &[&variables], &mut |name, _| format!("<{name}>"), &Guard::default())
+            .expect("a short text")
     }
 
     #[rstest]

@@ -36,7 +36,10 @@ pub(crate) fn in_compose_words(text: &str) -> String {
     let translated = |part: &str| {
         let word = part.trim_end_matches([' ', '\n', '.', ',', ';', ':', ')']);
         let word = word.strip_suffix("'s").unwrap_or(word);
-        WORDS.iter().find(|(from, _)| *from == word).map_or_else(|| part.to_owned(), |(_, to)| part.replacen(word, to, 1))
+        WORDS
+            .iter()
+            .find(|(from, _)| *from == word)
+            .map_or_else(|| part.to_owned(), |(_, to)| part.replacen(word, to, 1))
     };
     text.split_inclusive([' ', '\n']).map(translated).collect()
 }
@@ -45,7 +48,12 @@ pub(crate) fn in_compose_words(text: &str) -> String {
 mod tests {
     #[test]
     fn names_and_paths_stay() {
-        let text = super::in_compose_words("Deployment default/pod-a: the pod's claim is in pod/claim.yaml, with its pod.");
-        assert_eq!(text, "service pod-a: the container's volume is in pod/claim.yaml, with its container.");
+        let text = super::in_compose_words(
+            "Deployment default/pod-a: the pod's claim is in pod/claim.yaml, with its pod.",
+        );
+        assert_eq!(
+            text,
+            "service pod-a: the container's volume is in pod/claim.yaml, with its container."
+        );
     }
 }

@@ -23,17 +23,28 @@ use std::{
 const PLUGINS: [&str; 3] = ["/generators", "/transformers", "/validators"];
 
 pub(super) fn reads_outside(kustomization: &Kustomization) -> bool {
-    kustomization
-        .references()
-        .iter()
-        .any(|path| path.under(&kustomization.root).is_file() && !path.starts_with(files::normal(&kustomization.folder)))
+    kustomization.references().iter().any(|path| {
+        path.under(&kustomization.root).is_file()
+            && !path.starts_with(files::normal(&kustomization.folder))
+    })
 }
 
 /// Copies the files below `root`, under their absolute paths and with their charts rendered. Returns the copy of `target`.
-pub(super) fn write(root: &Path, target: &Path, build: &Build, charts: &BTreeMap<PathBuf, ManifestSet>) -> io::Result<PathBuf> {
-    let (copy, all) = (Mirror(root), Kustomization::read_all_from(target, build.edited.as_ref(), Root::CURRENT).map_err(io::Error::other)?);
+pub(super) fn write(
+    root: &Path,
+    target: &Path,
+    build: &Build,
+    charts: &BTreeMap<PathBuf, ManifestSet>,
+) -> io::Result<PathBuf> {
+    let (copy, all) = (
+        Mirror(root),
+        Kustomization::read_all_from(target, build.edited.as_ref(), Root::CURRENT)
+            .map_err(io::Error::other)?,
+    );
     for kustomization in &all {
-        named_files(kustomization, &build.trust)?.iter().try_for_each(|file| copy.write(file, fs::read(file)?))?;
+        named_files(kustomization, &build.trust)?
+            .iter()
+            .try_for_each(|file| copy.write(file, fs::read(file)?))?;
     }
     for mut kustomization in all {
         secrets::take_out(&mut kustomization);
@@ -42,7 +53,11 @@ pub(super) fn write(root: &Path, target: &Path, build: &Build, charts: &BTreeMap
             copy.take_in(&mut object.json, &folder, &build.trust)?;
         }
         if let Some(set) = charts.get(&folder) {
-            object.json.as_object_mut().into_iter().for_each(|fields| fields.retain(|field, _| !field.starts_with("helm")));
+            object
+                .json
+                .as_object_mut()
+                .into_iter()
+                .for_each(|fields| fields.retain(|field, _| !field.starts_with("helm")));
             append(&mut object.json, "/resources", RENDERED_CHARTS);
             copy.write(&folder.join(RENDERED_CHARTS), set.to_yaml().map_err(io::Error::other)?)?;
         }
@@ -50,7 +65,8 @@ pub(super) fn write(root: &Path, target: &Path, build: &Build, charts: &BTreeMap
             append(&mut object.json, "/buildMetadata", "originAnnotations");
         }
         copy.write(
-            &files::kustomization_in(&folder, Root::CURRENT).unwrap_or_else(|| folder.join("kustomization.yaml")),
+            &files::kustomization_in(&folder, Root::CURRENT)
+                .unwrap_or_else(|| folder.join("kustomization.yaml")),
             object.json.to_string(),
         )?;
     }
@@ -67,11 +83,19 @@ fn named_files(kustomization: &Kustomization, trust: &Trust) -> io::Result<Vec<P
     let mut paths = kustomization.references();
     for way in PLUGINS.iter().flat_map(|at| list(&object.json, at)).filter_map(Value::as_str) {
         let own = files::normal(&folder.join(way));
-        paths.extend(files::walk(if own.is_dir() { &own } else { folder }, Root::CURRENT).map_err(io::Error::other)?.files);
+        paths.extend(
+            files::walk(if own.is_dir() { &own } else { folder }, Root::CURRENT)
+                .map_err(io::Error::other)?
+                .files,
+        );
     }
     // Kustomize reads no other file without `take_in`, and any word may happen to be a path.
     let is_read = |path: &PathBuf| {
-        if path.starts_with(folder) { trust.admits_path(path) } else { files::is_manifest_name(path) && trust.is_inside(path) }
+        if path.starts_with(folder) {
+            trust.admits_path(path)
+        } else {
+            files::is_manifest_name(path) && trust.is_inside(path)
+        }
     };
     Ok(paths.into_iter().filter(|path| path.is_file() && is_read(path)).collect())
 }
@@ -81,7 +105,10 @@ struct Mirror<'r>(&'r Path);
 
 impl Mirror<'_> {
     fn path(&self, original: &Path) -> PathBuf {
-        self.0.components().chain(original.components().filter(|part| matches!(part, Component::Normal(_)))).collect()
+        self.0
+            .components()
+            .chain(original.components().filter(|part| matches!(part, Component::Normal(_))))
+            .collect()
     }
 
     fn write(&self, original: &Path, content: impl AsRef<[u8]>) -> io::Result<()> {
@@ -92,10 +119,13 @@ impl Mirror<'_> {
     /// Moves the files that a kustomization names outside its folder into it. Kustomize keeps its restriction, so it reads nothing else.
     fn take_in(&self, value: &mut Value, folder: &Path, trust: &Trust) -> io::Result<()> {
         match value {
-            Value::Array(items) => items.iter_mut().try_for_each(|item| self.take_in(item, folder, trust)),
-            Value::Object(fields) => {
-                fields.iter_mut().filter(|(key, _)| *key != "literals").try_for_each(|(_, field)| self.take_in(field, folder, trust))
+            Value::Array(items) => {
+                items.iter_mut().try_for_each(|item| self.take_in(item, folder, trust))
             }
+            Value::Object(fields) => fields
+                .iter_mut()
+                .filter(|(key, _)| *key != "literals")
+                .try_for_each(|(_, field)| self.take_in(field, folder, trust)),
             Value::String(word) => {
                 let (key, way) = word.split_at(word.find('=').map_or(0, |sign| sign + 1));
                 let (file, inside) = (folder.join(way), way.replace("..", PARENT));

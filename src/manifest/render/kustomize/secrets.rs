@@ -24,26 +24,47 @@ pub(in crate::manifest) struct Lacking {
     generator: Option<String>,
 }
 
-pub(in crate::manifest) fn lacking(Kustomization { folder, object, root }: &Kustomization) -> Vec<Lacking> {
+pub(in crate::manifest) fn lacking(
+    Kustomization { folder, object, root }: &Kustomization,
+) -> Vec<Lacking> {
     let mut entries = Vec::new();
-    for (field, key) in [("/resources", ""), ("/patchesStrategicMerge", ""), ("/patches", "/path")] {
-        entries.extend(object.items_at(field).map(|(at, entry)| (at, text(entry, key), None)).filter(|(_, name, _)| names_secrets(name)));
+    for (field, key) in [("/resources", ""), ("/patchesStrategicMerge", ""), ("/patches", "/path")]
+    {
+        entries.extend(
+            object
+                .items_at(field)
+                .map(|(at, entry)| (at, text(entry, key), None))
+                .filter(|(_, name, _)| names_secrets(name)),
+        );
     }
     for field in ["/secretGenerator", "/configMapGenerator"] {
         for (generator, _) in object.items_at(field) {
             for list in ["envs", "files", "env"].map(|list| format!("{generator}/{list}")) {
-                for (at, entry) in object.items_at(&list).chain(object.at(&list).map(|one| (list.clone(), one))) {
+                for (at, entry) in
+                    object.items_at(&list).chain(object.at(&list).map(|one| (list.clone(), one)))
+                {
                     let name = text(entry, "").rsplit('=').next().unwrap_or_default();
-                    entries.extend((field == "/secretGenerator" || names_secrets(name)).then(|| (at, name, Some(generator.clone()))));
+                    entries.extend(
+                        (field == "/secretGenerator" || names_secrets(name))
+                            .then(|| (at, name, Some(generator.clone()))),
+                    );
                 }
             }
         }
     }
     // The others are remote, or patches themselves.
-    entries.retain(|(_, name, _)| !name.is_empty() && !name.contains([':', '\n']) && !name.starts_with("github.com"));
+    entries.retain(|(_, name, _)| {
+        !name.is_empty() && !name.contains([':', '\n']) && !name.starts_with("github.com")
+    });
     let lacking = |(at, name, generator): (String, &str, Option<String>)| {
         let file = files::normal(&folder.join(name));
-        is_left_out(folder, &file, root).then(|| Lacking { name: name.to_owned(), file, place: object.place_of(&at), at, generator })
+        is_left_out(folder, &file, root).then(|| Lacking {
+            name: name.to_owned(),
+            file,
+            place: object.place_of(&at),
+            at,
+            generator,
+        })
     };
     entries.into_iter().filter_map(lacking).collect()
 }

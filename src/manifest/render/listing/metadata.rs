@@ -6,13 +6,21 @@ use crate::manifest::{Object, object::pointer};
 /// `None` if kustomize is needed.
 pub(super) fn apply(kustomization: &Object, object: &mut Object) -> Option<()> {
     for (at, entry) in kustomization.items_at("/labels") {
-        has_only(entry, &["pairs"]).then(|| add(kustomization, &format!("{at}/pairs"), "labels", object))??;
+        has_only(entry, &["pairs"])
+            .then(|| add(kustomization, &format!("{at}/pairs"), "labels", object))??;
     }
-    kustomization.at("/commonAnnotations").map_or(Some(()), |_| add(kustomization, "/commonAnnotations", "annotations", object))
+    kustomization
+        .at("/commonAnnotations")
+        .map_or(Some(()), |_| add(kustomization, "/commonAnnotations", "annotations", object))
 }
 
 /// Copies the map at `from` into a field of `metadata`.
-pub(super) fn add(kustomization: &Object, from: &str, field: &str, object: &mut Object) -> Option<()> {
+pub(super) fn add(
+    kustomization: &Object,
+    from: &str,
+    field: &str,
+    object: &mut Object,
+) -> Option<()> {
     for (key, value) in kustomization.at(from)?.as_object()? {
         let at = pointer::join(&format!("/metadata/{field}"), key);
         if pointer::set(&mut object.json, &at, value.as_str()?.into()) {

@@ -36,24 +36,41 @@ const NAMESPACED: [&str; 10] = [
     "ResourceClaimTemplate",
 ];
 /// Groups of custom resources that are named like built-in ones.
-const ADD_ONS: [&str; 3] = ["gateway.networking.k8s.io", "externaldns.k8s.io", "snapshot.storage.k8s.io"];
+const ADD_ONS: [&str; 3] =
+    ["gateway.networking.k8s.io", "externaldns.k8s.io", "snapshot.storage.k8s.io"];
 /// What `namespace:` leaves as it is.
-const CLUSTER_SCOPED: [(&str, &str); 2] = [("v1", "PersistentVolume"), ("storage.k8s.io/v1", "StorageClass")];
+const CLUSTER_SCOPED: [(&str, &str); 2] =
+    [("v1", "PersistentVolume"), ("storage.k8s.io/v1", "StorageClass")];
 /// Kustomize acts on these annotations, and resolves merge keys in another order than kubectl.
 const INTERPRETED: [&str; 3] = ["config.kubernetes.io/", "kustomize.config.k8s.io/", "<<:"];
 
 /// The objects that kustomize would build; `None` if it is needed for that.
 pub(in crate::manifest) fn read(build: &Build) -> Option<ManifestSet> {
-    let mut objects = of_folder(&build.folder, build.edited.as_ref(), false, &Guard::default(), build.trust.root())?;
+    let mut objects = of_folder(
+        &build.folder,
+        build.edited.as_ref(),
+        false,
+        &Guard::default(),
+        build.trust.root(),
+    )?;
     objects.iter().find(|object| may_declare(object.api_version()))?;
     objects.iter_mut().for_each(|object| object.json.sort_all_objects());
-    objects.sort_by_cached_key(|object| (object.kind() != "Namespace", object.group().to_owned(), object.key()));
+    objects.sort_by_cached_key(|object| {
+        (object.kind() != "Namespace", object.group().to_owned(), object.key())
+    });
     Some(ManifestSet { objects, remarks: Vec::new() })
 }
 
-fn of_folder(folder: &Path, edited: Option<&Kustomization>, is_component: bool, above: &Guard, root: &Root) -> Option<Vec<Object>> {
+fn of_folder(
+    folder: &Path,
+    edited: Option<&Kustomization>,
+    is_component: bool,
+    above: &Guard,
+    root: &Root,
+) -> Option<Vec<Object>> {
     let whole = root.real(folder);
-    let (guard, own) = (above.follow(&whole).ok()?, Kustomization::read_unless(folder, edited, root).ok()??);
+    let (guard, own) =
+        (above.follow(&whole).ok()?, Kustomization::read_unless(folder, edited, root).ok()??);
     let kustomization = &own.object;
     if !only_lists(kustomization, is_component) {
         return None;
@@ -62,10 +79,18 @@ fn of_folder(folder: &Path, edited: Option<&Kustomization>, is_component: bool, 
     for field in RESOURCES {
         for way in list(&kustomization.json, field) {
             let way = Path::new(way.as_str()?);
-            let (path, target) = (files::normal(&folder.join(way)), whole.join(way).canonicalize().ok()?);
+            let (path, target) =
+                (files::normal(&folder.join(way)), whole.join(way).canonicalize().ok()?);
             objects.append(&mut match () {
-                () if way.is_absolute() || root.real(&path) != target || whole.starts_with(&target) => None,
-                () if target.is_dir() => of_folder(&path, None, field == "/components", &guard, root),
+                () if way.is_absolute()
+                    || root.real(&path) != target
+                    || whole.starts_with(&target) =>
+                {
+                    None
+                }
+                () if target.is_dir() => {
+                    of_folder(&path, None, field == "/components", &guard, root)
+                }
                 () if field == "/resources" && target.starts_with(&whole) => of_file(&path, root),
                 () => None,
             }?);
@@ -75,7 +100,10 @@ fn of_folder(folder: &Path, edited: Option<&Kustomization>, is_component: bool, 
     patches::apply(&own, &mut objects)?;
     objects.iter_mut().try_for_each(|object| metadata::apply(kustomization, object))?;
     if let Some(namespace) = kustomization.str_at("/namespace").filter(|_| are_distinct(&objects)) {
-        for object in objects.iter_mut().filter(|object| !CLUSTER_SCOPED.contains(&(object.api_version(), object.kind()))) {
+        for object in objects
+            .iter_mut()
+            .filter(|object| !CLUSTER_SCOPED.contains(&(object.api_version(), object.kind())))
+        {
             let field = namespace_field(object)?;
             if pointer::set(&mut object.json, field, namespace.into()) {
                 object.places.insert(field.to_owned(), kustomization.place_of("/namespace"));
@@ -86,7 +114,8 @@ fn of_folder(folder: &Path, edited: Option<&Kustomization>, is_component: bool, 
 }
 
 fn only_lists(kustomization: &Object, is_component: bool) -> bool {
-    let (kind, version) = if is_component { ("Component", "v1alpha1") } else { ("Kustomization", "v1beta1") };
+    let (kind, version) =
+        if is_component { ("Component", "v1alpha1") } else { ("Kustomization", "v1beta1") };
     let is_known = |(field, value): (&String, &Value)| match field.as_str() {
         "apiVersion" => *value == format!("kustomize.config.k8s.io/{version}"),
         "kind" => value == kind,
@@ -98,20 +127,29 @@ fn only_lists(kustomization: &Object, is_component: bool) -> bool {
         "namespace" => !is_component && value.as_str().is_some_and(|name| !name.is_empty()),
         _ => false,
     };
-    (!is_component || kustomization.kind() == kind) && kustomization.json.as_object().is_some_and(|fields| fields.iter().all(is_known))
+    (!is_component || kustomization.kind() == kind)
+        && kustomization.json.as_object().is_some_and(|fields| fields.iter().all(is_known))
 }
 
 fn has_only(value: &Value, known: &[&str]) -> bool {
-    value.as_object().is_some_and(|fields| fields.keys().all(|field| known.contains(&field.as_str())))
+    value
+        .as_object()
+        .is_some_and(|fields| fields.keys().all(|field| known.contains(&field.as_str())))
 }
 
 fn of_file(file: &Path, root: &Root) -> Option<Vec<Object>> {
-    let text = files::read_text(file, root).ok().filter(|text| !INTERPRETED.iter().any(|word| text.contains(word)))?;
+    let text = files::read_text(file, root)
+        .ok()
+        .filter(|text| !INTERPRETED.iter().any(|word| text.contains(word)))?;
     let mut set = ManifestSet::default();
     set.read_in(&text, file).ok()?;
-    let are_texts = |map: &Value| map.as_object().is_some_and(|map| !map.is_empty() && map.values().all(Value::is_string));
+    let are_texts = |map: &Value| {
+        map.as_object().is_some_and(|map| !map.is_empty() && map.values().all(Value::is_string))
+    };
     let is_copied = |object: &Object| {
-        Workload::of(object).is_none() && !object.name().is_empty() && object.at("/metadata/annotations").is_none_or(are_texts)
+        Workload::of(object).is_none()
+            && !object.name().is_empty()
+            && object.at("/metadata/annotations").is_none_or(are_texts)
     };
     // A remark is about YAML that kustomize reads in another way: `yes`, or a key that is given twice.
     (set.remarks.is_empty() && set.objects.iter().all(is_copied)).then_some(set.objects)
@@ -121,8 +159,10 @@ fn of_file(file: &Path, root: &Root) -> Option<Vec<Object>> {
 fn namespace_field(object: &Object) -> Option<&'static str> {
     match object.kind() {
         "Namespace" => (object.api_version() == "v1").then_some("/metadata/name"),
-        kind => (NAMESPACED.contains(&kind) || ADD_ONS.contains(&object.group()) || !is_built_in(object.api_version()))
-            .then_some("/metadata/namespace"),
+        kind => (NAMESPACED.contains(&kind)
+            || ADD_ONS.contains(&object.group())
+            || !is_built_in(object.api_version()))
+        .then_some("/metadata/namespace"),
     }
 }
 
@@ -142,8 +182,7 @@ mod tests {
     use rstest::rstest;
     use std::{fs, process::Command};
 
-    const RELEASE: &str =
-        "{apiVersion: helm.toolkit.fluxcd.io/v2, kind: HelmRelease, metadata: {name: &a shop}, spec: {values: {a: *a, b: null}}}";
+    const RELEASE: &str = "{apiVersion: helm.toolkit.fluxcd.io/v2, kind: HelmRelease, metadata: {name: &a shop}, spec: {values: {a: *a, b: null}}}";
     const OTHERS: [&str; 14] = [
         "{apiVersion: v1, kind: Namespace, metadata: {name: unused}}",
         "{apiVersion: v1, kind: ConfigMap, metadata: {name: a, namespace: own}, data: {a: 'yes'}}",
@@ -164,7 +203,8 @@ mod tests {
     const GENERATOR: &str =
         "configMapGenerator: [{name: made, files: [a.yaml, b=./text], options: {labels: {a: 'true'}, disableNameSuffixHash: false}}]
 generatorOptions: {disableNameSuffixHash: true, labels: {a: b, c: d}, annotations: {a.example/b: '1'}}";
-    const METADATA: [&str; 2] = ["labels: [{pairs: {a: '2', b/c: d}}]", "commonAnnotations: {a: 'no', c: '1'}"];
+    const METADATA: [&str; 2] =
+        ["labels: [{pairs: {a: '2', b/c: d}}]", "commonAnnotations: {a: 'no', c: '1'}"];
 
     /// The kustomization `top` with a release, and `part` with the other objects.
     fn tree(top: &str, part: &str, others: &str) -> tempfile::TempDir {
@@ -180,7 +220,11 @@ generatorOptions: {disableNameSuffixHash: true, labels: {a: b, c: d}, annotation
     }
 
     fn built(folder: &Path) -> ManifestSet {
-        let output = Command::new(kubectl().expect("kubectl")).arg("kustomize").arg(folder).output().unwrap();
+        let output = Command::new(kubectl().expect("kubectl"))
+            .arg("kustomize")
+            .arg(folder)
+            .output()
+            .unwrap();
         let mut built = ManifestSet::default();
         built.read_in(&String::from_utf8(output.stdout).unwrap(), folder).unwrap();
         built
@@ -206,22 +250,33 @@ generatorOptions: {disableNameSuffixHash: true, labels: {a: b, c: d}, annotation
     }
 
     #[rstest]
-    #[case::a_merge("{kind: HelmRelease}", "{values: {a: false, list: [{name: b}], new: {c: '1'}}, chart: {}}", true)]
+    #[case::a_merge(
+        "{kind: HelmRelease}",
+        "{values: {a: false, list: [{name: b}], new: {c: '1'}}, chart: {}}",
+        true
+    )]
     #[case::by_label("{labelSelector: a.example/b=c}", "{values: {text: '2'}}", true)]
     #[case::another_name("{kind: HelmRelease, name: sho}", "{values: {a: false}}", true)]
     #[case::a_pattern("{name: 'sho.*'}", "{values: {a: false}}", false)]
     #[case::another_type("{kind: HelmRelease}", "{values: {text: false}}", false)]
     #[case::a_directive("{kind: HelmRelease}", "{values: {$patch: replace}}", false)]
     #[case::a_built_in_kind("{kind: ConfigMap}", "{a: b}", false)]
-    fn a_patch_is_applied_as_kustomize_does_or_left_to_it(#[case] target: &str, #[case] spec: &str, #[case] is_applied: bool) {
-        let release =
-            RELEASE.replace("a: *a, b: null", "a: true, text: 'x', list: [{name: a}]").replace("shop", "shop, labels: {a.example/b: c}");
+    fn a_patch_is_applied_as_kustomize_does_or_left_to_it(
+        #[case] target: &str,
+        #[case] spec: &str,
+        #[case] is_applied: bool,
+    ) {
+        let release = RELEASE
+            .replace("a: *a, b: null", "a: true, text: 'x', list: [{name: a}]")
+            .replace("shop", "shop, labels: {a.example/b: c}");
         let patch = format!(r"apiVersion: a/v1\nkind: A\nmetadata: {{name: _}}\nspec: {spec}");
-        let part = format!("resources: [a.yaml]\npatches: [{{target: {target}, patch: \"{patch}\"}}]");
+        let part =
+            format!("resources: [a.yaml]\npatches: [{{target: {target}, patch: \"{patch}\"}}]");
         let root = tree("", &part, &format!("{release}\n---\n{}", OTHERS[1]));
         let folder = root.path().join("part");
         assert_eq!(
-            read(&Build::of(&folder, &crate::base::trust::Trust::inherited())).map(|set| set.hashes()),
+            read(&Build::of(&folder, &crate::base::trust::Trust::inherited()))
+                .map(|set| set.hashes()),
             is_applied.then(|| built(&folder).hashes())
         );
     }
@@ -241,9 +296,15 @@ generatorOptions: {disableNameSuffixHash: true, labels: {a: b, c: d}, annotation
     #[case::an_old_boolean("../part]", &OTHERS[1].replace("'yes'", "yes"))]
     #[case::a_local_object("../part]", &OTHERS[2].replace("{a: b}", "{config.kubernetes.io/local-config: 'true'}"))]
     #[case::a_workload("../part]", "{apiVersion: v1, kind: Pod, metadata: {name: a}}")]
-    #[case::a_binding("../part]\nnamespace: a", "{apiVersion: rbac.authorization.k8s.io/v1, kind: RoleBinding, metadata: {name: a}}")]
+    #[case::a_binding(
+        "../part]\nnamespace: a",
+        "{apiVersion: rbac.authorization.k8s.io/v1, kind: RoleBinding, metadata: {name: a}}"
+    )]
     fn anything_else_is_left_to_kustomize(#[case] rest: &str, #[case] other: &str) {
         let root = tree(&format!("resources: [a.yaml, {rest}"), "resources: [a.yaml]", other);
-        assert!(read(&Build::of(&root.path().join("top"), &crate::base::trust::Trust::inherited())).is_none());
+        assert!(
+            read(&Build::of(&root.path().join("top"), &crate::base::trust::Trust::inherited()))
+                .is_none()
+        );
     }
 }

@@ -9,7 +9,10 @@ use super::{
     kustomize::{Build, secrets},
     listing,
     plan::{Plan, plan},
-    release::{Declared, Folder, Release, Tool, chart_of_values, helmfiles_in, is_helmfile, of_kustomization},
+    release::{
+        Declared, Folder, Release, Tool, chart_of_values, helmfiles_in, is_helmfile,
+        of_kustomization,
+    },
     sources::declared,
 };
 use crate::{
@@ -35,7 +38,11 @@ impl ManifestSet {
     #[doc(hidden)]
     #[must_use]
     pub fn told_below(mut self, copy: &Path, original: &Path) -> Self {
-        for place in self.objects.iter_mut().flat_map(|object| object.places.values_mut().chain([&mut object.place])) {
+        for place in self
+            .objects
+            .iter_mut()
+            .flat_map(|object| object.places.values_mut().chain([&mut object.place]))
+        {
             if let Ok(rest) = place.file.strip_prefix(copy) {
                 place.file = Arc::new(original.join(rest));
             }
@@ -57,12 +64,18 @@ impl ManifestSet {
     }
 
     /// The same with the options of a run.
-    pub(crate) async fn load_with(path: &Path, options: &LoadOptions) -> Result<Self, ManifestError> {
+    pub(crate) async fn load_with(
+        path: &Path,
+        options: &LoadOptions,
+    ) -> Result<Self, ManifestError> {
         Self::load_without_roles(path, options).await.map(|(set, _)| set)
     }
 
     /// The same, with what became of its Helm releases.
-    pub(crate) async fn load_with_releases(path: &Path, options: &LoadOptions) -> Result<(Self, Releases), ManifestError> {
+    pub(crate) async fn load_with_releases(
+        path: &Path,
+        options: &LoadOptions,
+    ) -> Result<(Self, Releases), ManifestError> {
         let (set, mut releases) = Self::load_without_roles(path, options).await?;
         let index = Index::of(&set);
         releases.untested.extend(untested::unknown_servers(&index, &Roles::of_index(&index)));
@@ -70,20 +83,25 @@ impl ManifestSet {
     }
 
     /// The same without [`untested::unknown_servers`], for a caller that reads the roles anyway.
-    pub(crate) async fn load_without_roles(path: &Path, options: &LoadOptions) -> Result<(Self, Releases), ManifestError> {
+    pub(crate) async fn load_without_roles(
+        path: &Path,
+        options: &LoadOptions,
+    ) -> Result<(Self, Releases), ManifestError> {
         let given = path.to_owned();
         if compose::is_compose_file(path, options.root()) {
             let trust = options.trust.clone();
-            return blocking(path, move || Self::of_compose(&compose::files_of(&given, trust.root()), String::new(), &trust)).await;
+            return blocking(path, move || {
+                Self::of_compose(&compose::files_of(&given, trust.root()), String::new(), &trust)
+            })
+            .await;
         }
         let mut loader = Loader::new(options);
         let set = match Release::named(path, &options.charts, options.root()) {
             Some(release) => {
-                let mut set = loader
-                    .releases
-                    .install(&release, options)
-                    .await
-                    .map_err(|words| ManifestError::Release { place: release.place(options.root()), words })?;
+                let mut set =
+                    loader.releases.install(&release, options).await.map_err(|words| {
+                        ManifestError::Release { place: release.place(options.root()), words }
+                    })?;
                 loader.follow_charts(0, &mut set).await?;
                 set
             }
@@ -96,17 +114,30 @@ impl ManifestSet {
     }
 
     /// Loads a part of a path.
-    pub(in crate::manifest) async fn load_plan(path: &Path, plan: Plan, options: &LoadOptions) -> Result<(Self, Releases), ManifestError> {
+    pub(in crate::manifest) async fn load_plan(
+        path: &Path,
+        plan: Plan,
+        options: &LoadOptions,
+    ) -> Result<(Self, Releases), ManifestError> {
         let mut loader = Loader::new(options);
         let set = loader.read(path, plan, None).await?;
         loader.finish(path, set).await
     }
 
     /// Loads Compose files as `-f A -f B` does. `why` says what was skipped, if they have no services.
-    pub(in crate::manifest) fn of_compose(files: &[PathBuf], why: String, trust: &Trust) -> Result<(Self, Releases), ManifestError> {
-        let empty = || ManifestError::Empty { path: files.last().cloned().unwrap_or_default(), why };
-        let (set, untested) =
-            compose::load(&files.iter().map(|file| files::normal(file)).collect::<Vec<_>>(), &BTreeMap::new(), trust)?.ok_or_else(empty)?;
+    pub(in crate::manifest) fn of_compose(
+        files: &[PathBuf],
+        why: String,
+        trust: &Trust,
+    ) -> Result<(Self, Releases), ManifestError> {
+        let empty =
+            || ManifestError::Empty { path: files.last().cloned().unwrap_or_default(), why };
+        let (set, untested) = compose::load(
+            &files.iter().map(|file| files::normal(file)).collect::<Vec<_>>(),
+            &BTreeMap::new(),
+            trust,
+        )?
+        .ok_or_else(empty)?;
         let mut releases = Releases::default();
         releases.untested = untested;
         Ok((set, releases))
@@ -137,10 +168,16 @@ impl Loader {
         }
     }
 
-    async fn finish(mut self, path: &Path, mut set: ManifestSet) -> Result<(ManifestSet, Releases), ManifestError> {
+    async fn finish(
+        mut self,
+        path: &Path,
+        mut set: ManifestSet,
+    ) -> Result<(ManifestSet, Releases), ManifestError> {
         self.follow_skipped(&mut set).await;
         self.releases.untested.extend(untested::of_operators(&set));
-        if self.releases.declared.is_empty() && (self.releases.is_empty() || self.options.charts.namespace.is_some()) {
+        if self.releases.declared.is_empty()
+            && (self.releases.is_empty() || self.options.charts.namespace.is_some())
+        {
             set.settle_in(self.options.charts.namespace.as_deref(), self.releases.is_kustomized);
         } else {
             set.settle();
@@ -151,7 +188,8 @@ impl Loader {
         } else if let Some(error) = self.refused {
             return Err(error);
         }
-        let why: Vec<String> = set.remarks.iter().take(3).map(|(place, words)| format!("{place}: {words}")).collect();
+        let why: Vec<String> =
+            set.remarks.iter().take(3).map(|(place, words)| format!("{place}: {words}")).collect();
         let why = if why.is_empty() { String::new() } else { format!(": {}", why.join("; ")) };
         match compose::files_of(path, self.options.root()) {
             files if files.is_empty() => Err(ManifestError::Empty { path: path.to_owned(), why }),
@@ -160,13 +198,25 @@ impl Loader {
     }
 
     /// The objects of a plan, before they get their default namespace. `folder` is the declaration that leads here.
-    async fn read(&mut self, path: &Path, plan: Plan, folder: Option<&Folder>) -> Result<ManifestSet, ManifestError> {
+    async fn read(
+        &mut self,
+        path: &Path,
+        plan: Plan,
+        folder: Option<&Folder>,
+    ) -> Result<ManifestSet, ManifestError> {
         let all = plan.kustomizations.iter().chain(&plan.files).filter(|_| folder.is_some());
-        self.releases.followed.extend(all.map(|path| files::normal(path)).chain(folder.into_iter().flat_map(Folder::components)));
+        self.releases.followed.extend(
+            all.map(|path| files::normal(path))
+                .chain(folder.into_iter().flat_map(Folder::components)),
+        );
         if folder.is_none() {
-            self.guard = self.guard.follow(self.options.root().real(path)).map_err(|refused| refused.at(Place::of_file(path)))?;
+            self.guard = self
+                .guard
+                .follow(self.options.root().real(path))
+                .map_err(|refused| refused.at(Place::of_file(path)))?;
         }
-        let (helmfiles, charts) = (helmfiles_in(path, &plan.files, self.options.root()), plan.charts.clone());
+        let (helmfiles, charts) =
+            (helmfiles_in(path, &plan.files, self.options.root()), plan.charts.clone());
         let (mut set, plain) = self.build(path, plan, folder).await?;
         let count = set.objects.len();
         set.append(plain);
@@ -190,23 +240,40 @@ impl Loader {
     }
 
     /// The objects of a plan's kustomizations, and those of its plain files.
-    async fn build(&mut self, path: &Path, plan: Plan, folder: Option<&Folder>) -> Result<(ManifestSet, ManifestSet), ManifestError> {
+    async fn build(
+        &mut self,
+        path: &Path,
+        plan: Plan,
+        folder: Option<&Folder>,
+    ) -> Result<(ManifestSet, ManifestSet), ManifestError> {
         let trust = self.options.trust.clone();
-        let build =
-            |path: &Path| Build { is_unrestricted: folder.is_some_and(|folder| folder.tool == Tool::Flux), ..Build::of(path, &trust) };
+        let build = |path: &Path| Build {
+            is_unrestricted: folder.is_some_and(|folder| folder.tool == Tool::Flux),
+            ..Build::of(path, &trust)
+        };
         if let Some(edited) = folder.map(|folder| folder.edited(&plan)).transpose()?.flatten() {
-            return Ok((self.kustomize(path, Build { edited: Some(edited), ..build(path) }).await?, ManifestSet::default()));
+            return Ok((
+                self.kustomize(path, Build { edited: Some(edited), ..build(path) }).await?,
+                ManifestSet::default(),
+            ));
         }
-        let (Plan { mut kustomizations, files: plain, parsed, .. }, given) = (plan, path.to_owned());
+        let (Plan { mut kustomizations, files: plain, parsed, .. }, given) =
+            (plan, path.to_owned());
         let root = trust.root().clone();
-        let (plain, mut built) = (blocking(path, move || read_files(&given, &plain, parsed, &root)).await?, ManifestSet::default());
+        let (plain, mut built) = (
+            blocking(path, move || read_files(&given, &plain, parsed, &root)).await?,
+            ManifestSet::default(),
+        );
         if folder.is_none() && !kustomizations.is_empty() {
             // A kustomization that a file beside it declares is built as that says.
-            for applied in declared(&plain.objects, &[], &self.options).iter().filter_map(Declared::folder) {
+            for applied in
+                declared(&plain.objects, &[], &self.options).iter().filter_map(Declared::folder)
+            {
                 let of_it = applied.plan()?.kustomizations;
                 kustomizations.retain(|own| {
-                    !of_it.iter().any(|other| self.options.root().real(other) == self.options.root().real(own))
-                        || !applied.differs_from_files()
+                    !of_it.iter().any(|other| {
+                        self.options.root().real(other) == self.options.root().real(own)
+                    }) || !applied.differs_from_files()
                 });
             }
         }
@@ -227,27 +294,49 @@ impl Loader {
                     .into_iter()
                     .filter(|file| chart_of_values(file, self.options.root()) == Some(chart))
                     .collect();
-                if let Some(file) = unused.first().filter(|_| self.options.charts.values.is_empty()) {
-                    set.remark(Place::of_file(files::normal(file)), "the chart ran with its default values; name this file to test it");
+                if let Some(file) = unused.first().filter(|_| self.options.charts.values.is_empty())
+                {
+                    set.remark(
+                        Place::of_file(files::normal(file)),
+                        "the chart ran with its default values; name this file to test it",
+                    );
                 }
                 return Ok(set);
             }
             Err(words) => words,
         };
-        let (place, subject) = (release.place(self.options.root()), format!("chart {}", files::normal(chart).display()));
-        let error = match helm::first_template(chart, self.options.root())?.filter(|_| which::which("helm").is_err()) {
+        let (place, subject) = (
+            release.place(self.options.root()),
+            format!("chart {}", files::normal(chart).display()),
+        );
+        let error = match helm::first_template(chart, self.options.root())?
+            .filter(|_| which::which("helm").is_err())
+        {
             Some(place) => ManifestError::Chart { place, chart: files::normal(chart) },
             None => ManifestError::Release { place: place.clone(), words: words.clone() },
         };
         let mut set = ManifestSet::default();
-        set.remark(Place::of_file(files::normal(chart)), format!("this chart is left out: {error}"));
-        let untested = || Untested { needs_operator: false, subject, place, fingerprint: words.clone(), reason: words };
+        set.remark(
+            Place::of_file(files::normal(chart)),
+            format!("this chart is left out: {error}"),
+        );
+        let untested = || Untested {
+            needs_operator: false,
+            subject,
+            place,
+            fingerprint: words.clone(),
+            reason: words,
+        };
         self.releases.untested.extend(has_redis_below(chart, self.options.root()).then(untested));
         self.refused.get_or_insert(error);
         Ok(set)
     }
 
-    async fn kustomize(&mut self, given: &Path, mut build: Build) -> Result<ManifestSet, ManifestError> {
+    async fn kustomize(
+        &mut self,
+        given: &Path,
+        mut build: Build,
+    ) -> Result<ManifestSet, ManifestError> {
         let (mut charts, mut remarks, mut failed) = (BTreeMap::new(), Vec::new(), None);
         let folder = &build.folder;
         Kustomization::check_references(folder, build.edited.as_ref(), &build.trust)?;
@@ -257,32 +346,57 @@ impl Loader {
         let all = build.kustomizations()?;
         let lacking: Vec<_> = all.iter().flat_map(secrets::lacking).collect();
         build.lacks_secrets = !lacking.is_empty();
-        for kustomization in all.iter().filter(|kustomization| kustomization.object.at("/helmCharts").is_some()) {
+        for kustomization in
+            all.iter().filter(|kustomization| kustomization.object.at("/helmCharts").is_some())
+        {
             let declared = of_kustomization(kustomization, &build.trust);
             let (untested, left_out) = (self.releases.untested.len(), self.releases.left_out.len());
             let mut set = ManifestSet::default();
-            self.releases.install_declared(&declared.iter().collect::<Vec<_>>(), &[], &mut set, &self.options).await;
-            let first = self.releases.untested.get(untested).or(self.releases.left_out.get(left_out));
+            self.releases
+                .install_declared(
+                    &declared.iter().collect::<Vec<_>>(),
+                    &[],
+                    &mut set,
+                    &self.options,
+                )
+                .await;
+            let first =
+                self.releases.untested.get(untested).or(self.releases.left_out.get(left_out));
             failed = failed.or(first.map(|first| (first.place.clone(), first.reason.clone())));
             remarks.append(&mut set.remarks);
-            let whole = Path::new(".").join(&kustomization.folder).under(self.options.root()).canonicalize();
-            charts.insert(whole.map_err(|cause| ManifestError::Unreadable { path: folder.clone(), cause })?, set);
+            let whole = Path::new(".")
+                .join(&kustomization.folder)
+                .under(self.options.root())
+                .canonicalize();
+            charts.insert(
+                whole.map_err(|cause| ManifestError::Unreadable { path: folder.clone(), cause })?,
+                set,
+            );
         }
         let failed = failed.map(|(place, words)| ManifestError::Release { place, words });
         // A patch for a chart that is missing fails too.
         let rendered = kustomize::render(&build, &charts).await;
-        let (output, rendered_in) = match rendered
-            .or_else(|error| super::prerendered::find(folder, self.options.root()).filter(|_| build.edited.is_none()).ok_or(error))
-        {
+        let (output, rendered_in) = match rendered.or_else(|error| {
+            super::prerendered::find(folder, self.options.root())
+                .filter(|_| build.edited.is_none())
+                .ok_or(error)
+        }) {
             Ok(rendered) => rendered,
-            Err(ManifestError::Kustomize { words, .. }) if failed.is_none() && build.lacks_secrets => {
+            Err(ManifestError::Kustomize { words, .. })
+                if failed.is_none() && build.lacks_secrets =>
+            {
                 let (place, name) = (lacking[0].place.clone(), &lacking[0].name);
-                let words = format!("it needs {name}, which git ignores, and does not build without it: {words}; create that file first");
+                let words = format!(
+                    "it needs {name}, which git ignores, and does not build without it: {words}; create that file first"
+                );
                 return Err(ManifestError::Release { place, words });
             }
             Err(error) => return Err(failed.unwrap_or(error)),
         };
-        let of_redis = lacking.iter().find(|one| mentions_redis(&one.name)).map(|one| (one.place.clone(), one.name.clone()));
+        let of_redis = lacking
+            .iter()
+            .find(|one| mentions_redis(&one.name))
+            .map(|one| (one.place.clone(), one.name.clone()));
         for one in lacking {
             remarks.push((one.place.clone(), format!("{} {}", one.name, ignore::LEFT_OUT)));
             self.releases.referred.extend(ignore::gitignores(&one.file, self.options.root()));
@@ -290,9 +404,13 @@ impl Loader {
         }
         self.refused = self.refused.take().or(failed);
         let path = given.to_owned();
-        let mut set = blocking(given, move || build.objects(&path, &output, &rendered_in, charts)).await?;
-        if let Some((place, name)) = of_redis.filter(|_| Roles::of(&set).servers().next().is_none()) {
-            let words = format!("it needs {name}, which git ignores and which may hold its Redis; create that file first");
+        let mut set =
+            blocking(given, move || build.objects(&path, &output, &rendered_in, charts)).await?;
+        if let Some((place, name)) = of_redis.filter(|_| Roles::of(&set).servers().next().is_none())
+        {
+            let words = format!(
+                "it needs {name}, which git ignores and which may hold its Redis; create that file first"
+            );
             return Err(ManifestError::Release { place, words });
         }
         set.remarks.append(&mut remarks);
@@ -317,17 +435,26 @@ fn read_files(
     };
     for (&file, read) in plain.iter().zip(files::on_all_cores(&plain, read)) {
         let read = parsed.remove(file).map_or(read, Ok::<_, ManifestError>)?;
-        let is_below = given.under(root).is_dir() && files::normal(file).starts_with(files::normal(given));
-        if !read.objects.is_empty() && is_below && file.parent().map(files::normal) != Some(files::normal(given)) {
+        let is_below =
+            given.under(root).is_dir() && files::normal(file).starts_with(files::normal(given));
+        if !read.objects.is_empty()
+            && is_below
+            && file.parent().map(files::normal) != Some(files::normal(given))
+        {
             skipped.push(file);
         }
         set.append(read);
     }
     if let [first, more @ ..] = skipped.as_slice() {
         let first = first.strip_prefix(given).unwrap_or(first).display();
-        let more = if more.is_empty() { String::new() } else { format!(" and {} more", more.len()) };
+        let more =
+            if more.is_empty() { String::new() } else { format!(" and {} more", more.len()) };
         set.remark(
-            Place::of_file(Some(files::normal(given)).filter(|path| path != Path::new("")).unwrap_or_else(|| given.to_owned())),
+            Place::of_file(
+                Some(files::normal(given))
+                    .filter(|path| path != Path::new(""))
+                    .unwrap_or_else(|| given.to_owned()),
+            ),
             format!("`kubectl apply -f` skips {first}{more} unless it is given `-R`"),
         );
     }
@@ -343,7 +470,10 @@ pub(in crate::manifest) async fn blocking<T: Send + 'static>(
         Ok(result) => result,
         Err(error) => match error.try_into_panic() {
             Ok(panic) => std::panic::resume_unwind(panic),
-            Err(error) => Err(ManifestError::Unreadable { path: path.to_owned(), cause: std::io::Error::other(error) }),
+            Err(error) => Err(ManifestError::Unreadable {
+                path: path.to_owned(),
+                cause: std::io::Error::other(error),
+            }),
         },
     }
 }

@@ -28,7 +28,10 @@ impl Budget {
 
     pub(crate) fn end_step(&mut self) {
         let Some((clock, processor)) = self.since else { return };
-        let used = processor_time().zip(processor).map_or(Duration::MAX, |(now, then)| now.saturating_sub(then)).min(clock.elapsed());
+        let used = processor_time()
+            .zip(processor)
+            .map_or(Duration::MAX, |(now, then)| now.saturating_sub(then))
+            .min(clock.elapsed());
         (self.spent, self.longest) = (self.spent + used, self.longest.max(used));
         self.resume();
     }
@@ -42,7 +45,11 @@ impl Budget {
 
 /// Of this process and of its children that have ended.
 fn processor_time() -> Option<Duration> {
-    let of = |who| getrusage(who).ok().and_then(|usage| u64::try_from((usage.user_time() + usage.system_time()).num_microseconds()).ok());
+    let of = |who| {
+        getrusage(who).ok().and_then(|usage| {
+            u64::try_from((usage.user_time() + usage.system_time()).num_microseconds()).ok()
+        })
+    };
     Some(Duration::from_micros(of(UsageWho::RUSAGE_SELF)? + of(UsageWho::RUSAGE_CHILDREN)?))
 }
 

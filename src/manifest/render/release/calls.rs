@@ -58,7 +58,9 @@ impl Calls<'_> {
 pub(super) fn token_length(text: &str) -> usize {
     let is_of_name = |letter: char| letter.is_alphanumeric() || letter == '_';
     let after = |letters: usize| text.char_indices().nth(letters).map_or(text.len(), |(at, _)| at);
-    let through = |from: usize, end: &str| text[from..].find(end).map_or(text.len(), |at| from + at + end.len());
+    let through = |from: usize, end: &str| {
+        text[from..].find(end).map_or(text.len(), |at| from + at + end.len())
+    };
     match text.as_bytes() {
         [b'-', b'}', b'}', ..] => 3,
         // A template in a quoted YAML value has escaped quotes and line breaks.
@@ -74,9 +76,9 @@ pub(super) fn token_length(text: &str) -> usize {
             };
             rest.iter().position(ends).map_or(text.len(), |at| at + 2)
         }
-        _ if text.starts_with(['.', '$']) || text.starts_with(is_of_name) => {
-            text[after(1)..].find(|letter| !is_of_name(letter)).map_or(text.len(), |at| after(1) + at)
-        }
+        _ if text.starts_with(['.', '$']) || text.starts_with(is_of_name) => text[after(1)..]
+            .find(|letter| !is_of_name(letter))
+            .map_or(text.len(), |at| after(1) + at),
         _ => after(1),
     }
 }
@@ -90,7 +92,10 @@ mod tests {
 
     #[rstest::rstest]
     #[case("now {{ now | date `now` }} {{now.Unix}}", "now {{ (T) | date `now` }} {{(T).Unix}}")]
-    #[case(r#"{{- $now := lookup "}}\"" (a | b) .lookup -}}"#, r#"{{- $now := list "}}\"" (a | b) .lookup |F -}}"#)]
+    #[case(
+        r#"{{- $now := lookup "}}\"" (a | b) .lookup -}}"#,
+        r#"{{- $now := list "}}\"" (a | b) .lookup |F -}}"#
+    )]
     #[case("{{ (lookup (lookup a).b).data }}", "{{ (list (list a|F ).b|F ).data }}")]
     #[case("{{ $name | lookup a | default dict }}", "{{ $name | list a |F | default dict }}")]
     #[case(r#"a: "{{ lookup \"v1\" }} now""#, r#"a: "{{ list \"v1\" |F }} now""#)]

@@ -25,7 +25,8 @@ use std::{
 };
 
 /// Kinds that act on every Redis of their namespace or cluster.
-const POLICIES: [&str; 5] = ["NetworkPolicy", "LimitRange", "ResourceQuota", "PodDisruptionBudget", "StorageClass"];
+const POLICIES: [&str; 5] =
+    ["NetworkPolicy", "LimitRange", "ResourceQuota", "PodDisruptionBudget", "StorageClass"];
 
 pub(crate) fn is_policy(object: &Object) -> bool {
     POLICIES.contains(&object.kind()) || object.is_plugin_policy()
@@ -118,10 +119,16 @@ pub(in crate::manifest) fn declarations(
         }
         _ => Vec::new(),
     };
-    let mut all: Vec<Declared> =
-        objects.iter().flat_map(of_object).chain(helmfiles.iter().flat_map(|file| helmfile::read(file, &options.trust))).collect();
-    for declared in all.iter_mut().filter(|declared| declared.installs.is_err() && !declared.suggests_redis) {
-        declared.suggests_redis = declared.folders.iter().any(|folder| leads_to_redis(folder, options));
+    let mut all: Vec<Declared> = objects
+        .iter()
+        .flat_map(of_object)
+        .chain(helmfiles.iter().flat_map(|file| helmfile::read(file, &options.trust)))
+        .collect();
+    for declared in
+        all.iter_mut().filter(|declared| declared.installs.is_err() && !declared.suggests_redis)
+    {
+        declared.suggests_redis =
+            declared.folders.iter().any(|folder| leads_to_redis(folder, options));
     }
     all
 }
@@ -130,25 +137,39 @@ pub(in crate::manifest) type LeadsToRedis = fn(&Path, &LoadOptions) -> bool;
 
 impl Declared {
     /// `at` is the part of the object that declares it.
-    pub(super) fn new(kind: &str, name: &str, object: &Object, at: &str, installs: Result<Installs, String>, trust: &Trust) -> Self {
+    pub(super) fn new(
+        kind: &str,
+        name: &str,
+        object: &Object,
+        at: &str,
+        installs: Result<Installs, String>,
+        trust: &Trust,
+    ) -> Self {
         let mut part = object.at(at).cloned().unwrap_or_default();
-        part.as_object_mut().into_iter().for_each(|fields| fields.retain(|field, _| !SCHEDULING.contains(&field.as_str())));
+        part.as_object_mut()
+            .into_iter()
+            .for_each(|fields| fields.retain(|field, _| !SCHEDULING.contains(&field.as_str())));
         part.sort_all_objects();
-        let fields = ["/chart/spec/chart", "/chartRef/name", "/chart", "/path", "/name"].map(|field| format!("{at}{field}"));
+        let fields = ["/chart/spec/chart", "/chartRef/name", "/chart", "/path", "/name"]
+            .map(|field| format!("{at}{field}"));
         let chart = fields.iter().find(|field| object.str_at(field).is_some());
         // A chart in a Helm repository has a name, which is no path. Argo CD uses `chart` only for those.
         let is_name = json::text(&part, "/chart/spec/sourceRef/kind") == "HelmRepository"
-            || json::has(&part, "/chart") && ["/repoURL", "/repo"].iter().any(|field| json::has(&part, field));
+            || json::has(&part, "/chart")
+                && ["/repoURL", "/repo"].iter().any(|field| json::has(&part, field));
         let folders = chart
             .into_iter()
             .filter(|field| !is_name && !field.ends_with("/name"))
             .cloned()
             .chain([format!("{at}/template/spec/source/path")]);
         let folders = folders
-            .filter_map(|field| repository::path(&object.place.file, object.str_at(&field)?, trust.root()))
-            .filter(|path| trust.is_inside(path) && !argo::means_another_root(&part, path, trust.root()));
-        let is_remote_redis =
-            matches!(&installs, Ok(Installs::Chart(Release { source: Source::Remote(remote), .. })) if mentions_redis(&remote.name));
+            .filter_map(|field| {
+                repository::path(&object.place.file, object.str_at(&field)?, trust.root())
+            })
+            .filter(|path| {
+                trust.is_inside(path) && !argo::means_another_root(&part, path, trust.root())
+            });
+        let is_remote_redis = matches!(&installs, Ok(Installs::Chart(Release { source: Source::Remote(remote), .. })) if mentions_redis(&remote.name));
         Self {
             kind: kind.into(),
             name: name.into(),
@@ -160,7 +181,11 @@ impl Declared {
             owner: Owner::of(kind, name, object, installs.as_ref().ok(), trust.root()),
             folders: folders.collect(),
             written: part.to_string(),
-            referred: if installs.is_ok() { Vec::new() } else { values_files(&object.place.file, &part, trust) },
+            referred: if installs.is_ok() {
+                Vec::new()
+            } else {
+                values_files(&object.place.file, &part, trust)
+            },
             installs,
             root: trust.root().clone(),
         }
@@ -179,47 +204,82 @@ impl Declared {
     pub(in crate::manifest) fn paths(&self) -> Vec<PathBuf> {
         match &self.installs {
             Ok(Installs::Chart(release)) => release.paths(&self.root).collect(),
-            Ok(Installs::Manifests(folder)) => folder.components().chain([folder.path.clone()]).collect(),
+            Ok(Installs::Manifests(folder)) => {
+                folder.components().chain([folder.path.clone()]).collect()
+            }
             Err(_) => Vec::new(),
         }
     }
 
     /// The files and folders that its chart and values are made from. A folder of manifests is a set of its own.
     pub(in crate::manifest) fn sources(&self) -> BTreeSet<PathBuf> {
-        let paths = if matches!(self.installs, Ok(Installs::Chart(_))) { self.paths() } else { Vec::new() };
+        let paths =
+            if matches!(self.installs, Ok(Installs::Chart(_))) { self.paths() } else { Vec::new() };
         let paths = paths.into_iter().flat_map(|path| {
-            if path.join("Chart.yaml").under(&self.root).is_file() { helm::chart_files(&path, &self.root) } else { vec![path] }
+            if path.join("Chart.yaml").under(&self.root).is_file() {
+                helm::chart_files(&path, &self.root)
+            } else {
+                vec![path]
+            }
         });
         paths.chain(self.referred.iter().cloned()).map(|path| files::normal(&path)).collect()
     }
 
     /// The files of the objects that it refers to.
     pub(in crate::manifest) fn referred_files(&self) -> impl Iterator<Item = PathBuf> {
-        self.referred.iter().cloned().chain(self.paths()).filter(|path| path.under(&self.root).is_file())
+        self.referred
+            .iter()
+            .cloned()
+            .chain(self.paths())
+            .filter(|path| path.under(&self.root).is_file())
     }
 
     pub(in crate::manifest) fn listed(&self, set: &[Object]) -> Listed {
         let paths: Vec<PathBuf> = match &self.installs {
             // Values that stand in an object count by the fingerprint.
             Ok(Installs::Chart(release)) => {
-                let values = release.values.iter().filter(|values| !matches!(values, Values::Inline(_))).cloned().collect();
-                Release { values, ..Release::of(release.source.clone()) }.paths(&self.root).collect()
+                let values = release
+                    .values
+                    .iter()
+                    .filter(|values| !matches!(values, Values::Inline(_)))
+                    .cloned()
+                    .collect();
+                Release { values, ..Release::of(release.source.clone()) }
+                    .paths(&self.root)
+                    .collect()
             }
             Ok(Installs::Manifests(_)) => self.paths(),
             // A pattern may name a folder of applications, which are deployments of their own.
             Err(_) => self
                 .referred
                 .iter()
-                .filter(|path| **path != *self.place.file && (path.under(&self.root).is_file() || self.suggests_redis))
+                .filter(|path| {
+                    **path != *self.place.file
+                        && (path.under(&self.root).is_file() || self.suggests_redis)
+                })
                 .cloned()
                 .collect(),
         };
         let is_folder = self.folder().is_some();
-        let (mut files, folders): (Vec<_>, _) = paths.into_iter().partition(|path| path.under(&self.root).is_file() && !is_folder);
+        let (mut files, folders): (Vec<_>, _) =
+            paths.into_iter().partition(|path| path.under(&self.root).is_file() && !is_folder);
         files.extend(self.referred.iter().filter(|path| path.ends_with(SOURCE_IGNORE)).cloned());
-        let (name, file, written) = (self.name.clone(), self.place.file.clone(), self.written.clone());
-        let (subject, fingerprint, suggests_redis) = (self.subject(), self.fingerprint(set), self.suggests_redis);
-        Listed { name, subject, owner: self.owner.clone(), file, written, fingerprint, folders, files, is_folder, suggests_redis }
+        let (name, file, written) =
+            (self.name.clone(), self.place.file.clone(), self.written.clone());
+        let (subject, fingerprint, suggests_redis) =
+            (self.subject(), self.fingerprint(set), self.suggests_redis);
+        Listed {
+            name,
+            subject,
+            owner: self.owner.clone(),
+            file,
+            written,
+            fingerprint,
+            folders,
+            files,
+            is_folder,
+            suggests_redis,
+        }
     }
 
     /// A hash of the declaration, its values, and the objects of its set that act on what it installs.
@@ -228,7 +288,10 @@ impl Declared {
         let mut hash = Sha256::new();
         match &self.installs {
             Ok(Installs::Chart(release)) => {
-                text.push_str(&format!("{:?}", (&release.name, &release.namespace, &release.source)));
+                text.push_str(&format!(
+                    "{:?}",
+                    (&release.name, &release.namespace, &release.source)
+                ));
                 for values in &release.values {
                     match values {
                         Values::Inline(object) => {
@@ -237,7 +300,9 @@ impl Declared {
                             text.push_str(&json.to_string());
                         }
                         Values::File(file) => {
-                            text.push_str(&String::from_utf8_lossy(&meaning(&file.under(&self.root)).unwrap_or_default()));
+                            text.push_str(&String::from_utf8_lossy(
+                                &meaning(&file.under(&self.root)).unwrap_or_default(),
+                            ));
                         }
                         Values::OfChart(_) => {}
                     }
@@ -247,9 +312,13 @@ impl Declared {
             Ok(Installs::Manifests(folder)) => text.push_str(&folder.identity()),
             Err(_) => {}
         }
-        let is_named =
-            |object: &Object| ["Secret", "ConfigMap", "PersistentVolumeClaim"].contains(&object.kind()) && text.contains(object.name());
-        let acting = set.iter().filter(|object| is_named(object) || self.suggests_redis && is_policy(object));
+        let is_named = |object: &Object| {
+            ["Secret", "ConfigMap", "PersistentVolumeClaim"].contains(&object.kind())
+                && text.contains(object.name())
+        };
+        let acting = set
+            .iter()
+            .filter(|object| is_named(object) || self.suggests_redis && is_policy(object));
         acting.for_each(|object| hash.update(object.hash()));
         format!("{:x}", hash.chain_update(text).chain_update(&self.owner.cluster).finalize())
     }
@@ -260,10 +329,16 @@ fn values_files(from: &Path, declaration: &serde_json::Value, trust: &Trust) -> 
     let mut texts = Vec::new();
     json::every_text(declaration, &mut texts);
     let words = texts.iter().flat_map(|text| text.split([' ', '\n', '"', '\'', '[', ']', ',']));
-    let names = words.filter(|word| [".yaml", ".yml", "/{{"].iter().any(|part| word.contains(part))).filter_map(|word| {
-        let name = if word.starts_with('$') { word.split_once('/')?.1 } else { word };
-        name.find(['{', '*']).map_or(Some(name), |pattern| Some(name[..pattern].rsplit_once('/')?.0))
-    });
+    let names = words
+        .filter(|word| [".yaml", ".yml", "/{{"].iter().any(|part| word.contains(part)))
+        .filter_map(|word| {
+            let name = if word.starts_with('$') { word.split_once('/')?.1 } else { word };
+            name.find(['{', '*'])
+                .map_or(Some(name), |pattern| Some(name[..pattern].rsplit_once('/')?.0))
+        });
     let names = names.filter(|name| !name.trim_matches(['.', '/']).is_empty());
-    names.filter_map(|name| repository::path(from, name, trust.root())).filter(|path| trust.is_inside(path)).collect()
+    names
+        .filter_map(|name| repository::path(from, name, trust.root()))
+        .filter(|path| trust.is_inside(path))
+        .collect()
 }

@@ -31,32 +31,55 @@ pub(super) fn knows(repository: &str) -> bool {
 
 /// Runs Helm, and returns its output or its error.
 pub(super) async fn helm(arguments: &[OsString], trust: &Trust) -> Result<String, String> {
-    let helm = which::which("helm").map_err(|_| format!("`helm` is not on the PATH: install it with {}", crate::base::remedy::HELM))?;
+    let helm = which::which("helm").map_err(|_| {
+        format!("`helm` is not on the PATH: install it with {}", crate::base::remedy::HELM)
+    })?;
     Ok(program::run(&helm, arguments, trust).await.map_err(|error| error.to_string())??.text)
 }
 
 impl Remote {
     /// The archive of the chart. Only a range of versions, or none, makes a request for a cached chart.
-    pub(super) async fn fetch(&self, LoadOptions { charts: options, trust }: &LoadOptions) -> Result<PathBuf, String> {
+    pub(super) async fn fetch(
+        &self,
+        LoadOptions { charts: options, trust }: &LoadOptions,
+    ) -> Result<PathBuf, String> {
         let mut repository = self.repository.trim_end_matches('/');
         if !repository.contains("://") {
             let known = REPOSITORIES.iter().find(|known| known["name"] == repository);
-            let unknown = || format!("Helm has no repository {repository}; run `helm repo add {repository} URL`");
+            let unknown = || {
+                format!("Helm has no repository {repository}; run `helm repo add {repository} URL`")
+            };
             repository = text(known.ok_or_else(unknown)?, "/url").trim_end_matches('/');
         }
-        let chart = format!("the chart {} from {}", [&*self.name, &self.version].join(" ").trim_end(), without_login(repository));
+        let chart = format!(
+            "the chart {} from {}",
+            [&*self.name, &self.version].join(" ").trim_end(),
+            without_login(repository)
+        );
         if !trust.admits_reference(repository) {
-            return Err(trust.refuse(&format!("{chart} was not pulled, because the base does not use that repository")));
+            return Err(trust.refuse(&format!(
+                "{chart} was not pulled, because the base does not use that repository"
+            )));
         }
-        let cache = options.cache.clone().ok_or("there is no folder for charts; set XDG_CACHE_HOME")?;
-        let archive = cache.join(format!("{:x}.tgz", Sha256::digest(format!("{repository} {} {}", self.name, self.version))));
+        let cache =
+            options.cache.clone().ok_or("there is no folder for charts; set XDG_CACHE_HOME")?;
+        let archive = cache.join(format!(
+            "{:x}.tgz",
+            Sha256::digest(format!("{repository} {} {}", self.name, self.version))
+        ));
         if archive.is_file() && (options.offline || self.is_pinned()) {
             return Ok(archive);
         } else if options.offline {
-            return Err(format!("{chart} is not in the cache, and registries.offline is set; run once without it"));
+            return Err(format!(
+                "{chart} is not in the cache, and registries.offline is set; run once without it"
+            ));
         }
-        let unwritable = |error: io::Error| format!("the chart cache {} cannot be written: {error}", cache.display());
-        let scratch = fs::create_dir_all(&cache).and_then(|()| tempfile::tempdir_in(&cache)).map_err(unwritable)?;
+        let unwritable = |error: io::Error| {
+            format!("the chart cache {} cannot be written: {error}", cache.display())
+        };
+        let scratch = fs::create_dir_all(&cache)
+            .and_then(|()| tempfile::tempdir_in(&cache))
+            .map_err(unwritable)?;
         hosts::ask_with_helm(repository, self.pull(repository, scratch.path(), trust)).await.map_err(|failure| match failure {
             Failure::OutOfReach(reason) => format!("Helm cannot pull {chart}: {reason}"),
             Failure::Refused(words) => {
@@ -64,15 +87,20 @@ impl Remote {
                 format!("Helm cannot pull {chart}: {words}; check the address, the version and your login")
             }
         })?;
-        let mut entries = fs::read_dir(scratch.path()).map_err(unwritable)?.flatten().map(|entry| entry.path());
-        let pulled = entries.find(|path| path.is_file()).ok_or_else(|| format!("Helm wrote no archive for {chart}"))?;
+        let mut entries =
+            fs::read_dir(scratch.path()).map_err(unwritable)?.flatten().map(|entry| entry.path());
+        let pulled = entries
+            .find(|path| path.is_file())
+            .ok_or_else(|| format!("Helm wrote no archive for {chart}"))?;
         fs::rename(pulled, &archive).map_err(unwritable)?;
         Ok(archive)
     }
 
     pub(super) fn is_pinned(&self) -> bool {
-        let numbers = self.version.trim_start_matches('v').split(['-', '+']).next().unwrap_or_default();
-        let is_exact = numbers.split('.').map(|number| number.parse::<u64>().is_ok()).eq([true; 3]) && !self.version.contains(' ');
+        let numbers =
+            self.version.trim_start_matches('v').split(['-', '+']).next().unwrap_or_default();
+        let is_exact = numbers.split('.').map(|number| number.parse::<u64>().is_ok()).eq([true; 3])
+            && !self.version.contains(' ');
         is_exact || self.name.contains([':', '@'])
     }
 
@@ -81,12 +109,17 @@ impl Remote {
         // The user's copies of the indexes stay as they are.
         let index = flag("--repository-cache=", &folder.join("index"));
         let mut arguments = vec!["pull".into(), flag("--destination=", folder), index.clone()];
-        arguments
-            .extend((!self.version.is_empty() && !self.name.contains([':', '@'])).then(|| format!("--version={}", self.version).into()));
+        arguments.extend(
+            (!self.version.is_empty() && !self.name.contains([':', '@']))
+                .then(|| format!("--version={}", self.version).into()),
+        );
         // Helm has the login under the repository's name.
-        let known = REPOSITORIES.iter().find(|known| text(known, "/url").trim_end_matches('/') == repository);
+        let known = REPOSITORIES
+            .iter()
+            .find(|known| text(known, "/url").trim_end_matches('/') == repository);
         let chart = if let Some(host) = repository.strip_prefix("oci://") {
-            let is_loopback = ["localhost", "127.0.0.1"].contains(&host.split([':', '/']).next().unwrap_or_default());
+            let is_loopback = ["localhost", "127.0.0.1"]
+                .contains(&host.split([':', '/']).next().unwrap_or_default());
             arguments.extend((self.plain_http || is_loopback).then(|| "--plain-http".into()));
             format!("{repository}/{}", self.name)
         } else if Path::new(&self.name).extension().is_some_and(|extension| extension == "tgz") {
@@ -103,6 +136,7 @@ impl Remote {
 }
 
 fn without_login(url: &str) -> String {
-    let parts = url.split_once("://").and_then(|(scheme, rest)| Some((scheme, rest.rsplit_once('@')?.1)));
+    let parts =
+        url.split_once("://").and_then(|(scheme, rest)| Some((scheme, rest.rsplit_once('@')?.1)));
     parts.map_or_else(|| url.to_owned(), |(scheme, rest)| format!("{scheme}://{rest}"))
 }

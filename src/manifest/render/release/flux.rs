@@ -34,37 +34,59 @@ struct Reader<'o> {
 pub(super) fn read(release: &Object, set: &[Object], options: &LoadOptions) -> Declared {
     let mut reader = Reader { release, set, referred: Vec::new(), options };
     let installs = reader.release().map(Installs::Chart);
-    let mut declared = Declared::new(release.kind(), release.name(), release, "/spec", installs, &options.trust);
+    let mut declared =
+        Declared::new(release.kind(), release.name(), release, "/spec", installs, &options.trust);
     declared.referred.append(&mut reader.referred);
     declared
 }
 
 /// `sets` are searched for what it refers to, before the repository. `None` for a part of one, as in a patch.
-pub(super) fn read_kustomization(own: &Object, sets: &[&[Object]], options: &LoadOptions) -> Option<Declared> {
+pub(super) fn read_kustomization(
+    own: &Object,
+    sets: &[&[Object]],
+    options: &LoadOptions,
+) -> Option<Declared> {
     own.at("/spec/path").or(own.at("/spec/sourceRef"))?;
     let mut referred = Vec::new();
     let mut find = |reference: &Value| {
         let namespace = reference["namespace"].as_str().unwrap_or(own.namespace());
-        let found = repository::object(sets, own, text(reference, "/kind"), namespace, text(reference, "/name"), options)?;
+        let found = repository::object(
+            sets,
+            own,
+            text(reference, "/kind"),
+            namespace,
+            text(reference, "/name"),
+            options,
+        )?;
         let places = found.iter().flat_map(|object| object.places.values().chain([&object.place]));
         referred.extend(places.map(|place| place.file.to_path_buf()).collect::<BTreeSet<_>>());
         Ok(found)
     };
     let path = path_in_tree(own, &options.trust);
-    let installs = path.clone().and_then(|path| folder(own, path, &options.trust, &mut find)).map(Installs::Manifests);
-    let mut declared = Declared::new(own.kind(), own.name(), own, "/spec", installs, &options.trust);
+    let installs = path
+        .clone()
+        .and_then(|path| folder(own, path, &options.trust, &mut find))
+        .map(Installs::Manifests);
+    let mut declared =
+        Declared::new(own.kind(), own.name(), own, "/spec", installs, &options.trust);
     let plain = path.iter().filter(|path| files::kustomization_in(path, options.root()).is_none());
-    declared.referred.extend(plain.flat_map(|path| source_ignore::files_above(path, options.root())));
+    declared
+        .referred
+        .extend(plain.flat_map(|path| source_ignore::files_above(path, options.root())));
     declared.folders = path.into_iter().collect();
     declared.referred.append(&mut referred);
-    declared.suggests_redis |= ["patches", "images"].iter().any(|field| mentions_redis(&own.json["spec"][field].to_string()));
+    declared.suggests_redis |= ["patches", "images"]
+        .iter()
+        .any(|field| mentions_redis(&own.json["spec"][field].to_string()));
     Some(declared)
 }
 
 fn path_in_tree(own: &Object, trust: &Trust) -> Result<PathBuf, String> {
     let name = text(&own.json, "/spec/path");
     if own.str_at("/spec/sourceRef/kind") == Some("ExternalArtifact") {
-        return Err(format!("its source is an ExternalArtifact, which is not assembled here; {RENDER_IT}"));
+        return Err(format!(
+            "its source is an ExternalArtifact, which is not assembled here; {RENDER_IT}"
+        ));
     }
     // Every source has a root. `flux bootstrap` calls this repository `flux-system`.
     let is_meant = |path: &PathBuf| {
@@ -73,7 +95,14 @@ fn path_in_tree(own: &Object, trust: &Trust) -> Result<PathBuf, String> {
             || files::kustomization_in(path, trust.root()).is_some()
     };
     let path = repository::path(&own.place.file, name, trust.root()).filter(is_meant);
-    values::admitted(path.ok_or_else(|| format!("its path `{name}` is not in this repository; correct it, or test it where it is"))?, trust)
+    values::admitted(
+        path.ok_or_else(|| {
+            format!(
+                "its path `{name}` is not in this repository; correct it, or test it where it is"
+            )
+        })?,
+        trust,
+    )
 }
 
 fn folder(
@@ -98,9 +127,18 @@ fn folder(
         }
     }
     variables.is_always_used = spec["postBuild"]["substituteStrategy"] == "Always";
-    json::map(spec, "/postBuild/substitute").iter().for_each(|(name, value)| variables.set(name, value));
+    json::map(spec, "/postBuild/substitute")
+        .iter()
+        .for_each(|(name, value)| variables.set(name, value));
     let namespace = spec["targetNamespace"].as_str().map(str::to_owned);
-    let mut folder = Folder { path, namespace, tool: Tool::Flux, overlay: Overlay::of_flux(own, "/spec"), variables, trust: trust.clone() };
+    let mut folder = Folder {
+        path,
+        namespace,
+        tool: Tool::Flux,
+        overlay: Overlay::of_flux(own, "/spec"),
+        variables,
+        trust: trust.clone(),
+    };
     if spec["ignoreMissingComponents"] == true {
         folder.drop_missing_components();
     }
@@ -108,7 +146,9 @@ fn folder(
 }
 
 fn check_revision(git: &Object) -> Result<(), String> {
-    ["tag", "semver", "commit"].iter().try_for_each(|pin| repository::check_revision(text(&git.json["spec"]["ref"][pin], "")))
+    ["tag", "semver", "commit"]
+        .iter()
+        .try_for_each(|pin| repository::check_revision(text(&git.json["spec"]["ref"][pin], "")))
 }
 
 impl Reader<'_> {
@@ -119,26 +159,37 @@ impl Reader<'_> {
                 let chart = self.required(reference)?;
                 self.chart(&chart.json["spec"])?
             }
-            Some(reference) => Release::of(Source::Remote(of_oci_repository(&self.required(reference)?))),
+            Some(reference) => {
+                Release::of(Source::Remote(of_oci_repository(&self.required(reference)?)))
+            }
             None => self.chart(&own.json["spec"]["chart"]["spec"])?,
         };
         let target = own.str_at("/spec/targetNamespace");
-        let name = target.map_or_else(|| own.name().to_owned(), |target| format!("{target}-{}", own.name()));
+        let name = target
+            .map_or_else(|| own.name().to_owned(), |target| format!("{target}-{}", own.name()));
         release.name = Some(own.str_at("/spec/releaseName").map_or(name, str::to_owned));
         release.namespace = target.or(own.str_at("/metadata/namespace")).map(str::to_owned);
         for reference in list(&own.json, "/spec/valuesFrom") {
             self.values_from(reference, &mut release)?;
         }
         release.values.extend(values::inline(own, "/spec/values")?);
-        let overlays = own.items_at("/spec/postRenderers").map(|(at, _)| Overlay::of_flux(own, &format!("{at}/kustomize")));
+        let overlays = own
+            .items_at("/spec/postRenderers")
+            .map(|(at, _)| Overlay::of_flux(own, &format!("{at}/kustomize")));
         release.post_renderers = overlays.filter(|overlay| !overlay.is_empty()).collect();
         Ok(release)
     }
 
     fn find(&mut self, reference: &Value) -> Result<Option<Object>, String> {
         let namespace = reference["namespace"].as_str().unwrap_or(self.release.namespace());
-        let found =
-            repository::object(&[self.set], self.release, text(reference, "/kind"), namespace, text(reference, "/name"), self.options)?;
+        let found = repository::object(
+            &[self.set],
+            self.release,
+            text(reference, "/kind"),
+            namespace,
+            text(reference, "/name"),
+            self.options,
+        )?;
         self.referred.extend(found.iter().map(|object| object.place.file.to_path_buf()));
         Ok(found)
     }
@@ -154,21 +205,27 @@ impl Reader<'_> {
         if reference["kind"] == "HelmRepository" {
             let found = self.required(reference)?;
             let version = spec["version"].as_str().unwrap_or_default().into();
-            let (repository, plain_http) = (text(&found.json, "/spec/url").into(), found.json["spec"]["insecure"] == true);
-            let source = Source::Remote(Remote { repository, name: name.into(), version, plain_http });
+            let (repository, plain_http) =
+                (text(&found.json, "/spec/url").into(), found.json["spec"]["insecure"] == true);
+            let source =
+                Source::Remote(Remote { repository, name: name.into(), version, plain_http });
             return Ok(Release {
                 values: files.map(|file| Values::OfChart(file.into())).collect(),
                 replaces_defaults,
                 ..Release::of(source)
             });
         } else if reference["kind"] != "GitRepository" {
-            return Err(format!("its chart has no HelmRepository, OCIRepository or GitRepository as its source; {RENDER_IT}"));
+            return Err(format!(
+                "its chart has no HelmRepository, OCIRepository or GitRepository as its source; {RENDER_IT}"
+            ));
         }
         self.find(reference)?.iter().try_for_each(check_revision)?;
         let in_tree = |name: &str| {
             let path = repository::path(&self.release.place.file, name, self.options.root());
             values::admitted(
-                path.ok_or_else(|| format!("{name} is not in this repository; test the chart where it is"))?,
+                path.ok_or_else(|| {
+                    format!("{name} is not in this repository; test the chart where it is")
+                })?,
                 &self.options.trust,
             )
         };
@@ -177,29 +234,57 @@ impl Reader<'_> {
     }
 
     fn values_from(&mut self, reference: &Value, release: &mut Release) -> Result<(), String> {
-        let (key, target) = (reference["valuesKey"].as_str().unwrap_or("values.yaml"), reference["targetPath"].as_str());
+        let (key, target) = (
+            reference["valuesKey"].as_str().unwrap_or("values.yaml"),
+            reference["targetPath"].as_str(),
+        );
         let found = self.find(reference)?.and_then(|object| {
-            let at = ["/stringData", "/data"].map(|field| pointer::join(field, key)).into_iter().find(|at| object.at(at).is_some())?;
+            let at = ["/stringData", "/data"]
+                .map(|field| pointer::join(field, key))
+                .into_iter()
+                .find(|at| object.at(at).is_some())?;
             let field = object.at(&at)?;
-            let is_encoded = object.kind() == "Secret" && at.starts_with("/data") && object.at("/sops").is_none();
-            let content = if is_encoded { String::from_utf8(json::bytes(field)?).ok()? } else { field.as_str()?.to_owned() };
+            let is_encoded = object.kind() == "Secret"
+                && at.starts_with("/data")
+                && object.at("/sops").is_none();
+            let content = if is_encoded {
+                String::from_utf8(json::bytes(field)?).ok()?
+            } else {
+                field.as_str()?.to_owned()
+            };
             Some((content, object.place_of(&at), is_encoded))
         });
         let found = found.filter(|(content, ..)| !content.starts_with("ENC["));
         match (found, target) {
             (Some((content, place, _)), Some(target)) => {
                 let (value, is_string) = target_value(&content, reference["literal"] == true);
-                release.set.push(Set { text: format!("{target}={value}"), is_string, place: Some(place) });
+                release.set.push(Set {
+                    text: format!("{target}={value}"),
+                    is_string,
+                    place: Some(place),
+                });
             }
             (Some((content, place, is_encoded)), None) => {
                 let parsed = values::parse(&content, &place)?;
-                release.values.push(Values::Inline(if is_encoded { Object::made(parsed.json, place) } else { parsed }));
+                release.values.push(Values::Inline(if is_encoded {
+                    Object::made(parsed.json, place)
+                } else {
+                    parsed
+                }));
             }
             // Any password does for a test.
-            (None, Some(target)) if holds(target.rsplit('.').next().unwrap_or_default(), &[Kind::Password]) => {
-                release.set.push(Set { text: format!("{target}={STAND_IN_PASSWORD}"), is_string: true, place: None });
+            (None, Some(target))
+                if holds(target.rsplit('.').next().unwrap_or_default(), &[Kind::Password]) =>
+            {
+                release.set.push(Set {
+                    text: format!("{target}={STAND_IN_PASSWORD}"),
+                    is_string: true,
+                    place: None,
+                });
             }
-            (None, _) if reference["optional"] == true && self.find(reference)?.is_none() => release.may_get_more = true,
+            (None, _) if reference["optional"] == true && self.find(reference)?.is_none() => {
+                release.may_get_more = true
+            }
             (None, _) => return Err(missing(reference)),
         }
         Ok(())
@@ -210,10 +295,13 @@ impl Reader<'_> {
 fn target_value(content: &str, is_literal: bool) -> (String, bool) {
     const QUOTES: [char; 2] = ['"', '\''];
     if is_literal {
-        let escaped = content.chars().flat_map(|letter| r"\,[]{}".contains(letter).then_some('\\').into_iter().chain([letter]));
+        let escaped = content.chars().flat_map(|letter| {
+            r"\,[]{}".contains(letter).then_some('\\').into_iter().chain([letter])
+        });
         return (escaped.collect(), true);
     }
-    let is_quoted = QUOTES.iter().any(|quote| content.starts_with(*quote) && content.ends_with(*quote));
+    let is_quoted =
+        QUOTES.iter().any(|quote| content.starts_with(*quote) && content.ends_with(*quote));
     ((if is_quoted { content.trim_matches(QUOTES) } else { content }).to_owned(), is_quoted)
 }
 
@@ -224,7 +312,13 @@ fn missing(reference: &Value) -> String {
 
 fn of_oci_repository(repository: &Object) -> Remote {
     let spec = &repository.json["spec"];
-    let url = spec["ref"]["digest"].as_str().map_or_else(|| text(spec, "/url").into(), |digest| format!("{}@{digest}", text(spec, "/url")));
-    let version = spec["ref"]["semver"].as_str().or(spec["ref"]["tag"].as_str()).filter(|tag| *tag != "latest");
+    let url = spec["ref"]["digest"].as_str().map_or_else(
+        || text(spec, "/url").into(),
+        |digest| format!("{}@{digest}", text(spec, "/url")),
+    );
+    let version = spec["ref"]["semver"]
+        .as_str()
+        .or(spec["ref"]["tag"].as_str())
+        .filter(|tag| *tag != "latest");
     Remote { plain_http: spec["insecure"] == true, ..Remote::at(&url, version.unwrap_or_default()) }
 }

@@ -53,22 +53,30 @@ impl Folder {
         let names_outside = |text: &str| text.contains("../");
         self.changes_objects()
             || !self.overlay.0.place.file.starts_with(&self.path)
-                && (self.namespace.is_some() || self.tool == Tool::Flux && self.has_text(names_outside))
+                && (self.namespace.is_some()
+                    || self.tool == Tool::Flux && self.has_text(names_outside))
     }
 
     /// Equal for declarations that make the same objects of the same files.
     pub(in crate::manifest) fn identity(&self) -> String {
-        format!("{:?}{}", (&self.path, &self.namespace, &self.tool, &self.variables), self.overlay.0.json)
+        format!(
+            "{:?}{}",
+            (&self.path, &self.namespace, &self.tool, &self.variables),
+            self.overlay.0.json
+        )
     }
 
     pub(in crate::manifest) fn components(&self) -> impl Iterator<Item = PathBuf> {
-        list(&self.overlay.0.json, "/components").iter().map(|way| files::normal(&self.path.join(text(way, ""))))
+        list(&self.overlay.0.json, "/components")
+            .iter()
+            .map(|way| files::normal(&self.path.join(text(way, ""))))
     }
 
     /// Carries out `ignoreMissingComponents`.
     pub(super) fn drop_missing_components(&mut self) {
         if let Some(components) = self.overlay.entries_mut("components") {
-            components.retain(|way| self.path.join(text(way, "")).under(self.trust.root()).exists());
+            components
+                .retain(|way| self.path.join(text(way, "")).under(self.trust.root()).exists());
         }
     }
 
@@ -81,7 +89,10 @@ impl Folder {
         } else if path.under(root).is_file() {
             return Ok(Plan { files: vec![path], ..Plan::default() });
         }
-        let is_built = |folder: &Path| files::kustomization_in(folder, root).is_some() || folder.join("Chart.yaml").under(root).is_file();
+        let is_built = |folder: &Path| {
+            files::kustomization_in(folder, root).is_some()
+                || folder.join("Chart.yaml").under(root).is_file()
+        };
         let filters = ["include", "exclude"].map(|field| self.filter(field));
         let mut tree = files::walk_into(&path, root, |below, is_folder| {
             !is_of_tools(&below.file_name().unwrap_or_default().to_string_lossy())
@@ -90,7 +101,9 @@ impl Folder {
         })?;
         let is_component = |folder: &Path| matches!(Kustomization::read(folder, root), Ok(Some(own)) if own.object.kind() == "Component");
         let mut source = SourceIgnore::default();
-        tree.kustomizations.retain(|folder| self.tool == Tool::Flux && !is_component(folder) && !source.ignores(folder, root));
+        tree.kustomizations.retain(|folder| {
+            self.tool == Tool::Flux && !is_component(folder) && !source.ignores(folder, root)
+        });
         tree.files.retain(|file| self.tool != Tool::Flux || !source.ignores(file, root));
         Ok(Plan { kustomizations: tree.kustomizations, files: tree.files, ..Plan::default() })
     }
@@ -102,28 +115,39 @@ impl Folder {
     }
 
     fn applies(&self, file: &Path, filters: &[Option<Glob>; 2]) -> bool {
-        let Tool::ArgoCd(directory) = &self.tool else { return file.extension().is_some_and(|end| end == "yaml" || end == "yml") };
+        let Tool::ArgoCd(directory) = &self.tool else {
+            return file.extension().is_some_and(|end| end == "yaml" || end == "yml");
+        };
         let file = files::normal(file);
         let below = file.strip_prefix(&self.path).unwrap_or(&file).to_string_lossy();
-        let [include, exclude] = filters.each_ref().map(|filter| filter.as_ref().map(|pattern| pattern.matches(&below)));
-        (directory["recurse"] == true || !below.contains('/')) && include != Some(false) && exclude != Some(true)
+        let [include, exclude] =
+            filters.each_ref().map(|filter| filter.as_ref().map(|pattern| pattern.matches(&below)));
+        (directory["recurse"] == true || !below.contains('/'))
+            && include != Some(false)
+            && exclude != Some(true)
     }
 
     /// The kustomization that its tool builds: the folder's own or one that lists the plan, with the overlay. `None` without an overlay, or
     /// if the folder's own is no YAML, which kustomize then reports.
-    pub(in crate::manifest) fn edited(&self, plan: &Plan) -> Result<Option<Kustomization>, ManifestError> {
+    pub(in crate::manifest) fn edited(
+        &self,
+        plan: &Plan,
+    ) -> Result<Option<Kustomization>, ManifestError> {
         let folder = Path::new(".").join(&self.path);
         let mut kustomization = if self.overlay.is_empty() {
             None
         } else if files::kustomization_in(&folder, self.trust.root()).is_some() {
             Kustomization::read(&folder, self.trust.root())?
         } else {
-            let manifests = plan
-                .files
-                .iter()
-                .filter(|file| files::read_text(file, self.trust.root()).ok().is_none_or(|text| text.contains("apiVersion")));
-            let ways: Vec<_> =
-                manifests.chain(&plan.kustomizations).map(|path| files::relative(&folder, path).display().to_string()).collect();
+            let manifests = plan.files.iter().filter(|file| {
+                files::read_text(file, self.trust.root())
+                    .ok()
+                    .is_none_or(|text| text.contains("apiVersion"))
+            });
+            let ways: Vec<_> = manifests
+                .chain(&plan.kustomizations)
+                .map(|path| files::relative(&folder, path).display().to_string())
+                .collect();
             Some(Kustomization {
                 folder,
                 root: self.trust.root().clone(),
@@ -134,7 +158,10 @@ impl Folder {
             self.overlay.edit(kustomization);
             if let Some(namespace) = self.namespace.as_deref().filter(|_| self.tool == Tool::Flux) {
                 pointer::set(&mut kustomization.object.json, "/namespace", namespace.into());
-                kustomization.object.places.insert("/namespace".into(), self.overlay.0.place.clone());
+                kustomization
+                    .object
+                    .places
+                    .insert("/namespace".into(), self.overlay.0.place.clone());
             }
         }
         Ok(kustomization)
@@ -143,22 +170,40 @@ impl Folder {
     /// The files that its build reads. What cannot be read is left out: loading reports it.
     pub(in crate::manifest) fn files(&self) -> BTreeSet<PathBuf> {
         let plan = self.plan().unwrap_or_default();
-        let folders = plan.kustomizations.into_iter().chain(self.components().filter(|path| self.trust.is_inside(path)));
-        let kustomizations = folders.flat_map(|folder| Kustomization::read_all(&folder, self.trust.root()).unwrap_or_default());
-        let named = kustomizations.flat_map(|one| one.references().into_iter().chain([one.object.place.file.to_path_buf()]));
-        named.filter(|path| path.under(self.trust.root()).is_file()).chain(plan.files.iter().map(|file| files::normal(file))).collect()
+        let folders = plan
+            .kustomizations
+            .into_iter()
+            .chain(self.components().filter(|path| self.trust.is_inside(path)));
+        let kustomizations = folders.flat_map(|folder| {
+            Kustomization::read_all(&folder, self.trust.root()).unwrap_or_default()
+        });
+        let named = kustomizations.flat_map(|one| {
+            one.references().into_iter().chain([one.object.place.file.to_path_buf()])
+        });
+        named
+            .filter(|path| path.under(self.trust.root()).is_file())
+            .chain(plan.files.iter().map(|file| files::normal(file)))
+            .collect()
     }
 
     pub(in crate::manifest) fn has_text(&self, is_it: impl Fn(&str) -> bool) -> bool {
-        self.files().iter().any(|file| files::read_text(file, self.trust.root()).is_ok_and(|text| is_it(&text)))
+        self.files()
+            .iter()
+            .any(|file| files::read_text(file, self.trust.root()).is_ok_and(|text| is_it(&text)))
     }
 
     /// Whether building it may give a Redis. In doubt it may.
     pub(in crate::manifest) fn may_lead_to_redis(&self) -> bool {
         may_lead_to_redis(&self.path, self.trust.root())
-            || self.components().any(|component| !self.trust.is_inside(&component) || may_lead_to_redis(&component, self.trust.root()))
+            || self.components().any(|component| {
+                !self.trust.is_inside(&component)
+                    || may_lead_to_redis(&component, self.trust.root())
+            })
             || mentions_redis(&self.overlay.0.json.to_string())
-            || self.variables.that_name_redis().any(|name| self.has_text(|text| text.contains(name)))
+            || self
+                .variables
+                .that_name_redis()
+                .any(|name| self.has_text(|text| text.contains(name)))
     }
 
     /// Puts its objects into the namespace that its declaration has for them.

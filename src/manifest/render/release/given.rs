@@ -23,7 +23,11 @@ impl GivenSecrets {
 
     /// An argument of `--set` without its secrets. Until a chart is rendered, any value except a switch may be one.
     pub(crate) fn redacted(&self, argument: &str) -> String {
-        Set::of_argument(argument).iter().map(|set| set.redacted(self.0.get())).collect::<Vec<_>>().join(",")
+        Set::of_argument(argument)
+            .iter()
+            .map(|set| set.redacted(self.0.get()))
+            .collect::<Vec<_>>()
+            .join(",")
     }
 }
 
@@ -42,7 +46,9 @@ impl Set {
     pub(super) fn of_argument(argument: &str) -> Vec<Self> {
         let mut all: Vec<Self> = Vec::new();
         for part in parts(argument) {
-            let is_in_list = all.last().is_some_and(|last| last.pair().1.starts_with('{') && !last.pair().1.contains('}'));
+            let is_in_list = all
+                .last()
+                .is_some_and(|last| last.pair().1.starts_with('{') && !last.pair().1.contains('}'));
             // Helm refuses a part without `=`. It may be the rest of a password.
             match all.last_mut().filter(|_| is_in_list || !part.is_empty() && !part.contains('=')) {
                 Some(last) => last.text.extend([",", part]),
@@ -55,8 +61,11 @@ impl Set {
     /// Its value, or the items of its list, as Helm reads them. Switches are left out.
     fn items(&self) -> impl Iterator<Item = String> {
         let value = self.pair().1;
-        let items = parts(value.strip_prefix('{').and_then(|list| list.strip_suffix('}')).unwrap_or(value));
-        let unescaped = items.map(|item| item.split(r"\\").map(|run| run.replace('\\', "")).collect::<Vec<_>>().join(r"\"));
+        let items =
+            parts(value.strip_prefix('{').and_then(|list| list.strip_suffix('}')).unwrap_or(value));
+        let unescaped = items.map(|item| {
+            item.split(r"\\").map(|run| run.replace('\\', "")).collect::<Vec<_>>().join(r"\")
+        });
         unescaped.filter(|item| !item.is_empty() && !is_switch(item))
     }
 
@@ -65,8 +74,12 @@ impl Set {
         let key = self.pair().0;
         let field = key.rsplit('.').next().unwrap_or_default();
         // Tags and digests look random too.
-        let may_be_secret = self.place.is_none() && !names::describes(field) && !key.to_lowercase().contains("image");
-        let secrets = self.items().filter(|item| names::holds(field, names::CREDENTIALS) || may_be_secret && looks_random(item));
+        let may_be_secret = self.place.is_none()
+            && !names::describes(field)
+            && !key.to_lowercase().contains("image");
+        let secrets = self.items().filter(|item| {
+            names::holds(field, names::CREDENTIALS) || may_be_secret && looks_random(item)
+        });
         secrets.for_each(|secret| redactor.secret(secret.as_bytes()));
     }
 
@@ -76,7 +89,11 @@ impl Set {
             || key.rsplit('.').next().is_some_and(names::resembles)
             // The name of this variable is in another pair.
             || key.ends_with("].value");
-        let is_secret = |item: String| is_named || rendered.is_none_or(|redactor| redactor.finds(&item) || redactor.finds(&self.text));
+        let is_secret = |item: String| {
+            is_named
+                || rendered
+                    .is_none_or(|redactor| redactor.finds(&item) || redactor.finds(&self.text))
+        };
         if self.items().any(is_secret) { format!("{key}={REDACTED}") } else { self.text.clone() }
     }
 }
@@ -89,7 +106,9 @@ mod tests {
 
     fn redacted(argument: &str, rendered: Option<&Redactor>) -> String {
         let all = Set::of_argument(argument);
-        rendered.into_iter().for_each(|redactor| all.iter().for_each(|set| set.teach_secrets(redactor)));
+        rendered
+            .into_iter()
+            .for_each(|redactor| all.iter().for_each(|set| set.teach_secrets(redactor)));
         all.iter().map(|set| set.redacted(rendered)).collect::<Vec<_>>().join(",")
     }
 
@@ -108,18 +127,30 @@ mod tests {
     #[case::with_an_index("users[0].password=§,users[0].name=shop", "letmein")]
     #[case::escaped("login=§,mode=standalone", r"open\,sesame=1")]
     #[case::not_escaped("auth=§,mode=standalone", "let,mein")]
-    #[case::by_a_part_of_its_name("passhash=§,keystore=§,tokenvalue=§,existingPassword=§", "letmein")]
+    #[case::by_a_part_of_its_name(
+        "passhash=§,keystore=§,tokenvalue=§,existingPassword=§",
+        "letmein"
+    )]
     #[case::of_a_variable("env[0].name=DB_PASSWORD,env[0].value=§", "letmein")]
     #[case::switches("auth.enabled=true,auth.usePassword=false,auth.password=", "")]
-    #[case::names("existingSecret=shop-auth,auth.user=shop,nameOverride=cache01,valkey.mode=standalone", "")]
+    #[case::names(
+        "existingSecret=shop-auth,auth.user=shop,nameOverride=cache01,valkey.mode=standalone",
+        ""
+    )]
     #[case::tags_and_sizes("image.tag=0123456789abcdef0123,maxmemory=1048576Kb", "")]
     fn only_the_secrets_of_an_argument_are_hidden(#[case] argument: &str, #[case] secret: &str) {
         let rendered = json!({"args": ["--requirepass", "opensesame", "--masterauth", "changeme"], "password": "open,sesame=1"});
-        assert_eq!(redacted(&argument.replace('§', secret), Some(&Redactor::of([&rendered]))), argument.replace('§', REDACTED));
+        assert_eq!(
+            redacted(&argument.replace('§', secret), Some(&Redactor::of([&rendered]))),
+            argument.replace('§', REDACTED)
+        );
     }
 
     #[test]
     fn without_a_rendered_chart_only_switches_are_shown() {
-        assert_eq!(redacted("login=opensesame,redis.enabled=true", None), "login=[redacted],redis.enabled=true");
+        assert_eq!(
+            redacted("login=opensesame,redis.enabled=true", None),
+            "login=[redacted],redis.enabled=true"
+        );
     }
 }

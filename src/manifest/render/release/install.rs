@@ -1,9 +1,15 @@
 //! Renders the releases of a set, and remembers which objects each gave and which could not be rendered.
 
-use super::{ChartOptions, Declared, Folder, Installs, Listed, Owned, Release, render::Prepared, values::Searches, variables::Unresolved};
+use super::{
+    ChartOptions, Declared, Folder, Installs, Listed, Owned, Release, render::Prepared,
+    values::Searches, variables::Unresolved,
+};
 use crate::{
     base::{redact::Redactor, root::Under as _},
-    manifest::{LoadOptions, ManifestError, ManifestSet, Object, Place, Roles, Untested, redis::concern::has_redis_below, render::ignore},
+    manifest::{
+        LoadOptions, ManifestError, ManifestSet, Object, Place, Roles, Untested,
+        redis::concern::has_redis_below, render::ignore,
+    },
 };
 use futures::{StreamExt as _, stream};
 use std::{
@@ -57,20 +63,36 @@ pub(super) struct Installed {
 }
 
 impl Installed {
-    async fn of(release: &Release, place: Option<Place>, options: &LoadOptions) -> Result<(Self, ManifestSet), String> {
+    async fn of(
+        release: &Release,
+        place: Option<Place>,
+        options: &LoadOptions,
+    ) -> Result<(Self, ManifestSet), String> {
         let mut prepared = Prepared::of(release, options).await?;
         let set = prepared.install().await?;
-        if let Some(file) = prepared.left_out.first().filter(|_| prepared.may_run_redis() && !has_server(&set)) {
-            return Err(format!("{} is missing and git ignores it, and it may turn Redis on; create that file first", file.display()));
+        if let Some(file) =
+            prepared.left_out.first().filter(|_| prepared.may_run_redis() && !has_server(&set))
+        {
+            return Err(format!(
+                "{} is missing and git ignores it, and it may turn Redis on; create that file first",
+                file.display()
+            ));
         }
         options.charts.secrets.learn(&prepared.set, &set.objects);
-        Ok((Self { prepared, objects: set.objects.clone(), place, searches: Mutex::default() }, set))
+        Ok((
+            Self { prepared, objects: set.objects.clone(), place, searches: Mutex::default() },
+            set,
+        ))
     }
 }
 
 impl Declared {
     /// `is_within_selected`: a release that `--release` names leads to it.
-    pub(in crate::manifest) fn is_selected(&self, is_within_selected: bool, ChartOptions { only, rendered, .. }: &ChartOptions) -> bool {
+    pub(in crate::manifest) fn is_selected(
+        &self,
+        is_within_selected: bool,
+        ChartOptions { only, rendered, .. }: &ChartOptions,
+    ) -> bool {
         let has = |names: &[String]| names.is_empty() || names.contains(&self.name);
         (is_within_selected || has(only)) && has(rendered)
     }
@@ -88,22 +110,35 @@ impl Releases {
     }
 
     /// Keeps a rendered release, and names its stand-ins once. Returns why it stays untested although its Redis is judged.
-    fn add(&mut self, installed: Installed, release: &Release, set: &mut ManifestSet) -> Option<String> {
+    fn add(
+        &mut self,
+        installed: Installed,
+        release: &Release,
+        set: &mut ManifestSet,
+    ) -> Option<String> {
         let (prepared, chart) = (&installed.prepared, installed.prepared.chart.name());
         let place = installed.place.clone().unwrap_or_else(|| prepared.chart.place());
-        let (required, switched_off) = (prepared.stand_ins.keys(), prepared.chart.pending().join(", "));
+        let (required, switched_off) =
+            (prepared.stand_ins.keys(), prepared.chart.pending().join(", "));
         // A declaration has all the values that its tool will use. A chart without any shows little of how it is deployed.
-        let is_complete = installed.place.is_some() && !release.may_get_more && prepared.left_out.is_empty();
+        let is_complete =
+            installed.place.is_some() && !release.may_get_more && prepared.left_out.is_empty();
         let doubt = (!required.is_empty() && (is_complete || prepared.has_no_values())).then(|| {
             let remedy = if is_complete { "add it to the values of the release" } else { "give the values that you deploy with --values" };
             format!("Helm refuses the chart {chart} without {}, so it was only judged with a stand-in; {remedy}", required.join(", "))
         });
-        let passwords = release.set.iter().filter(|set| set.place.is_none()).map(|set| set.pair().0.to_owned());
+        let passwords =
+            release.set.iter().filter(|set| set.place.is_none()).map(|set| set.pair().0.to_owned());
         let keys: Vec<String> = passwords.chain(required).collect();
-        self.stand_ins.extend(keys.iter().map(|key| (format!("the value {key} of the chart {chart}"), place.clone())));
+        self.stand_ins.extend(
+            keys.iter().map(|key| (format!("the value {key} of the chart {chart}"), place.clone())),
+        );
         let mut remarks = Vec::new();
         if !keys.is_empty() && doubt.is_none() {
-            remarks.push(format!("the chart {chart} got a stand-in for {}, which no file sets", keys.join(", ")));
+            remarks.push(format!(
+                "the chart {chart} got a stand-in for {}, which no file sets",
+                keys.join(", ")
+            ));
         }
         if !switched_off.is_empty() {
             remarks.push(format!("an empty chart is the stand-in for each dependency that is switched off: {switched_off}"));
@@ -111,8 +146,13 @@ impl Releases {
         for file in &prepared.left_out {
             remarks.push(format!("{} {}", file.display(), ignore::LEFT_OUT));
             self.referred.extend(ignore::gitignores(file, prepared.trust.root()));
-            self.stand_ins
-                .insert(format!("the file {} of the chart {chart}", file.file_name().unwrap_or_default().display()), place.clone());
+            self.stand_ins.insert(
+                format!(
+                    "the file {} of the chart {chart}",
+                    file.file_name().unwrap_or_default().display()
+                ),
+                place.clone(),
+            );
         }
         if !remarks.is_empty() && has_server(set) {
             remarks.into_iter().for_each(|words| set.remark(place.clone(), words));
@@ -122,7 +162,11 @@ impl Releases {
     }
 
     /// Renders a chart that no file declares.
-    pub(in crate::manifest) async fn install(&mut self, release: &Release, options: &LoadOptions) -> Result<ManifestSet, String> {
+    pub(in crate::manifest) async fn install(
+        &mut self,
+        release: &Release,
+        options: &LoadOptions,
+    ) -> Result<ManifestSet, String> {
         let (installed, mut set) = Installed::of(release, None, options).await?;
         let subject = format!("chart {}", installed.prepared.chart.name());
         if let Some(reason) = self.add(installed, release, &mut set).filter(|_| has_server(&set)) {
@@ -154,10 +198,17 @@ impl Releases {
     }
 
     /// Fills in the Flux variables of a folder.
-    pub(in crate::manifest) fn substitute(&mut self, folder: &Folder, objects: &mut [Object]) -> Result<(), ManifestError> {
+    pub(in crate::manifest) fn substitute(
+        &mut self,
+        folder: &Folder,
+        objects: &mut [Object],
+    ) -> Result<(), ManifestError> {
         self.secrets.extend_from_slice(&folder.variables.secrets);
         objects.iter_mut().try_for_each(|object| {
-            folder.variables.substitute(object, &mut self.unresolved).map_err(|refused| refused.at(object.place.clone()))
+            folder
+                .variables
+                .substitute(object, &mut self.unresolved)
+                .map_err(|refused| refused.at(object.place.clone()))
         })
     }
 
@@ -168,7 +219,11 @@ impl Releases {
 
     /// The objects of each chart after the first `known` ones that has a wanted object. Those of a pulled chart are placed on its
     /// declaration, from where their paths are resolved.
-    pub(in crate::manifest) fn rendered_after(&self, known: usize, is_wanted: fn(&Object) -> bool) -> Vec<Vec<Object>> {
+    pub(in crate::manifest) fn rendered_after(
+        &self,
+        known: usize,
+        is_wanted: fn(&Object) -> bool,
+    ) -> Vec<Vec<Object>> {
         let placed = |installed: &Installed| {
             let in_tree = |object: &Object| match installed
                 .place
@@ -180,7 +235,11 @@ impl Releases {
             };
             installed.objects.iter().map(in_tree).collect()
         };
-        self.installed[known..].iter().filter(|installed| installed.objects.iter().any(is_wanted)).map(placed).collect()
+        self.installed[known..]
+            .iter()
+            .filter(|installed| installed.objects.iter().any(is_wanted))
+            .map(placed)
+            .collect()
     }
 
     /// Makes the passwords among the values known to a redactor.
@@ -204,7 +263,10 @@ impl Releases {
     /// The lines of those values and of their declarations, to which findings point.
     pub(crate) fn places_of_values(&self) -> impl Iterator<Item = &Place> {
         self.installed.iter().flat_map(|Installed { prepared, place, .. }| {
-            let files = prepared.values.iter().flat_map(|object| object.places.values().chain([&object.place]));
+            let files = prepared
+                .values
+                .iter()
+                .flat_map(|object| object.places.values().chain([&object.place]));
             files.chain(prepared.set.iter().flat_map(|set| &set.place)).chain(place)
         })
     }
@@ -224,14 +286,19 @@ impl Releases {
     ) {
         let render = |index: usize| async move {
             match &declared[index].installs {
-                Ok(Installs::Chart(release)) => Some(Installed::of(release, Some(declared[index].place.clone()), options).await),
+                Ok(Installs::Chart(release)) => {
+                    Some(Installed::of(release, Some(declared[index].place.clone()), options).await)
+                }
                 Ok(Installs::Manifests(..)) => None,
                 Err(reason) => Some(Err(reason.clone())),
             }
         };
-        let results: Vec<_> = stream::iter(0..declared.len()).map(render).buffered(AT_ONCE).collect().await;
+        let results: Vec<_> =
+            stream::iter(0..declared.len()).map(render).buffered(AT_ONCE).collect().await;
         for (declared, result) in declared.iter().zip(results) {
-            let result = result.map(|result| result.and_then(|(installed, set)| Ok((installed, Self::without_clash(set, all)?))));
+            let result = result.map(|result| {
+                result.and_then(|(installed, set)| Ok((installed, Self::without_clash(set, all)?)))
+            });
             match (result, &declared.installs) {
                 (Some(Ok((installed, mut set))), Ok(Installs::Chart(release))) => {
                     if let Some(reason) = self.add(installed, release, &mut set) {
@@ -241,7 +308,12 @@ impl Releases {
                     all.append(set);
                 }
                 (Some(Err(reason)), Ok(Installs::Chart(release)))
-                    if !reason.contains(CLASH) && release.runs_no_redis(&declared.name, &options.charts, options.root()) =>
+                    if !reason.contains(CLASH)
+                        && release.runs_no_redis(
+                            &declared.name,
+                            &options.charts,
+                            options.root(),
+                        ) =>
                 {
                     self.record(declared, beside, &reason, false, all);
                 }
@@ -269,13 +341,31 @@ impl Releases {
     }
 
     /// Records a release that cannot be rendered: as untested if it may have a Redis, otherwise as a remark.
-    pub(in crate::manifest) fn leave_out(&mut self, declared: &Declared, beside: &[Object], reason: &str, set: &mut ManifestSet) {
-        let mut paths = declared.paths().into_iter().chain(declared.folder().into_iter().flat_map(Folder::files));
-        let may_have_redis = declared.suggests_redis || reason.contains(CLASH) || paths.any(|path| has_redis_below(&path, &declared.root));
+    pub(in crate::manifest) fn leave_out(
+        &mut self,
+        declared: &Declared,
+        beside: &[Object],
+        reason: &str,
+        set: &mut ManifestSet,
+    ) {
+        let mut paths = declared
+            .paths()
+            .into_iter()
+            .chain(declared.folder().into_iter().flat_map(Folder::files));
+        let may_have_redis = declared.suggests_redis
+            || reason.contains(CLASH)
+            || paths.any(|path| has_redis_below(&path, &declared.root));
         self.record(declared, beside, reason, may_have_redis, set);
     }
 
-    fn record(&mut self, declared: &Declared, beside: &[Object], reason: &str, may_have_redis: bool, set: &mut ManifestSet) {
+    fn record(
+        &mut self,
+        declared: &Declared,
+        beside: &[Object],
+        reason: &str,
+        may_have_redis: bool,
+        set: &mut ManifestSet,
+    ) {
         let (subject, place) = (declared.subject(), declared.place.clone());
         let untested = Untested {
             needs_operator: false,
@@ -297,13 +387,23 @@ impl Releases {
     }
 
     /// Refuses a release whose Redis would replace another one, as with two environments in one folder.
-    pub(in crate::manifest) fn without_clash(set: ManifestSet, earlier: &ManifestSet) -> Result<ManifestSet, String> {
+    pub(in crate::manifest) fn without_clash(
+        set: ManifestSet,
+        earlier: &ManifestSet,
+    ) -> Result<ManifestSet, String> {
         let mut workloads = Roles::of(&set).redis.into_iter().map(|redis| redis.server.id.workload);
         let is_taken = |key: &_| {
-            earlier.get(key).is_some() && set.objects.iter().any(|new| earlier.get(&new.key()).is_none_or(|old| old.json != new.json))
+            earlier.get(key).is_some()
+                && set
+                    .objects
+                    .iter()
+                    .any(|new| earlier.get(&new.key()).is_none_or(|old| old.json != new.json))
         };
         match workloads.find(is_taken) {
-            Some(key) => Err(format!("{CLASH} {} {}; test this file or its folder by itself", key.kind, key.name)),
+            Some(key) => Err(format!(
+                "{CLASH} {} {}; test this file or its folder by itself",
+                key.kind, key.name
+            )),
             None => Ok(set),
         }
     }

@@ -86,7 +86,11 @@ pub(crate) struct ChartOptions {
 impl ChartOptions {
     /// Makes the passwords in the files of `--values` known to a redactor. A file that cannot be read gave no chart a value.
     pub(crate) fn teach_secrets(&self, redactor: &Redactor, root: &Root) {
-        let values: Vec<_> = self.values.iter().filter_map(|file| yaml::embedded(&files::read_text(file, root).ok()?)).collect();
+        let values: Vec<_> = self
+            .values
+            .iter()
+            .filter_map(|file| yaml::embedded(&files::read_text(file, root).ok()?))
+            .collect();
         redactor.objects(&values);
     }
 
@@ -140,7 +144,12 @@ impl Remote {
     /// The chart that the last part of a reference names.
     fn at(reference: &str, version: &str) -> Self {
         let (repository, name) = reference.rsplit_once('/').unwrap_or(("", reference));
-        Self { repository: repository.into(), name: name.into(), version: version.into(), plain_http: false }
+        Self {
+            repository: repository.into(),
+            name: name.into(),
+            version: version.into(),
+            plain_http: false,
+        }
     }
 }
 
@@ -152,7 +161,8 @@ pub(crate) fn is_chart_reference(name: &str, has_version: bool, root: &Root) -> 
             && !Path::new(repository).under(root).exists()
             && (has_version || fetch::knows(repository))
     };
-    ["oci://", "http://", "https://"].iter().any(|scheme| name.starts_with(scheme)) || name.split_once('/').is_some_and(is_in_repository)
+    ["oci://", "http://", "https://"].iter().any(|scheme| name.starts_with(scheme))
+        || name.split_once('/').is_some_and(is_in_repository)
 }
 
 /// Whether the name or the folder of a file says that it holds values for a chart.
@@ -165,12 +175,24 @@ pub(in crate::manifest) fn is_values_file(file: &Path, root: &Root) -> bool {
 
 /// The chart for which a file has the values of one environment, such as `values-prod.yaml` or `envs/prod.yaml`.
 pub(in crate::manifest) fn chart_of_values<'f>(file: &'f Path, root: &Root) -> Option<&'f Path> {
-    let (folder, stem) = (file.parent().filter(|_| files::is_manifest_name(file))?, file.file_stem()?.to_string_lossy());
-    let is_values = stem != "values" && stem != "values.schema" && stem.split(['-', '.', '_']).any(|word| word == "values");
-    let chart =
-        if ENVIRONMENTS.iter().any(|name| folder.ends_with(name)) { folder.parent()? } else { Some(folder).filter(|_| is_values)? };
-    let is_manifest =
-        || files::read_text(file, root).ok().and_then(|text| yaml::embedded(&text)).is_some_and(|json| json["apiVersion"].is_string());
+    let (folder, stem) = (
+        file.parent().filter(|_| files::is_manifest_name(file))?,
+        file.file_stem()?.to_string_lossy(),
+    );
+    let is_values = stem != "values"
+        && stem != "values.schema"
+        && stem.split(['-', '.', '_']).any(|word| word == "values");
+    let chart = if ENVIRONMENTS.iter().any(|name| folder.ends_with(name)) {
+        folder.parent()?
+    } else {
+        Some(folder).filter(|_| is_values)?
+    };
+    let is_manifest = || {
+        files::read_text(file, root)
+            .ok()
+            .and_then(|text| yaml::embedded(&text))
+            .is_some_and(|json| json["apiVersion"].is_string())
+    };
     (chart.join("Chart.yaml").under(root).is_file() && !is_manifest()).then_some(chart)
 }
 
@@ -192,7 +214,11 @@ impl Release {
 
     /// The release of a chart that no file declares.
     fn undeclared(source: Source, options: &ChartOptions) -> Self {
-        Self { name: options.name.clone(), namespace: options.namespace.clone(), ..Self::of(source) }
+        Self {
+            name: options.name.clone(),
+            namespace: options.namespace.clone(),
+            ..Self::of(source)
+        }
     }
 
     pub(in crate::manifest) fn of_folder(chart: &Path, options: &ChartOptions) -> Self {
@@ -205,20 +231,36 @@ impl Release {
     }
 
     /// The release that a path names by itself: a remote chart, an archive, or a chart with the values of one environment.
-    pub(in crate::manifest) fn named(path: &Path, options: &ChartOptions, root: &Root) -> Option<Self> {
+    pub(in crate::manifest) fn named(
+        path: &Path,
+        options: &ChartOptions,
+        root: &Root,
+    ) -> Option<Self> {
         let (name, version) = (path.to_str()?, options.version.as_deref());
         if let Some(chart) = chart_of_values(path, root).filter(|_| path.under(root).is_file()) {
-            return Some(Self { values: vec![Values::File(path.to_owned())], ..Self::of_folder(chart, options) });
-        } else if path.under(root).is_file() && [".tgz", ".tar.gz"].iter().any(|end| name.ends_with(end)) {
+            return Some(Self {
+                values: vec![Values::File(path.to_owned())],
+                ..Self::of_folder(chart, options)
+            });
+        } else if path.under(root).is_file()
+            && [".tgz", ".tar.gz"].iter().any(|end| name.ends_with(end))
+        {
             return Some(Self::of_folder(path, options));
         }
-        let is_remote = !path.under(root).exists() && is_chart_reference(name, version.is_some(), root);
-        is_remote.then(|| Self::undeclared(Source::Remote(Remote::at(name, version.unwrap_or_default())), options))
+        let is_remote =
+            !path.under(root).exists() && is_chart_reference(name, version.is_some(), root);
+        is_remote.then(|| {
+            Self::undeclared(Source::Remote(Remote::at(name, version.unwrap_or_default())), options)
+        })
     }
 
     /// Its chart, if that is in the tree, and its values files.
     pub(in crate::manifest) fn paths(&self, root: &Root) -> impl Iterator<Item = PathBuf> {
-        let chart = if let Source::Local(path) = &self.source { chart::folders(path, root) } else { Vec::new() };
+        let chart = if let Source::Local(path) = &self.source {
+            chart::folders(path, root)
+        } else {
+            Vec::new()
+        };
         let values = self.values.iter().filter_map(|values| match (values, &self.source) {
             (Values::File(file), _) => Some(file.clone()),
             (Values::Inline(object), _) => Some(object.place.file.to_path_buf()),
@@ -232,11 +274,16 @@ impl Release {
     fn runs_no_redis(&self, declared_as: &str, options: &ChartOptions, root: &Root) -> bool {
         let Source::Remote(Remote { name, .. }) = &self.source else { return false };
         let mut all = json!({});
-        for source in self.values.iter().cloned().chain(options.values.iter().cloned().map(Values::File)) {
+        for source in
+            self.values.iter().cloned().chain(options.values.iter().cloned().map(Values::File))
+        {
             match source {
                 Values::Inline(object) => values::lay_over(&mut all, [&object]),
                 Values::File(file) => {
-                    match files::read_text(&file, root).ok().and_then(|text| values::documents(&text, &Place::default()).ok()) {
+                    match files::read_text(&file, root)
+                        .ok()
+                        .and_then(|text| values::documents(&text, &Place::default()).ok())
+                    {
                         Some(documents) => values::lay_over(&mut all, &documents),
                         None => return false,
                     }
@@ -244,17 +291,28 @@ impl Release {
                 Values::OfChart(_) => return false,
             }
         }
-        values::lay_over(&mut all, &self.all_set(options).iter().map(Set::document).collect::<Vec<_>>());
+        values::lay_over(
+            &mut all,
+            &self.all_set(options).iter().map(Set::document).collect::<Vec<_>>(),
+        );
         // A key such as `redis-ha` may be only one of the chart's ways to run Redis.
-        let named_one = values::leaves(&all).keys().any(|at| at.to_lowercase().split('/').any(is_redis));
+        let named_one =
+            values::leaves(&all).keys().any(|at| at.to_lowercase().split('/').any(is_redis));
         values::without_absent_redis(&mut all, true);
-        let is_named = [name.as_str(), declared_as, all["image"].to_string().as_str()].into_iter().any(mentions_redis);
-        mentions_redis(name) && name.ends_with("-operator") || named_one && !is_named && below_redis(&all).is_empty()
+        let is_named = [name.as_str(), declared_as, all["image"].to_string().as_str()]
+            .into_iter()
+            .any(mentions_redis);
+        mentions_redis(name) && name.ends_with("-operator")
+            || named_one && !is_named && below_redis(&all).is_empty()
     }
 
     /// Its `--set`, and then those of the command line.
     fn all_set(&self, options: &ChartOptions) -> Vec<Set> {
-        self.set.iter().cloned().chain(options.set.iter().flat_map(|argument| Set::of_argument(argument))).collect()
+        self.set
+            .iter()
+            .cloned()
+            .chain(options.set.iter().flat_map(|argument| Set::of_argument(argument)))
+            .collect()
     }
 
     /// Where an error about an undeclared chart points to.

@@ -14,7 +14,11 @@ impl<'r> InForce<'r> {
     }
 
     /// The objects with these values; `None` if Helm refuses them, as by the chart's schema, or if the time is up.
-    pub(crate) async fn render(&self, changes: &[Change], searches: &mut Searches) -> Option<ManifestSet> {
+    pub(crate) async fn render(
+        &self,
+        changes: &[Change],
+        searches: &mut Searches,
+    ) -> Option<ManifestSet> {
         let key = overlay(changes).to_string();
         if !searches.rendered.contains_key(&key) {
             let rendered = self.render_again(changes, searches).await;
@@ -24,15 +28,22 @@ impl<'r> InForce<'r> {
     }
 
     /// The same without the cache.
-    pub(crate) async fn render_again(&self, changes: &[Change], searches: &mut Searches) -> Option<ManifestSet> {
+    pub(crate) async fn render_again(
+        &self,
+        changes: &[Change],
+        searches: &mut Searches,
+    ) -> Option<ManifestSet> {
         let mut set = self.settled(changes, searches).await?;
         if searches.unchanged.is_none() {
             searches.unchanged = self.settled(&[], searches).await;
         }
         let unchanged = searches.unchanged.as_ref()?;
         for Difference { key, pointer, .. } in self.set.differences(unchanged) {
-            let Some(object) = set.objects.iter_mut().find(|object| object.key() == key) else { continue };
-            let texts = [self.set.get(&key), unchanged.get(&key), Some(&*object)].map(|side: Option<&Object>| side?.text_at(&pointer));
+            let Some(object) = set.objects.iter_mut().find(|object| object.key() == key) else {
+                continue;
+            };
+            let texts = [self.set.get(&key), unchanged.get(&key), Some(&*object)]
+                .map(|side: Option<&Object>| side?.text_at(&pointer));
             if let [Some(first), Some(second), Some(new)] = texts {
                 object.set_text(&pointer, without_chance(&first, &second, &new));
             }
@@ -58,6 +69,10 @@ fn without_chance(first: &str, second: &str, new: &str) -> String {
     if random.iter().any(|line| !line.trim().contains([' ', '"'])) || !first.contains('\n') {
         return first.to_owned();
     }
-    let known = |line| random.iter().copied().find(|known| name(known) == name(line) && known.len() == line.len() && !first.contains(line));
+    let known = |line| {
+        random.iter().copied().find(|known| {
+            name(known) == name(line) && known.len() == line.len() && !first.contains(line)
+        })
+    };
     new.split_inclusive('\n').map(|line| known(line).unwrap_or(line)).collect()
 }

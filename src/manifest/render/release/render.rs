@@ -52,26 +52,29 @@ const RANDOM: [&str; 3] = ["rand", "uuidv4", "shuffle"];
 const OF_REVISION: [&str; 6] = ["IsUpgrade", "IsInstall", "Revision", "-upgrade", "lookup", "now"];
 
 /// The remark on a values file with several documents.
-pub(crate) const SECOND_DOCUMENT: &str =
-    "Helm 3 ignores the values from here on, so it would deploy something else than was tested; merge the documents of this file into one";
+pub(crate) const SECOND_DOCUMENT: &str = "Helm 3 ignores the values from here on, so it would deploy something else than was tested; merge the documents of this file into one";
 
 impl Prepared {
     pub(super) async fn of(release: &Release, options: &LoadOptions) -> Result<Self, String> {
         let mut chart = Chart::load(&release.source, options).await?;
         let given: Vec<Values> = options.charts.values.iter().cloned().map(Values::File).collect();
         let (mut values, mut texts, mut second_documents) = (Vec::new(), Vec::new(), Vec::new());
-        let (mut left_out, is_of_secrets) = (Vec::new(), |file: &Path| ignore::names_secrets(&file.to_string_lossy()));
+        let (mut left_out, is_of_secrets) =
+            (Vec::new(), |file: &Path| ignore::names_secrets(&file.to_string_lossy()));
         for (index, source) in release.values.iter().chain(&given).enumerate() {
             let (place, text) = match source {
                 Values::File(file)
-                    if index < release.values.len() && is_of_secrets(file) && ignore::is_left_out(Path::new("."), file, options.root()) =>
+                    if index < release.values.len()
+                        && is_of_secrets(file)
+                        && ignore::is_left_out(Path::new("."), file, options.root()) =>
                 {
                     left_out.push(files::normal(file));
                     continue;
                 }
-                Values::File(file) => {
-                    (Place::of_file(files::normal(file)), files::read_text(file, options.root()).map_err(|error| error.to_string())?)
-                }
+                Values::File(file) => (
+                    Place::of_file(files::normal(file)),
+                    files::read_text(file, options.root()).map_err(|error| error.to_string())?,
+                ),
                 Values::OfChart(name) => chart.required_file(name)?,
                 Values::Inline(object) => {
                     texts.extend((!object.json.is_null()).then(|| object.json.to_string()));
@@ -82,7 +85,11 @@ impl Prepared {
             let documents = values::documents(&text, &place)?;
             texts.push(values::merged(&documents).unwrap_or(text));
             second_documents.extend(documents.get(1).map(|document| document.place.clone()));
-            values.extend(if documents.is_empty() { vec![Object::made(Value::Null, place)] } else { documents });
+            values.extend(if documents.is_empty() {
+                vec![Object::made(Value::Null, place)]
+            } else {
+                documents
+            });
         }
         if release.replaces_defaults {
             chart.drop_defaults();
@@ -91,7 +98,10 @@ impl Prepared {
         chart.pull_dependencies(&merged(&values, &set), options).await?;
         second_documents.extend(chart.second_documents());
         values.iter().try_for_each(|values| values::check(values, |at| chart.has_switch(at)))?;
-        let name = release.name.clone().unwrap_or_else(|| chart.name().to_lowercase().replace(['_', ' '], "-"));
+        let name = release
+            .name
+            .clone()
+            .unwrap_or_else(|| chart.name().to_lowercase().replace(['_', ' '], "-"));
         if name.starts_with('-') {
             return Err(format!("{name} is no valid release name"));
         }
@@ -114,14 +124,17 @@ impl Prepared {
 
     /// Whether its values have a switch or a setting for a Redis.
     pub(super) fn may_run_redis(&self) -> bool {
-        values::leaves(&self.chart.with_defaults(&merged(&self.values, &self.set))).keys().any(|at| mentions_redis(at))
+        values::leaves(&self.chart.with_defaults(&merged(&self.values, &self.set)))
+            .keys()
+            .any(|at| mentions_redis(at))
     }
 
     /// The objects in the order of an installation, placed in their templates.
     pub(super) async fn install(&mut self) -> Result<ManifestSet, String> {
         // An empty password is likely set by the file of secrets that is left out.
         if !self.left_out.is_empty() {
-            self.stand_ins.put_passwords(&self.chart.with_defaults(&merged(&self.values, &self.set)));
+            self.stand_ins
+                .put_passwords(&self.chart.with_defaults(&merged(&self.values, &self.set)));
         }
         let output = match self.template(Revision::Install, &[]).await {
             Ok(output) => output,
@@ -134,21 +147,38 @@ impl Prepared {
 
     /// Gives a stand-in to one value after the other, until Helm renders the chart. `first` is its error without any.
     async fn find_stand_ins(&mut self, first: String) -> Result<String, String> {
-        let mut search = Search::new(&self.chart, self.chart.with_defaults(&merged(&self.values, &self.set)), &self.trust);
+        let mut search = Search::new(
+            &self.chart,
+            self.chart.with_defaults(&merged(&self.values, &self.set)),
+            &self.trust,
+        );
         let mut words = first.clone();
         while let Some(one) = search.next(&words) {
             self.stand_ins.put(one);
             match self.template(Revision::Install, &[]).await {
                 Err(other) => words = other,
                 Ok(output) => {
-                    let lacks = |key| format!("the chart {} needs the value {key}, which may decide what Redis does", self.chart.name());
-                    let deciding = self.stand_ins.deciding(self.placed(&output, Revision::Install)?, &self.chart);
-                    return deciding.map_or(Ok(output), |key| Err(format!("{}; set it with --values or --set", lacks(key))));
+                    let lacks = |key| {
+                        format!(
+                            "the chart {} needs the value {key}, which may decide what Redis does",
+                            self.chart.name()
+                        )
+                    };
+                    let deciding = self
+                        .stand_ins
+                        .deciding(self.placed(&output, Revision::Install)?, &self.chart);
+                    return deciding.map_or(Ok(output), |key| {
+                        Err(format!("{}; set it with --values or --set", lacks(key)))
+                    });
                 }
             }
         }
         let keys = self.stand_ins.keys().join(", ");
-        Err(self.refusal(&if words == first { first } else { format!("it needs a value for {keys}, and a stand-in does not do: {words}") }))
+        Err(self.refusal(&if words == first {
+            first
+        } else {
+            format!("it needs a value for {keys}, and a stand-in does not do: {words}")
+        }))
     }
 
     /// Whether neither the chart nor the user has any values.
@@ -165,14 +195,20 @@ impl Prepared {
         }
         match self.render(Revision::Upgrade { live, is_upgrade: true }).await {
             // Many charts refuse an upgrade unless they find a Secret, which may be in no file.
-            Err(_) if self.mentions(&["lookup"]) => self.render(Revision::Upgrade { live, is_upgrade: false }).await.map(Some),
+            Err(_) if self.mentions(&["lookup"]) => {
+                self.render(Revision::Upgrade { live, is_upgrade: false }).await.map(Some)
+            }
             rendered => rendered.map(Some),
         }
     }
 
     /// Whether the chart or the values, which may be templates too, have one of these words.
     fn mentions(&self, words: &[&str]) -> bool {
-        self.chart.mentions(words) || self.texts.iter().any(|text| text.contains("{{") && words.iter().any(|word| text.contains(word)))
+        self.chart.mentions(words)
+            || self
+                .texts
+                .iter()
+                .any(|text| text.contains("{{") && words.iter().any(|word| text.contains(word)))
     }
 
     async fn render(&self, revision: Revision<'_>) -> Result<ManifestSet, String> {
@@ -181,7 +217,9 @@ impl Prepared {
 
     fn placed(&self, output: &str, revision: Revision<'_>) -> Result<ManifestSet, String> {
         let mut set = self.parse(output, revision)?;
-        let sources = Sources::of(output, |name| self.chart.file(name).or_else(|| self.chart.file(Path::new("Chart.yaml"))));
+        let sources = Sources::of(output, |name| {
+            self.chart.file(name).or_else(|| self.chart.file(Path::new("Chart.yaml")))
+        });
         set.objects.iter_mut().for_each(|object| sources.place(object));
         set.remarks.iter_mut().for_each(|(place, _)| *place = sources.line(place.line));
         Ok(set)
@@ -207,7 +245,8 @@ impl Prepared {
 
     /// The objects with these values changed.
     pub(super) async fn with(&self, changes: &[Change]) -> Result<ManifestSet, String> {
-        self.finish(self.parse(&self.output(Revision::Trial, changes).await?, Revision::Trial)?).await
+        self.finish(self.parse(&self.output(Revision::Trial, changes).await?, Revision::Trial)?)
+            .await
     }
 
     async fn output(&self, revision: Revision<'_>, changes: &[Change]) -> Result<String, String> {
@@ -220,25 +259,43 @@ impl Prepared {
         let changed = (!all.is_empty()).then(|| values::overlay(&all).to_string());
         let unwritable = |error| format!("the temporary folder cannot be written: {error}");
         let scratch = tempfile::tempdir().map_err(unwritable)?;
-        let mut arguments: Vec<OsString> =
-            vec!["template".into(), (&self.name).into(), self.chart.lay_out(scratch.path(), revision).map_err(unwritable)?.into()];
+        let mut arguments: Vec<OsString> = vec![
+            "template".into(),
+            (&self.name).into(),
+            self.chart.lay_out(scratch.path(), revision).map_err(unwritable)?.into(),
+        ];
         for (index, text) in self.texts.iter().chain(&changed).enumerate() {
             let file = scratch.path().join(format!("values-{index}.yaml"));
-            fs::write(&file, revision.rewrite(text).as_ref().unwrap_or(text)).map_err(unwritable)?;
+            fs::write(&file, revision.rewrite(text).as_ref().unwrap_or(text))
+                .map_err(unwritable)?;
             arguments.extend(["--values".into(), file.into()]);
         }
-        for set in self.set.iter().filter(|set| changes.iter().all(|(at, _)| set.document().at(at).is_none())) {
-            arguments.push(format!("--set{}={}", if set.is_string { "-string" } else { "" }, set.text).into());
+        for set in self
+            .set
+            .iter()
+            .filter(|set| changes.iter().all(|(at, _)| set.document().at(at).is_none()))
+        {
+            arguments.push(
+                format!("--set{}={}", if set.is_string { "-string" } else { "" }, set.text).into(),
+            );
         }
-        arguments.push(format!("--namespace={}", self.namespace.as_deref().unwrap_or("default")).into());
-        arguments.extend(matches!(revision, Revision::Upgrade { is_upgrade: true, .. }).then(|| "--is-upgrade".into()));
+        arguments
+            .push(format!("--namespace={}", self.namespace.as_deref().unwrap_or("default")).into());
+        arguments.extend(
+            matches!(revision, Revision::Upgrade { is_upgrade: true, .. })
+                .then(|| "--is-upgrade".into()),
+        );
         helm(&arguments, &self.trust).await
     }
 
     /// The chart's defaults and the user's values.
     pub(super) fn all_values(&self) -> Vec<Value> {
         let defaults = self.chart.defaults().into_iter().map(|(_, values)| values);
-        defaults.chain(self.values.iter().cloned()).chain(self.set.iter().map(Set::document)).map(|values| values.json).collect()
+        defaults
+            .chain(self.values.iter().cloned())
+            .chain(self.set.iter().map(Set::document))
+            .map(|values| values.json)
+            .collect()
     }
 
     /// Helm's error without the secrets among the values.
@@ -246,8 +303,14 @@ impl Prepared {
         let quoted = Quoted::by_documents(self.all_values().iter());
         self.set.iter().for_each(|set| set.teach_secrets(&quoted.redactor));
         let words = quoted.redacted(words);
-        let is_about_values = !self.stand_ins.keys().is_empty() || words.contains("execution error") || words.contains("schema");
-        let remedy = if is_about_values { "; correct your values, or add some with --values or --set" } else { "" };
+        let is_about_values = !self.stand_ins.keys().is_empty()
+            || words.contains("execution error")
+            || words.contains("schema");
+        let remedy = if is_about_values {
+            "; correct your values, or add some with --values or --set"
+        } else {
+            ""
+        };
         format!("Helm cannot render the chart {}: {words}{remedy}", self.chart.name())
     }
 
@@ -274,13 +337,19 @@ impl Prepared {
 /// The user's values as one document.
 fn merged(documents: &[Object], set: &[Set]) -> Value {
     let mut all = json!({});
-    values::lay_over(&mut all, documents.iter().chain(&set.iter().map(Set::document).collect::<Vec<_>>()));
+    values::lay_over(
+        &mut all,
+        documents.iter().chain(&set.iter().map(Set::document).collect::<Vec<_>>()),
+    );
     all
 }
 
 /// Puts the objects without a namespace into this one.
 pub(super) fn default_namespace(objects: &mut [Object], namespace: &str) {
-    for object in objects.iter_mut().filter(|object| object.namespace().is_empty() && !kinds::is_cluster_scoped(object.kind())) {
+    for object in objects
+        .iter_mut()
+        .filter(|object| object.namespace().is_empty() && !kinds::is_cluster_scoped(object.kind()))
+    {
         pointer::set(&mut object.json, "/metadata/namespace", namespace.into());
     }
 }
@@ -289,7 +358,9 @@ pub(super) fn default_namespace(objects: &mut [Object], namespace: &str) {
 fn order(object: &Object, actions: &[&str]) -> Option<(i8, i64)> {
     let annotations = &object.json["metadata"]["annotations"];
     let Some(hook) = annotations["helm.sh/hook"].as_str() else { return Some((0, 0)) };
-    let phase =
-        [("pre", -1), ("post", 1)].into_iter().find(|(when, _)| actions.iter().any(|action| hook.contains(&format!("{when}-{action}"))))?.1;
+    let phase = [("pre", -1), ("post", 1)]
+        .into_iter()
+        .find(|(when, _)| actions.iter().any(|action| hook.contains(&format!("{when}-{action}"))))?
+        .1;
     Some((phase, text(&annotations["helm.sh/hook-weight"], "").parse().unwrap_or(0)))
 }

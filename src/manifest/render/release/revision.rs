@@ -31,23 +31,32 @@ impl Revision<'_> {
     /// The text of a template or of values as Helm is to read it; `None` if that is the same.
     pub(super) fn rewrite(self, text: &str) -> Option<String> {
         let calls = Calls {
-            now: if matches!(self, Self::Install | Self::Trial) { INSTALLED_AT } else { UPGRADED_AT },
+            now: if matches!(self, Self::Install | Self::Trial) {
+                INSTALLED_AT
+            } else {
+                UPGRADED_AT
+            },
             // A made-up number could leave the range, whose end is exclusive.
             rand_int: match self {
                 Self::Install => Some(" | first "),
                 Self::Trial => None,
                 Self::Sync | Self::Upgrade { .. } => Some(" | last | add -1 | int "),
             },
-            lookup: matches!(self, Self::Upgrade { .. }).then_some(" | include `redis-conformance.lookup` | fromJson "),
+            lookup: matches!(self, Self::Upgrade { .. })
+                .then_some(" | include `redis-conformance.lookup` | fromJson "),
         };
-        let may_call = text.contains("now") || text.contains("randInt") || calls.lookup.is_some() && text.contains("lookup");
+        let may_call = text.contains("now")
+            || text.contains("randInt")
+            || calls.lookup.is_some() && text.contains("lookup");
         may_call.then(|| calls.rewrite(text)).filter(|rewritten| rewritten != text)
     }
 
     /// The name and text of a template that sets the revision and answers `lookup`.
     pub(super) fn template(self) -> Option<(PathBuf, String)> {
         let Self::Upgrade { live, .. } = self else { return None };
-        let entry = |(key, answer): (String, Value)| format!(" `{}` `{}`", STANDARD.encode(key), STANDARD.encode(answer.to_string()));
+        let entry = |(key, answer): (String, Value)| {
+            format!(" `{}` `{}`", STANDARD.encode(key), STANDARD.encode(answer.to_string()))
+        };
         let answers: String = answers(live).into_iter().map(entry).collect();
         let text = [
             "{{ $_ := set .Release `Revision` 2 }}{{ define `redis-conformance.lookup` }}{{ get (dict",
@@ -63,8 +72,12 @@ impl Revision<'_> {
 fn answers(live: &[&Object]) -> BTreeMap<String, Value> {
     let (mut answers, mut lists) = (BTreeMap::new(), BTreeMap::<_, Vec<Value>>::new());
     for object in live {
-        let key = |namespace: &str, name: &str| [object.api_version(), object.kind(), namespace, name].join("/");
-        for namespace in std::iter::once("").chain(Some(object.namespace()).filter(|namespace| !namespace.is_empty())) {
+        let key = |namespace: &str, name: &str| {
+            [object.api_version(), object.kind(), namespace, name].join("/")
+        };
+        for namespace in std::iter::once("")
+            .chain(Some(object.namespace()).filter(|namespace| !namespace.is_empty()))
+        {
             lists.entry(key(namespace, "")).or_default().push(stored(object));
         }
         answers.insert(key(object.namespace(), object.name()), stored(object));

@@ -11,7 +11,12 @@ pub(in crate::manifest) const SOURCE_IGNORE: &str = ".sourceignore";
 
 /// Those of the folders above a path, the outermost first.
 pub(super) fn files_above(path: &Path, root: &Root) -> Vec<PathBuf> {
-    folders_above(path, root).iter().rev().map(|folder| folder.join(SOURCE_IGNORE)).filter(|file| file.under(root).is_file()).collect()
+    folders_above(path, root)
+        .iter()
+        .rev()
+        .map(|folder| folder.join(SOURCE_IGNORE))
+        .filter(|file| file.under(root).is_file())
+        .collect()
 }
 
 #[derive(Default)]
@@ -20,6 +25,11 @@ pub(super) struct SourceIgnore(Ignore);
 impl SourceIgnore {
     pub(super) fn ignores(&mut self, path: &Path, root: &Root) -> bool {
         let lists = files_above(path, root);
-        !lists.is_empty() && self.0.ignores(&lists, &root.real(&path.with_file_name("")).join(path.file_name().unwrap_or_default()), root)
+        !lists.is_empty()
+            && self.0.ignores(
+                &lists,
+                &root.real(&path.with_file_name("")).join(path.file_name().unwrap_or_default()),
+                root,
+            )
     }
 }

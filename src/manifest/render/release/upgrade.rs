@@ -26,9 +26,17 @@ impl Releases {
                 continue;
             }
             // The installation saw no objects of others either. They would look like a change.
-            let live: Vec<&Object> = old.objects.iter().filter(|old| own.contains(&old.key()) || !present.contains(&old.key())).collect();
+            let live: Vec<&Object> = old
+                .objects
+                .iter()
+                .filter(|old| own.contains(&old.key()) || !present.contains(&old.key()))
+                .collect();
             if let Some(new) = prepared.upgrade(&live).await? {
-                merge(upgraded.get_or_insert_with(|| set.clone()), &installed, &settled(new.objects));
+                merge(
+                    upgraded.get_or_insert_with(|| set.clone()),
+                    &installed,
+                    &settled(new.objects),
+                );
             }
         }
         Ok(upgraded)
@@ -42,7 +50,11 @@ fn keys(set: &ManifestSet) -> HashSet<ObjectKey> {
 /// The objects of both sets that differ.
 fn changed(old: &ManifestSet, new: &ManifestSet) -> HashSet<ObjectKey> {
     let old = Index::of(old);
-    new.objects.iter().filter(|new| old.get(&new.key()).is_some_and(|old| old.json != new.json)).map(Object::key).collect()
+    new.objects
+        .iter()
+        .filter(|new| old.get(&new.key()).is_some_and(|old| old.json != new.json))
+        .map(Object::key)
+        .collect()
 }
 
 fn settled(objects: Vec<Object>) -> ManifestSet {
@@ -55,14 +67,18 @@ fn settled(objects: Vec<Object>) -> ManifestSet {
 fn merge(set: &mut ManifestSet, installed: &ManifestSet, upgraded: &ManifestSet) {
     for field in installed.differences(upgraded) {
         let Some(index) = set.objects.iter().position(|object| object.key() == field.key) else {
-            set.objects.extend(upgraded.get(&field.key).filter(|_| installed.get(&field.key).is_none()).cloned());
+            set.objects.extend(
+                upgraded.get(&field.key).filter(|_| installed.get(&field.key).is_none()).cloned(),
+            );
             continue;
         };
         let object = &mut set.objects[index];
         match field.after {
             None if field.pointer.is_empty() => {
                 let annotations = json::map(&object.json, "/metadata/annotations");
-                if !annotations.contains_key("helm.sh/hook") && !annotations.contains_key("helm.sh/resource-policy") {
+                if !annotations.contains_key("helm.sh/hook")
+                    && !annotations.contains_key("helm.sh/resource-policy")
+                {
                     set.objects.remove(index);
                 }
             }
@@ -81,14 +97,22 @@ mod tests {
 
     /// What an expression in a subchart gives at the installation and at the upgrade.
     async fn rendered(expression: &str, is_templated: bool) -> Result<[Value; 2], String> {
-        let (folder, secret) =
-            (tempfile::tempdir().unwrap(), "apiVersion: v1\nkind: Secret\nmetadata: {name: a}\nstringData:\n  old: kept\n");
+        let (folder, secret) = (
+            tempfile::tempdir().unwrap(),
+            "apiVersion: v1\nkind: Secret\nmetadata: {name: a}\nstringData:\n  old: kept\n",
+        );
         fs::create_dir_all(folder.path().join("charts/sub/templates")).unwrap();
         for (name, text) in [
             ("Chart.yaml", "{apiVersion: v2, name: top, version: 1.0.0}"),
-            ("values.yaml", r#"sub: {text: "{{ (lookup \"v1\" \"Secret\" \"default\" \"a\").kind }}"}"#),
+            (
+                "values.yaml",
+                r#"sub: {text: "{{ (lookup \"v1\" \"Secret\" \"default\" \"a\").kind }}"}"#,
+            ),
             ("charts/sub/Chart.yaml", "{apiVersion: v2, name: sub, version: 1.0.0}"),
-            ("charts/sub/templates/a.yaml", &format!("{secret}  value: '{{{{ {expression} }}}}'\n")),
+            (
+                "charts/sub/templates/a.yaml",
+                &format!("{secret}  value: '{{{{ {expression} }}}}'\n"),
+            ),
         ] {
             fs::write(folder.path().join(name), text).unwrap();
         }
@@ -96,13 +120,17 @@ mod tests {
         let options = crate::manifest::LoadOptions::of_library();
         let set = settled(
             releases
-                .install(&Release { is_templated, ..Release::of_folder(folder.path(), &options.charts) }, &options)
+                .install(
+                    &Release { is_templated, ..Release::of_folder(folder.path(), &options.charts) },
+                    &options,
+                )
                 .await
                 .unwrap()
                 .objects,
         );
         let upgraded = releases.upgraded(&set, &set, |_| true).await?;
-        Ok([&set, upgraded.as_ref().unwrap_or(&set)].map(|set| set.objects[0].json["stringData"]["value"].clone()))
+        Ok([&set, upgraded.as_ref().unwrap_or(&set)]
+            .map(|set| set.objects[0].json["stringData"]["value"].clone()))
     }
 
     #[rstest::rstest]
@@ -114,13 +142,19 @@ mod tests {
     #[case("tpl .Values.text .", false, ["", "Secret"])]
     #[case("print .Release.Revision now.UTC.Day (tpl .Values.text .)", true, ["1 1", "1 2"])]
     #[tokio::test]
-    async fn templates_see_the_next_revision(#[case] expression: &str, #[case] is_templated: bool, #[case] expected: [&str; 2]) {
+    async fn templates_see_the_next_revision(
+        #[case] expression: &str,
+        #[case] is_templated: bool,
+        #[case] expected: [&str; 2],
+    ) {
         assert_eq!(json!(rendered(expression, is_templated).await.unwrap()), json!(expected));
     }
 
     #[tokio::test]
     async fn a_chart_may_refuse_the_upgrade() {
-        let error = rendered("if gt .Release.Revision 1 }}{{ fail `migrate first` }}{{ end", false).await.unwrap_err();
+        let error = rendered("if gt .Release.Revision 1 }}{{ fail `migrate first` }}{{ end", false)
+            .await
+            .unwrap_err();
         assert!(error.contains("migrate first"), "{error}");
     }
 }

@@ -82,16 +82,26 @@ impl Set {
     /// From an entry with `name` and `value`.
     pub(super) fn of_entry(object: &Object, at: &str) -> Self {
         let entry = object.at(at).unwrap_or(&Value::Null);
-        let value = entry["value"].as_str().map_or_else(|| entry["value"].to_string(), str::to_owned);
-        let value = if value.starts_with('{') { value } else { value.replace("\\,", ",").replace(',', "\\,") };
-        let (text, place) = (format!("{}={value}", json::text(entry, "/name")), object.place_of(&format!("{at}/value")));
+        let value =
+            entry["value"].as_str().map_or_else(|| entry["value"].to_string(), str::to_owned);
+        let value = if value.starts_with('{') {
+            value
+        } else {
+            value.replace("\\,", ",").replace(',', "\\,")
+        };
+        let (text, place) = (
+            format!("{}={value}", json::text(entry, "/name")),
+            object.place_of(&format!("{at}/value")),
+        );
         Self { text, is_string: entry["forceString"] == true, place: Some(place) }
     }
 
     /// The same as a document. List indices stay part of their key.
     pub(super) fn document(&self) -> Object {
         let (key, text) = self.pair();
-        let typed = serde_json::from_str::<Value>(text).ok().filter(|value| !self.is_string && (value.is_boolean() || value.is_number()));
+        let typed = serde_json::from_str::<Value>(text)
+            .ok()
+            .filter(|value| !self.is_string && (value.is_boolean() || value.is_number()));
         let mut json = Value::Null;
         pointer::set(&mut json, &pointer_of(key), typed.unwrap_or(text.into()));
         Object::made(json, self.place.clone().unwrap_or_default())
@@ -106,8 +116,13 @@ pub(super) fn inline(object: &Object, at: &str) -> Result<Option<Values>, String
         Some(Value::String(text)) => parse(text, &place)?,
         Some(json) => {
             let below = format!("{at}/");
-            let places = object.places.range(below.clone()..).take_while(|(pointer, _)| pointer.starts_with(&below));
-            let places = places.map(|(pointer, place)| (pointer[at.len()..].to_owned(), place.clone())).collect();
+            let places = object
+                .places
+                .range(below.clone()..)
+                .take_while(|(pointer, _)| pointer.starts_with(&below));
+            let places = places
+                .map(|(pointer, place)| (pointer[at.len()..].to_owned(), place.clone()))
+                .collect();
             Object { json: json.clone(), places, place }
         }
     })))
@@ -115,14 +130,23 @@ pub(super) fn inline(object: &Object, at: &str) -> Result<Option<Values>, String
 
 /// The first document of a text that begins below the line of `above`.
 pub(super) fn parse(text: &str, above: &Place) -> Result<Object, String> {
-    Ok(documents(text, above)?.into_iter().next().unwrap_or_else(|| Object::made(Value::Null, above.clone())))
+    Ok(documents(text, above)?
+        .into_iter()
+        .next()
+        .unwrap_or_else(|| Object::made(Value::Null, above.clone())))
 }
 
 /// All of its documents.
 pub(super) fn documents(text: &str, above: &Place) -> Result<Vec<Object>, String> {
-    let not_yaml = |error: YamlError| format!("{}: {}", Place { line: above.line + error.place.line, ..error.place }, error.words);
+    let not_yaml = |error: YamlError| {
+        format!("{}: {}", Place { line: above.line + error.place.line, ..error.place }, error.words)
+    };
     let (mut documents, _) = yaml::read(text, &above.file).map_err(not_yaml)?;
-    for place in documents.iter_mut().flat_map(|object| object.places.values_mut().chain([&mut object.place])).filter(|_| above.line > 0) {
+    for place in documents
+        .iter_mut()
+        .flat_map(|object| object.places.values_mut().chain([&mut object.place]))
+        .filter(|_| above.line > 0)
+    {
         (place.line, place.column) = (place.line + above.line, 0);
     }
     Ok(documents)
@@ -132,7 +156,9 @@ pub(super) fn documents(text: &str, above: &Place) -> Result<Vec<Object>, String
 pub(super) fn merge(lower: &mut Value, upper: &Value) {
     match (lower, upper) {
         (Value::Object(lower), Value::Object(upper)) => {
-            upper.iter().for_each(|(key, value)| merge(lower.entry(key).or_insert(Value::Null), value));
+            upper
+                .iter()
+                .for_each(|(key, value)| merge(lower.entry(key).or_insert(Value::Null), value));
         }
         (lower, _) => lower.clone_from(upper),
     }
@@ -140,7 +166,10 @@ pub(super) fn merge(lower: &mut Value, upper: &Value) {
 
 /// The same with each document that is not empty.
 pub(super) fn lay_over<'o>(lower: &mut Value, documents: impl IntoIterator<Item = &'o Object>) {
-    documents.into_iter().filter(|document| document.json.is_object()).for_each(|document| merge(lower, &document.json));
+    documents
+        .into_iter()
+        .filter(|document| document.json.is_object())
+        .for_each(|document| merge(lower, &document.json));
 }
 
 /// The pointer for a key such as `auth.password`.
@@ -172,7 +201,9 @@ pub(super) fn leaves(json: &Value) -> BTreeMap<String, &Value> {
     let (mut open, mut leaves) = (vec![(String::new(), json)], BTreeMap::new());
     while let Some((at, value)) = open.pop() {
         match value {
-            Value::Object(fields) => open.extend(fields.iter().map(|(key, value)| (pointer::join(&at, key), value))),
+            Value::Object(fields) => {
+                open.extend(fields.iter().map(|(key, value)| (pointer::join(&at, key), value)))
+            }
             value => leaves.extend((!at.is_empty()).then_some((at, value))),
         }
     }
@@ -182,10 +213,14 @@ pub(super) fn leaves(json: &Value) -> BTreeMap<String, &Value> {
 /// Takes out the values of each Redis that is turned off, or that runs elsewhere.
 pub(super) fn without_absent_redis(values: &mut Value, is_top: bool) {
     let is_absent = |key: &str, redis: &Value| {
-        let is_off = ["enabled", "deploy", "install", "create"].iter().any(|switch| redis[switch] == false)
-            && ["deploy", "install", "create"].iter().all(|switch| redis[switch] != true);
+        let is_off =
+            ["enabled", "deploy", "install", "create"].iter().any(|switch| redis[switch] == false)
+                && ["deploy", "install", "create"].iter().all(|switch| redis[switch] != true);
         // At the top, a host may be that of a subchart.
-        let is_address = !is_top && !json::text(redis, "/host").is_empty() && redis["deploy"] != true && redis["image"].is_null();
+        let is_address = !is_top
+            && !json::text(redis, "/host").is_empty()
+            && redis["deploy"] != true
+            && redis["image"].is_null();
         let is_login = !is_top && mentions(key, CREDENTIALS);
         mentions_redis(key) && (is_off || is_login || is_address || redis["type"] == "external")
     };
@@ -197,11 +232,17 @@ pub(super) fn without_absent_redis(values: &mut Value, is_top: bool) {
 
 /// Refuses values that Helm would take for text although they stand for something else.
 pub(super) fn check(values: &Object, is_switch: impl Fn(&str) -> bool) -> Result<(), String> {
-    for (at, text) in leaves(&values.json).into_iter().filter_map(|(at, value)| Some((at, value.as_str()?))) {
+    for (at, text) in
+        leaves(&values.json).into_iter().filter_map(|(at, value)| Some((at, value.as_str()?)))
+    {
         let (key, place) = (pointer::dotted(&values.json, &at), values.place_of(&at));
         if text.starts_with("ENC[") {
-            return Err(format!("the value {key} at {place} is encrypted; decrypt a copy and test that"));
-        } else if text.starts_with("${") && (key.to_lowercase().ends_with("enabled") || is_switch(&at)) {
+            return Err(format!(
+                "the value {key} at {place} is encrypted; decrypt a copy and test that"
+            ));
+        } else if text.starts_with("${")
+            && (key.to_lowercase().ends_with("enabled") || is_switch(&at))
+        {
             return Err(format!(
                 "the value {key} at {place} is a variable with no known value; supply its source by --with FILE, or substitute it in a copy"
             ));
@@ -219,7 +260,10 @@ mod tests {
     fn later_documents_override_values_and_lists_and_add_to_maps() {
         let text = "a: {b: 1, c: [1, 2], d: 1}\ne: 1\n---\n---\na: {c: [3], d: null}\ne: {f: {}}\n";
         let all = merged(&documents(text, &Place::default()).unwrap()).unwrap();
-        assert_eq!(all.parse::<Value>().unwrap(), serde_json::json!({"a": {"b": 1, "c": [3], "d": null}, "e": {"f": {}}}));
+        assert_eq!(
+            all.parse::<Value>().unwrap(),
+            serde_json::json!({"a": {"b": 1, "c": [3], "d": null}, "e": {"f": {}}})
+        );
     }
 
     proptest! {

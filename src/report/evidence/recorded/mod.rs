@@ -7,8 +7,8 @@ use crate::{
     base::redact::Redactor,
     manifest::{Object, ObjectKey},
     targets::{
-        Applied, Attached, Capability, ContainerRef, DEFAULT_CLASS, Disk, ExecOutput, Kill, Link, Loss, Manner, Order, Process, Target,
-        TargetError, Volume,
+        Applied, Attached, Capability, ContainerRef, DEFAULT_CLASS, Disk, ExecOutput, Kill, Link,
+        Loss, Manner, Order, Process, Target, TargetError, Volume,
     },
 };
 use async_trait::async_trait;
@@ -41,12 +41,18 @@ struct Learning {
 }
 
 impl AsyncRead for Learning {
-    fn poll_read(mut self: Pin<&mut Self>, context: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
         let before = buffer.filled().len();
         ready!(self.log.as_mut().poll_read(context, buffer))?;
         let new = &buffer.filled()[before..];
         self.pending.extend_from_slice(new);
-        if let Some(unfinished) = new.iter().rev().position(|byte| *byte == b'\n').or(new.is_empty().then_some(0)) {
+        if let Some(unfinished) =
+            new.iter().rev().position(|byte| *byte == b'\n').or(new.is_empty().then_some(0))
+        {
             let complete = self.pending.len() - unfinished;
             self.evidence.redactor().learn_from_output(&self.pending[..complete]);
             self.pending.drain(..complete);
@@ -69,11 +75,20 @@ pub struct Recorded<T: ?Sized> {
 impl<T: Target + ?Sized> Recorded<T> {
     /// Records every call of `inner`; verbs that are not for scenarios of this manner are refused.
     pub fn new(inner: Arc<T>, evidence: Evidence, manner: Manner) -> Self {
-        Self { inner, evidence, manner, seen: Mutex::default(), prepare: Box::new(<[Object]>::to_vec) }
+        Self {
+            inner,
+            evidence,
+            manner,
+            seen: Mutex::default(),
+            prepare: Box::new(<[Object]>::to_vec),
+        }
     }
 
     /// Changes objects in this way before they are recorded and applied.
-    pub(crate) fn preparing(self, prepare: impl Fn(&[Object]) -> Vec<Object> + Send + Sync + 'static) -> Self {
+    pub(crate) fn preparing(
+        self,
+        prepare: impl Fn(&[Object]) -> Vec<Object> + Send + Sync + 'static,
+    ) -> Self {
         Self { prepare: Box::new(prepare), ..self }
     }
 
@@ -102,7 +117,8 @@ impl<T: Target + ?Sized> Recorded<T> {
         };
         seen.insert(key, (saw, 0));
         drop(seen);
-        let of = if same == 0 { of } else { json!({"of": of, "looks_that_saw_the_same_before": same}) };
+        let of =
+            if same == 0 { of } else { json!({"of": of, "looks_that_saw_the_same_before": same}) };
         self.note(verb, of, began, result, answer);
     }
 
@@ -143,7 +159,11 @@ fn shown(redactor: &Redactor, bytes: &[u8]) -> Value {
     redactor.learn_from_output(start);
     let clean = redactor.bytes(start);
     let text = String::from_utf8_lossy(&clean[..clean.len().min(SHOWN)]).into_owned();
-    if bytes.len().max(clean.len()) > SHOWN { json!({"text": text, "cut_from_bytes": bytes.len()}) } else { text.into() }
+    if bytes.len().max(clean.len()) > SHOWN {
+        json!({"text": text, "cut_from_bytes": bytes.len()})
+    } else {
+        text.into()
+    }
 }
 
 fn name(container: &ContainerRef) -> Value {
@@ -159,7 +179,10 @@ fn process(process: &Process) -> Value {
     json!({"pod_uid": pod_uid, "restarts": restarts, "started": crate::base::time::rfc3339(*started)})
 }
 
-#[deny(clippy::missing_trait_methods, reason = "a verb that is not handed on would be refused in place of the target")]
+#[deny(
+    clippy::missing_trait_methods,
+    reason = "a verb that is not handed on would be refused in place of the target"
+)]
 #[async_trait]
 impl<T: Target + ?Sized> Target for Recorded<T> {
     fn name(&self) -> &'static str {
@@ -188,7 +211,9 @@ impl<T: Target + ?Sized> Target for Recorded<T> {
             let without: Vec<String> = applied
                 .without_program
                 .iter()
-                .map(|missing| format!("{}: {} ({})", missing.owner, missing.container, missing.image))
+                .map(|missing| {
+                    format!("{}: {} ({})", missing.owner, missing.container, missing.image)
+                })
                 .collect();
             json!({"without_program": without, "remarks": applied.remarks})
         });
@@ -208,9 +233,13 @@ impl<T: Target + ?Sized> Target for Recorded<T> {
     async fn list(&self, kind: &str, namespace: Option<&str>) -> Result<Vec<Value>, TargetError> {
         let began = Instant::now();
         let result = self.inner.list(kind, namespace).await;
-        self.record_read("list", json!({"kind": kind, "namespace": namespace}), began, &result, |objects| {
-            objects.iter().map(|object| object["metadata"]["name"].clone()).collect()
-        });
+        self.record_read(
+            "list",
+            json!({"kind": kind, "namespace": namespace}),
+            began,
+            &result,
+            |objects| objects.iter().map(|object| object["metadata"]["name"].clone()).collect(),
+        );
         result
     }
 
@@ -238,20 +267,33 @@ impl<T: Target + ?Sized> Target for Recorded<T> {
     async fn patch(&self, key: &ObjectKey, patch: &Value) -> Result<Value, TargetError> {
         let default_class = || patch["metadata"]["annotations"].get(DEFAULT_CLASS).is_some();
         let of_the_cluster = key.kind == "Node" || key.kind == "StorageClass" && default_class();
-        self.manner.may("patch", if of_the_cluster { Manner::Disturbs } else { Manner::Changes })?;
+        self.manner
+            .may("patch", if of_the_cluster { Manner::Disturbs } else { Manner::Changes })?;
         let began = Instant::now();
         self.evidence.secrets_of(&json!([patch, {"kind": key.kind, "data": patch["data"], "stringData": patch["stringData"]}]));
         let result = self.inner.patch(key, patch).await;
-        self.note("patch", json!({"object": key.to_string(), "patch": patch}), began, &result, nothing);
+        self.note(
+            "patch",
+            json!({"object": key.to_string(), "patch": patch}),
+            began,
+            &result,
+            nothing,
+        );
         result
     }
 
-    async fn exec(&self, container: &ContainerRef, command: &[&str], stdin: &[u8]) -> Result<ExecOutput, TargetError> {
+    async fn exec(
+        &self,
+        container: &ContainerRef,
+        command: &[&str],
+        stdin: &[u8],
+    ) -> Result<ExecOutput, TargetError> {
         let began = Instant::now();
         let redactor = self.evidence.redactor();
         redactor.learn_from_output(command.join(" ").as_bytes());
         let result = self.inner.exec(container, command, stdin).await;
-        let of = json!({"container": name(container), "command": command, "stdin_bytes": stdin.len()});
+        let of =
+            json!({"container": name(container), "command": command, "stdin_bytes": stdin.len()});
         self.note(
             "exec",
             of,
@@ -262,29 +304,50 @@ impl<T: Target + ?Sized> Target for Recorded<T> {
         result
     }
 
-    async fn attach(&self, container: &ContainerRef, command: &[&str]) -> Result<Attached, TargetError> {
+    async fn attach(
+        &self,
+        container: &ContainerRef,
+        command: &[&str],
+    ) -> Result<Attached, TargetError> {
         let began = Instant::now();
         let result = self.inner.attach(container, command).await;
         // `Attached` has no Debug, and its streams are the ledger's to record.
         let noted = result.as_ref().map(|_| ()).map_err(|error| Logged(chain(error)));
-        self.note("attach", json!({"container": name(container), "command": command}), began, &noted, nothing);
+        self.note(
+            "attach",
+            json!({"container": name(container), "command": command}),
+            began,
+            &noted,
+            nothing,
+        );
         result
     }
 
     async fn logs(&self, container: &ContainerRef, previous: bool) -> Result<Vec<u8>, TargetError> {
         let began = Instant::now();
-        let result = self.inner.logs(container, previous).await.inspect(|log| self.evidence.redactor().learn_from_output(log));
+        let result = self
+            .inner
+            .logs(container, previous)
+            .await
+            .inspect(|log| self.evidence.redactor().learn_from_output(log));
         let of = json!({"container": name(container), "previous": previous});
         self.record_read("logs", of, began, &result, |bytes| json!({"bytes": bytes.len()}));
         result
     }
 
-    async fn follow_logs(&self, container: &ContainerRef) -> Result<Pin<Box<dyn AsyncRead + Send>>, TargetError> {
+    async fn follow_logs(
+        &self,
+        container: &ContainerRef,
+    ) -> Result<Pin<Box<dyn AsyncRead + Send>>, TargetError> {
         let began = Instant::now();
         let result = self.inner.follow_logs(container).await;
         let noted = result.as_ref().map(|_| ()).map_err(|error| Logged(chain(error)));
         self.note("follow_logs", name(container), began, &noted, nothing);
-        Ok(Box::pin(Learning { log: result?, evidence: self.evidence.clone(), pending: Vec::new() }))
+        Ok(Box::pin(Learning {
+            log: result?,
+            evidence: self.evidence.clone(),
+            pending: Vec::new(),
+        }))
     }
 
     async fn process(&self, container: &ContainerRef) -> Result<Process, TargetError> {
@@ -298,7 +361,13 @@ impl<T: Target + ?Sized> Target for Recorded<T> {
         self.manner.may("kill", Manner::Changes)?;
         let began = Instant::now();
         let result = self.inner.kill(container, how).await;
-        self.note("kill", json!({"container": name(container), "how": format!("{how:?}")}), began, &result, nothing);
+        self.note(
+            "kill",
+            json!({"container": name(container), "how": format!("{how:?}")}),
+            began,
+            &result,
+            nothing,
+        );
         result
     }
 
@@ -306,7 +375,13 @@ impl<T: Target + ?Sized> Target for Recorded<T> {
         self.manner.may("stop or start", Manner::Changes)?;
         let began = Instant::now();
         let result = self.inner.order(container, order).await;
-        self.note("order", json!({"container": name(container), "order": format!("{order:?}")}), began, &result, nothing);
+        self.note(
+            "order",
+            json!({"container": name(container), "order": format!("{order:?}")}),
+            began,
+            &result,
+            nothing,
+        );
         result
     }
 
@@ -381,10 +456,16 @@ impl<T: Target + ?Sized> Target for Recorded<T> {
         result
     }
 
-    async fn client_with_labels(&self, container: &ContainerRef, labels: &Value) -> Result<(), TargetError> {
+    async fn client_with_labels(
+        &self,
+        container: &ContainerRef,
+        labels: &Value,
+    ) -> Result<(), TargetError> {
         let began = Instant::now();
         let result = self.inner.client_with_labels(container, labels).await;
-        self.note("client", container.namespace.as_str().into(), began, &result, |()| name(container));
+        self.note("client", container.namespace.as_str().into(), began, &result, |()| {
+            name(container)
+        });
         result
     }
 
@@ -443,18 +524,30 @@ impl<T: Target + ?Sized> Target for Recorded<T> {
         result
     }
 
-    async fn volume(&self, container: &ContainerRef, directory: &str) -> Result<Box<dyn Volume>, TargetError> {
+    async fn volume(
+        &self,
+        container: &ContainerRef,
+        directory: &str,
+    ) -> Result<Box<dyn Volume>, TargetError> {
         let began = Instant::now();
         let result = self.inner.volume(container, directory).await;
-        self.note("volume", json!([container.to_string(), directory]), began, &result, |_| Value::Null);
+        self.note("volume", json!([container.to_string(), directory]), began, &result, |_| {
+            Value::Null
+        });
         result
     }
 
-    async fn watch_disk(&self, container: &ContainerRef, directory: &str) -> Result<watch::Receiver<Disk>, TargetError> {
+    async fn watch_disk(
+        &self,
+        container: &ContainerRef,
+        directory: &str,
+    ) -> Result<watch::Receiver<Disk>, TargetError> {
         self.manner.may("watch_disk", Manner::Changes)?;
         let began = Instant::now();
         let result = self.inner.watch_disk(container, directory).await;
-        self.note("watch_disk", json!([container.to_string(), directory]), began, &result, |_| Value::Null);
+        self.note("watch_disk", json!([container.to_string(), directory]), began, &result, |_| {
+            Value::Null
+        });
         result
     }
 

@@ -17,7 +17,8 @@ const BAIT: &str = "bootstrap trap exec redis-server; rm -rf /data/* dump.rdb; c
 /// The findings, and what the line of `check` says about the data.
 fn verdict(set: &ManifestSet) -> (Vec<String>, Vec<[Kept; 3]>) {
     let applications = Applications::of_set(set);
-    let (found, lines) = predict(&Index::of(set), &Roles::of(set), |redis| applications.usage(redis, None, false));
+    let (found, lines) =
+        predict(&Index::of(set), &Roles::of(set), |redis| applications.usage(redis, None, false));
     let labels = found.into_iter().map(|finding| finding.label()).collect();
     (labels, lines.iter().map(|line| [line.restart, line.kill, line.rollout]).collect())
 }
@@ -43,7 +44,9 @@ fn prepend(line: &str, value: &mut Value) {
         *value = json!(["sh", "-c", "exec redis-server /conf/redis.conf"]);
     }
     if value.get(1).is_some_and(|option| option == "-c") {
-        value[2] = format!("{}\n{}", line.replace("BAIT", BAIT), value[2].as_str().expect("a script")).into();
+        value[2] =
+            format!("{}\n{}", line.replace("BAIT", BAIT), value[2].as_str().expect("a script"))
+                .into();
     }
 }
 
@@ -70,7 +73,8 @@ fn pin(value: &mut Value) {
 
 fn rename_container(value: &mut Value) {
     if value.get("image").is_some() {
-        value["name"] = format!("threads-password-{}", value["name"].as_str().expect("a name")).into();
+        value["name"] =
+            format!("threads-password-{}", value["name"].as_str().expect("a name")).into();
     }
 }
 
@@ -83,8 +87,13 @@ fn disguise(value: &mut Value) {
 #[test]
 fn messages_comments_digests_and_names_change_no_finding() {
     for example in Rule::all().filter_map(|rule| rule.example).flatten() {
-        let mut verdicts = [verdict(&edited(example, &|value| prepend("true", value))), verdict(&edited(example, &disguise))];
-        verdicts.iter_mut().for_each(|(labels, _)| labels.retain(|label| !ABOUT_THE_TAG.iter().any(|id| label.ends_with(*id))));
+        let mut verdicts = [
+            verdict(&edited(example, &|value| prepend("true", value))),
+            verdict(&edited(example, &disguise)),
+        ];
+        verdicts.iter_mut().for_each(|(labels, _)| {
+            labels.retain(|label| !ABOUT_THE_TAG.iter().any(|id| label.ends_with(*id)))
+        });
         assert_eq!(verdicts[0], verdicts[1], "{example}");
     }
 }
@@ -117,8 +126,18 @@ fn outcome(id: &str, example: &str) -> &'static str {
 #[case("7-alpine", "umask 027 && redis-server", "keeps")]
 #[case("7-alpine", "redis-server\n", "found")]
 #[case("7-alpine", "redis-server || true", "found")]
-fn the_shell_decides_who_gets_sigterm(#[case] tag: &str, #[case] script: &str, #[case] expected: &str) {
-    assert_eq!(outcome("sigterm-not-delivered", &format!("container: {{image: 'redis:{tag}', args: [sh, -c, {script:?}]}}")), expected);
+fn the_shell_decides_who_gets_sigterm(
+    #[case] tag: &str,
+    #[case] script: &str,
+    #[case] expected: &str,
+) {
+    assert_eq!(
+        outcome(
+            "sigterm-not-delivered",
+            &format!("container: {{image: 'redis:{tag}', args: [sh, -c, {script:?}]}}")
+        ),
+        expected
+    );
 }
 
 #[rstest]
@@ -140,7 +159,10 @@ fn the_shell_decides_who_gets_sigterm(#[case] tag: &str, #[case] script: &str, #
 #[case("tidy-up", "unknown")]
 fn only_the_removal_of_a_data_file_is_one(#[case] command: &str, #[case] expected: &str) {
     let script = format!("{command}; exec redis-server --dir /data");
-    assert_eq!(outcome("data-file-removed", &format!("container: {{args: [sh, -c, {script:?}]}}")), expected);
+    assert_eq!(
+        outcome("data-file-removed", &format!("container: {{args: [sh, -c, {script:?}]}}")),
+        expected
+    );
 }
 
 #[rstest]
@@ -148,8 +170,13 @@ fn only_the_removal_of_a_data_file_is_one(#[case] command: &str, #[case] expecte
 #[case("rm /data/dump.rdb", "keeps")]
 #[case("echo chown; restore /mnt", "unknown")]
 fn an_init_container_has_its_own_paths(#[case] script: &str, #[case] expected: &str) {
-    let init = format!("{{name: a, image: busybox, command: [sh, -c, {script:?}], volumeMounts: [{{name: data, mountPath: /mnt}}]}}");
-    assert_eq!(outcome("data-file-removed", &format!("pod: {{initContainers: [{init}]}}")), expected);
+    let init = format!(
+        "{{name: a, image: busybox, command: [sh, -c, {script:?}], volumeMounts: [{{name: data, mountPath: /mnt}}]}}"
+    );
+    assert_eq!(
+        outcome("data-file-removed", &format!("pod: {{initContainers: [{init}]}}")),
+        expected
+    );
 }
 
 #[rstest]
@@ -159,8 +186,12 @@ fn an_init_container_has_its_own_paths(#[case] script: &str, #[case] expected: &
 #[case("line() { echo masterauth x; }; all() { line; }; all > /tmp/more", false)]
 #[case("MORE=`echo --masterauth x`", false)]
 fn an_echo_whose_output_is_used_is_no_message(#[case] command: &str, #[case] expected: bool) {
-    let script = format!("{command}; exec redis-server --requirepass example --replicaof other 6379");
-    assert_eq!(is_found("replica-cannot-log-in", &format!("container: {{args: [sh, -c, {script:?}]}}")), expected);
+    let script =
+        format!("{command}; exec redis-server --requirepass example --replicaof other 6379");
+    assert_eq!(
+        is_found("replica-cannot-log-in", &format!("container: {{args: [sh, -c, {script:?}]}}")),
+        expected
+    );
 }
 
 #[rstest]
@@ -168,14 +199,27 @@ fn an_echo_whose_output_is_used_is_no_message(#[case] command: &str, #[case] exp
 #[case("redis-read", false)]
 #[case("redis-replicas", false)]
 fn only_a_whole_word_makes_a_service_one_for_readers(#[case] name: &str, #[case] expected: bool) {
-    let mut set = set(Rule::with_id("service-selects-replicas").and_then(|rule| rule.example).expect("an example")[0]);
+    let mut set = set(Rule::with_id("service-selects-replicas")
+        .and_then(|rule| rule.example)
+        .expect("an example")[0]);
     set.objects[1].json["metadata"]["name"] = name.into();
-    assert_eq!(findings(&set).iter().any(|finding| finding.id == "service-selects-replicas"), expected);
+    assert_eq!(
+        findings(&set).iter().any(|finding| finding.id == "service-selects-replicas"),
+        expected
+    );
 }
 
 #[rstest]
-fn an_anti_affinity_against_another_application_spreads_nothing(#[values("redis", "web")] app: &str) {
+fn an_anti_affinity_against_another_application_spreads_nothing(
+    #[values("redis", "web")] app: &str,
+) {
     let term = json!({"topologyKey": "kubernetes.io/hostname", "labelSelector": {"matchLabels": {"app": app}}});
     let pod = json!({"affinity": {"podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [term]}}});
-    assert_eq!(is_found("replicas-on-one-node", &format!("sentinel.conf: sentinel monitor m 10.0.0.1 6379 2\npod: {pod}")), app == "web");
+    assert_eq!(
+        is_found(
+            "replicas-on-one-node",
+            &format!("sentinel.conf: sentinel monitor m 10.0.0.1 6379 2\npod: {pod}")
+        ),
+        app == "web"
+    );
 }

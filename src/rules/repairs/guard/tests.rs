@@ -69,10 +69,16 @@ fn harmful() -> Vec<(Change, &'static str)> {
         ((0, "REDIS/args/7", "0".into()), "the login"),
         ((0, "REDIS/args/9", "6379".into()), "TLS"),
         ((0, "REDIS/args/3", "no".into()), "the persistence"),
-        ((0, "/spec/template/spec/volumes/0", json!({"name": "data", "emptyDir": {}})), "the persistence"),
+        (
+            (0, "/spec/template/spec/volumes/0", json!({"name": "data", "emptyDir": {}})),
+            "the persistence",
+        ),
         ((0, "/spec/replicas", 1.into()), "the replication"),
         ((0, "REDIS/command", json!(["redis-server"])), "the privileges"),
-        ((0, "/spec/template/spec/containers/1/volumeMounts/0/mountPath", "/other".into()), "container backup"),
+        (
+            (0, "/spec/template/spec/containers/1/volumeMounts/0/mountPath", "/other".into()),
+            "container backup",
+        ),
         ((1, "/spec/restartPolicy", "Never".into()), "Pod default/other"),
         ((2, "/data/redis.conf", "maxmemory 2gb".into()), "Pod default/other"),
         ((3, "/spec/ingress", json!([{}])), "NetworkPolicy"),
@@ -84,7 +90,11 @@ fn judged(changes: impl IntoIterator<Item = Change>) -> Result<Passed, String> {
     let before = ManifestSet::parse(SET, "a.yaml").expect("a set");
     let mut after = before.clone();
     for (index, at, value) in changes {
-        pointer::set(&mut after.objects[index].json, &at.replace("REDIS", "/spec/template/spec/containers/0"), value);
+        pointer::set(
+            &mut after.objects[index].json,
+            &at.replace("REDIS", "/spec/template/spec/containers/0"),
+            value,
+        );
     }
     judge(&before, &after, SUBJECT)
 }
@@ -105,13 +115,25 @@ proptest! {
 
 #[test]
 fn a_lower_maxmemory_is_a_risk_and_recreate_needs_a_patch() {
-    let passed = judged([(0, "REDIS/args/5", "32mb".into()), (0, "/spec/strategy/type", "Recreate".into())]).expect("it passes");
-    assert!(passed.risks[0].contains("below 32 MiB") && passed.preparations[0].contains("kubectl patch deployment redis"), "{passed:?}");
+    let passed =
+        judged([(0, "REDIS/args/5", "32mb".into()), (0, "/spec/strategy/type", "Recreate".into())])
+            .expect("it passes");
+    assert!(
+        passed.risks[0].contains("below 32 MiB")
+            && passed.preparations[0].contains("kubectl patch deployment redis"),
+        "{passed:?}"
+    );
 }
 
 #[rstest::rstest]
-fn converting_the_snapshot_is_a_risk_whatever_a_sidecar_copies(#[values("dump.rdb", "appendonly.aof")] file: &str) {
-    let yaml = SET.replacen("image: busybox,", &format!("image: busybox, command: [cp, /data/{file}, /backups],"), 1);
+fn converting_the_snapshot_is_a_risk_whatever_a_sidecar_copies(
+    #[values("dump.rdb", "appendonly.aof")] file: &str,
+) {
+    let yaml = SET.replacen(
+        "image: busybox,",
+        &format!("image: busybox, command: [cp, /data/{file}, /backups],"),
+        1,
+    );
     let before = ManifestSet::parse(&yaml, "a.yaml").expect("a set");
     let mut after = before.clone();
     let init = json!([{"name": "convert-snapshot", "image": "redis:8", "command": ["cp", "dump.rdb", "appendonly.aof"]}]);
@@ -126,31 +148,52 @@ fn no_pod_behind_a_service_for_writes_becomes_a_replica() {
     let script = "case $HOSTNAME in *-0) ;; *) role='--replicaof redis-0.redis 6380' ;; esac\nexec docker-entrypoint.sh \"$@\" $role";
     let follow: Change = (0, "REDIS/command", json!(["sh", "-c", script, "sh"]));
     let dropped = judged([follow.clone()]).expect_err("it is dropped");
-    assert!(dropped.starts_with("Service default/redis would send writes to replicas"), "{dropped}");
+    assert!(
+        dropped.starts_with("Service default/redis would send writes to replicas"),
+        "{dropped}"
+    );
     judged([follow, (4, "/spec/clusterIP", "None".into())]).expect("a headless Service passes");
 }
 
 #[test]
 fn the_patch_names_the_namespace() {
-    let set = ManifestSet::parse(&SET.replacen("{name: redis}", "{name: redis, namespace: shop}", 1), "a.yaml").expect("a set");
+    let set = ManifestSet::parse(
+        &SET.replacen("{name: redis}", "{name: redis, namespace: shop}", 1),
+        "a.yaml",
+    )
+    .expect("a set");
     let mut new = set.objects[0].clone();
     pointer::set(&mut new.json, "/spec/strategy/type", "Recreate".into());
-    assert!(strategy_patch((&set.objects[0], &new)).is_some_and(|step| step.contains("deployment redis --namespace shop ")));
+    assert!(
+        strategy_patch((&set.objects[0], &new))
+            .is_some_and(|step| step.contains("deployment redis --namespace shop "))
+    );
 }
 
 #[rstest::rstest]
 fn sentinels_are_repaired_unless_they_watch_a_cluster(#[values("yes", "no")] cluster: &str) {
     let workload = |name: &str, arguments: &str| {
-        let pod =
-            format!("{{metadata: {{labels: {{app: {name}}}}}, spec: {{containers: [{{name: a, image: redis, args: [{arguments}]}}]}}}}");
-        let spec = format!("{{serviceName: {name}, selector: {{matchLabels: {{app: {name}}}}}, template: {pod}}}");
-        format!("---\n{{apiVersion: apps/v1, kind: StatefulSet, metadata: {{name: {name}}}, spec: {spec}}}\n")
+        let pod = format!(
+            "{{metadata: {{labels: {{app: {name}}}}}, spec: {{containers: [{{name: a, image: redis, args: [{arguments}]}}]}}}}"
+        );
+        let spec = format!(
+            "{{serviceName: {name}, selector: {{matchLabels: {{app: {name}}}}}, template: {pod}}}"
+        );
+        format!(
+            "---\n{{apiVersion: apps/v1, kind: StatefulSet, metadata: {{name: {name}}}, spec: {spec}}}\n"
+        )
     };
     let yaml = workload("redis", &format!("--cluster-enabled, '{cluster}'"))
-        + &workload("sentinel", "redis-sentinel, /a.conf, --sentinel monitor m redis-0.redis 6379 2");
+        + &workload(
+            "sentinel",
+            "redis-sentinel, /a.conf, --sentinel monitor m redis-0.redis 6379 2",
+        );
     let set = ManifestSet::parse(&yaml, "a.yaml").expect("a set");
     let reason = judge(&set, &set, "StatefulSet default/sentinel").err();
-    assert_eq!(reason.map(|reason| reason.contains("watch StatefulSet default/redis, a Cluster")), (cluster == "yes").then_some(true));
+    assert_eq!(
+        reason.map(|reason| reason.contains("watch StatefulSet default/redis, a Cluster")),
+        (cluster == "yes").then_some(true)
+    );
 }
 
 #[rstest::rstest]
@@ -167,7 +210,11 @@ fn sentinels_are_repaired_unless_they_watch_a_cluster(#[values("yes", "no")] clu
 #[case("maxmemory-polcy allkeys-lru", "maxmemory-policy allkeys-lru", "deletes keys")]
 #[case("dbfilname dump.rdb", "dbfilename dump.rdb", "")]
 #[case("loglevl notice", "loglevel notice", "")]
-fn a_setting_that_comes_into_force_may_harm_earlier_data(#[case] before: &str, #[case] after: &str, #[case] expected: &str) {
+fn a_setting_that_comes_into_force_may_harm_earlier_data(
+    #[case] before: &str,
+    #[case] after: &str,
+    #[case] expected: &str,
+) {
     let [before, after] = [before, after].map(|config| {
         let mut set = ManifestSet::parse(SET, "a.yaml").expect("a set");
         set.objects[2].json["data"]["redis.conf"] = config.into();
@@ -183,7 +230,13 @@ fn a_setting_that_comes_into_force_may_harm_earlier_data(#[case] before: &str, #
 #[case("REDIS/workingDir", "/data/redis")]
 #[case("/spec/template/spec/volumes/0/persistentVolumeClaim/claimName", "other")]
 fn another_directory_has_other_data(#[case] at: &'static str, #[case] value: &str) {
-    assert!(judged([(0, at, value.into())]).expect("it passes").other_data.concat().contains("the data directory"));
+    assert!(
+        judged([(0, at, value.into())])
+            .expect("it passes")
+            .other_data
+            .concat()
+            .contains("the data directory")
+    );
 }
 
 #[test]
@@ -192,15 +245,24 @@ fn a_file_that_is_no_longer_removed_is_other_data() {
         let init = format!("initContainers: [{{name: tidy, image: busybox, command: [sh, -c, '{script}']}}]\n      containers:");
         ManifestSet::parse(&SET.replacen("containers:", &init, 1), "a.yaml").expect("a set")
     });
-    assert!(judge(&before, &after, SUBJECT).expect("it passes").other_data.concat().contains("removed until now"));
+    assert!(
+        judge(&before, &after, SUBJECT)
+            .expect("it passes")
+            .other_data
+            .concat()
+            .contains("removed until now")
+    );
 }
 
 #[rstest::rstest]
 #[case("command: [cat, /conf/redis.conf]", false)]
 #[case("livenessProbe: {exec: {command: [cat, /conf/redis.conf]}}", true)]
 fn a_sidecar_reads_the_files_that_its_start_names(#[case] field: &str, #[case] passes: bool) {
-    let sidecar = format!("containers: [{{name: side, image: busybox, {field}, volumeMounts: [{{name: conf, mountPath: /conf}}]}}, ");
-    let before = ManifestSet::parse(&SET.replacen("containers: [", &sidecar, 1), "a.yaml").expect("a set");
+    let sidecar = format!(
+        "containers: [{{name: side, image: busybox, {field}, volumeMounts: [{{name: conf, mountPath: /conf}}]}}, "
+    );
+    let before =
+        ManifestSet::parse(&SET.replacen("containers: [", &sidecar, 1), "a.yaml").expect("a set");
     let mut after = before.clone();
     after.objects[2].json["data"]["redis.conf"] = "maxmemory 2gb".into();
     assert_eq!(judge(&before, &after, "Pod default/other").is_ok(), passes);

@@ -42,8 +42,12 @@ spec:
 type Part = (&'static str, &'static str);
 
 const TEXT: Part = ("#CONFIG", "{{- .Values.config | nindent 4 }}");
-const MAP: Part = ("#CONFIG", "{{- range $name, $value := .Values.tuning }}\n    {{ $name }} {{ $value }}\n    {{- end }}");
-const FLAGS: Part = ("#ARGS", "{{- range .Values.flags }}\n        - {{ quote . }}\n        {{- end }}");
+const MAP: Part = (
+    "#CONFIG",
+    "{{- range $name, $value := .Values.tuning }}\n    {{ $name }} {{ $value }}\n    {{- end }}",
+);
+const FLAGS: Part =
+    ("#ARGS", "{{- range .Values.flags }}\n        - {{ quote . }}\n        {{- end }}");
 const PRESET: Part = (
     "#ARGS",
     "- --maxmemory 1gb\n        resources: {{ .Values.resources | default (fromYaml `limits: {cpu: 1, memory: 1Gi}`) | toJson }}",
@@ -67,32 +71,55 @@ const OWN: &str = "chart/values-prod.yaml";
 
 fn chart((from, to): Part, defaults: &str, more: &[(&str, &str)]) -> TempDir {
     let (folder, template) = (tempfile::tempdir().unwrap(), TEMPLATE.replace(from, to));
-    ["chart/templates", ".git"].iter().for_each(|name| fs::create_dir_all(folder.path().join(name)).unwrap());
+    ["chart/templates", ".git"]
+        .iter()
+        .for_each(|name| fs::create_dir_all(folder.path().join(name)).unwrap());
     let about = "{apiVersion: v2, name: queue, version: 1.0.0}";
-    let files =
-        [("chart/Chart.yaml", about), ("chart/values.yaml", defaults), ("chart/templates/redis.yaml", &template), (OWN, "team: a\n")];
-    files.iter().chain(more).for_each(|(name, text)| fs::write(folder.path().join(name), text).unwrap());
+    let files = [
+        ("chart/Chart.yaml", about),
+        ("chart/values.yaml", defaults),
+        ("chart/templates/redis.yaml", &template),
+        (OWN, "team: a\n"),
+    ];
+    files
+        .iter()
+        .chain(more)
+        .for_each(|(name, text)| fs::write(folder.path().join(name), text).unwrap());
     folder
 }
 
 /// The advice for a finding; `None` if there is no such finding. With `writes`, the file gets the repair.
 async fn advice(folder: &TempDir, file: &str, id: &str, writes: bool) -> Option<Fix> {
     let (file, redactor) = (folder.path().join(file), Redactor::default());
-    let (set, releases) = Box::pin(ManifestSet::load_with_releases(&file, &crate::manifest::LoadOptions::of_library())).await.unwrap();
+    let (set, releases) = Box::pin(ManifestSet::load_with_releases(
+        &file,
+        &crate::manifest::LoadOptions::of_library(),
+    ))
+    .await
+    .unwrap();
     let (index, roles) = (Index::of(&set), Roles::of(&set));
     let usage = Usage::default();
     let facts = Facts::new(&index, &roles, &roles.redis[0], &usage);
-    let mut finding = check(&index, &roles, |_| Usage::default()).into_iter().find(|finding| finding.id == id)?;
+    let mut finding =
+        check(&index, &roles, |_| Usage::default()).into_iter().find(|finding| finding.id == id)?;
     if writes {
         let edits = edits(&facts, &releases, &finding).await.unwrap();
         assert!(edits.iter().all(|edit| edit.file() == Some(&file)), "{edits:?}");
-        fs::write(&file, Edit::apply(&fs::read_to_string(&file).unwrap(), &edits).unwrap()).unwrap();
-        let (after, _) = Box::pin(ManifestSet::load_with_releases(&file, &crate::manifest::LoadOptions::of_library())).await.unwrap();
+        fs::write(&file, Edit::apply(&fs::read_to_string(&file).unwrap(), &edits).unwrap())
+            .unwrap();
+        let (after, _) = Box::pin(ManifestSet::load_with_releases(
+            &file,
+            &crate::manifest::LoadOptions::of_library(),
+        ))
+        .await
+        .unwrap();
         guard::judge(&set, &after, &finding.subject).unwrap();
     } else {
         // Without the time limit, which would count the other tests of this process.
         let values = releases.values_for(workload(&facts, &finding).unwrap()).unwrap();
-        if let Some(found) = Box::pin(search(&facts, &values, &finding, &mut Searches::default())).await {
+        if let Some(found) =
+            Box::pin(search(&facts, &values, &finding, &mut Searches::default())).await
+        {
             print(found, &values, &mut finding, &redactor);
         }
     }
@@ -100,11 +127,26 @@ async fn advice(folder: &TempDir, file: &str, id: &str, writes: bool) -> Option<
 }
 
 #[rstest]
-#[case::a_text(TEXT, "config: save 60 1", "snapshot-only", r#"config: "save 60 1\nappendonly yes\n""#)]
+#[case::a_text(
+    TEXT,
+    "config: save 60 1",
+    "snapshot-only",
+    r#"config: "save 60 1\nappendonly yes\n""#
+)]
 #[case::a_map_of_any_name(MAP, "tuning: {}", "snapshot-only", "tuning: {appendonly: 'yes'}")]
-#[case::a_list(FLAGS, "flags: [--hz, '5']", "snapshot-only", "flags: [--hz, '5', --appendonly, 'yes']")]
+#[case::a_list(
+    FLAGS,
+    "flags: [--hz, '5']",
+    "snapshot-only",
+    "flags: [--hz, '5', --appendonly, 'yes']"
+)]
 #[case::no_default(FLAGS, "", "snapshot-only", "flags: [--appendonly, 'yes']")]
-#[case::a_flag(FLAGS, "flags: [--appendonly, 'no']", "snapshot-only", "flags: [--appendonly, 'yes']")]
+#[case::a_flag(
+    FLAGS,
+    "flags: [--appendonly, 'no']",
+    "snapshot-only",
+    "flags: [--appendonly, 'yes']"
+)]
 #[case::a_typing_error(TEXT, "config: apendonly yes", "misspelt-setting", "config: appendonly yes")]
 #[case::a_typing_error_that_is_rendered_twice(
     ("#CONFIG", "{{- .Values.config | nindent 4 | repeat 2 }}"),
@@ -118,7 +160,12 @@ async fn advice(folder: &TempDir, file: &str, id: &str, writes: bool) -> Option<
     "eviction-drops-data",
     r#"config: "appendonly yes\nmaxmemory 1gb\nmaxmemory-policy noeviction""#
 )]
-#[case::a_preset(PRESET, "resources: {}", "out-of-memory", "resources: {limits: {cpu: 1, memory: 2048Mi}}")]
+#[case::a_preset(
+    PRESET,
+    "resources: {}",
+    "out-of-memory",
+    "resources: {limits: {cpu: 1, memory: 2048Mi}}"
+)]
 #[case::a_claim(
     CLAIM,
     "storage: {enabled: false, size: '', existingClaim: ''}",
@@ -129,11 +176,20 @@ async fn advice(folder: &TempDir, file: &str, id: &str, writes: bool) -> Option<
     ("#CONFIG", "requirepass {{ randAlphaNum 12 }}\n    {{ .Values.config }}"), "config: appendonly no", "snapshot-only", "config: appendonly yes"
 )]
 #[tokio::test]
-async fn pasted_values_remove_the_finding(#[case] part: Part, #[case] defaults: &str, #[case] id: &str, #[case] expected: &str) {
+async fn pasted_values_remove_the_finding(
+    #[case] part: Part,
+    #[case] defaults: &str,
+    #[case] id: &str,
+    #[case] expected: &str,
+) {
     let folder = chart(part, defaults, &[]);
     let fix = advice(&folder, OWN, id, false).await.unwrap();
     assert_eq!(fix.values.as_deref().and_then(embedded), embedded(expected), "{fix:?}");
-    assert_eq!(fix.safe_for_existing_data, ["eviction-drops-data", "out-of-memory"].contains(&id), "{fix:?}");
+    assert_eq!(
+        fix.safe_for_existing_data,
+        ["eviction-drops-data", "out-of-memory"].contains(&id),
+        "{fix:?}"
+    );
     fs::write(folder.path().join(OWN), fix.values.unwrap()).unwrap();
     assert_eq!(advice(&folder, OWN, id, false).await, None);
 }
@@ -146,15 +202,39 @@ async fn pasted_values_remove_the_finding(#[case] part: Part, #[case] defaults: 
 #[case::it_holds_a_password(TEXT, "config: requirepass not-to-be-shown", "{}")]
 #[case::chance_decides(("hz 20", "{{ if .Values.config }}{{ if lt (randInt 0 9) 2 }}{{ .Values.config }}{{ end }}{{ end }}"), "config: ''", "{}")]
 #[tokio::test]
-async fn a_value_is_not_advised_if(#[case] part: Part, #[case] defaults: &str, #[case] schema: &str) {
-    let fix = advice(&chart(part, defaults, &[("chart/values.schema.json", schema)]), OWN, "snapshot-only", false).await.unwrap();
-    assert!(fix.values.is_none() && fix.text.contains("`appendonly yes`") && !fix.safe_for_existing_data, "{fix:?}");
+async fn a_value_is_not_advised_if(
+    #[case] part: Part,
+    #[case] defaults: &str,
+    #[case] schema: &str,
+) {
+    let fix = advice(
+        &chart(part, defaults, &[("chart/values.schema.json", schema)]),
+        OWN,
+        "snapshot-only",
+        false,
+    )
+    .await
+    .unwrap();
+    assert!(
+        fix.values.is_none()
+            && fix.text.contains("`appendonly yes`")
+            && !fix.safe_for_existing_data,
+        "{fix:?}"
+    );
 }
 
 #[tokio::test]
 async fn the_value_is_found_among_two_thousand() {
-    let defaults: Vec<String> = (0..2000).map(|number| format!("extraConfig{number}: ''")).collect();
-    let fix = advice(&chart(FLAGS, &(defaults.join("\n") + "\nflags: []"), &[]), OWN, "snapshot-only", false).await.unwrap();
+    let defaults: Vec<String> =
+        (0..2000).map(|number| format!("extraConfig{number}: ''")).collect();
+    let fix = advice(
+        &chart(FLAGS, &(defaults.join("\n") + "\nflags: []"), &[]),
+        OWN,
+        "snapshot-only",
+        false,
+    )
+    .await
+    .unwrap();
     assert_eq!(fix.values.as_deref().and_then(embedded), embedded("flags: [--appendonly, 'yes']"));
 }
 
@@ -182,16 +262,25 @@ spec:
 #[case::another_limit("8Gi", "extraFlags: [--maxmemory, 512mb]")]
 #[tokio::test]
 async fn maxmemory_is_set_once_and_only_where_it_fits(#[case] limit: &str, #[case] expected: &str) {
-    let flags = FLAGS.1.replace("flags", "extraFlags") + "\n        resources: {limits: {memory: 1Gi}}";
-    let (master, replica) = (TEMPLATE.replace(TEXT.0, TEXT.1).replace(FLAGS.0, &flags), REPLICA.replace("LIMIT", limit));
-    let files = [("chart/templates/redis.yaml", master.as_str()), ("chart/templates/replica.yaml", replica.as_str())];
-    let fix = advice(&chart(TEXT, "{config: '', extraFlags: []}", &files), OWN, "out-of-memory", false).await.unwrap();
+    let flags =
+        FLAGS.1.replace("flags", "extraFlags") + "\n        resources: {limits: {memory: 1Gi}}";
+    let (master, replica) = (
+        TEMPLATE.replace(TEXT.0, TEXT.1).replace(FLAGS.0, &flags),
+        REPLICA.replace("LIMIT", limit),
+    );
+    let files = [
+        ("chart/templates/redis.yaml", master.as_str()),
+        ("chart/templates/replica.yaml", replica.as_str()),
+    ];
+    let fix =
+        advice(&chart(TEXT, "{config: '', extraFlags: []}", &files), OWN, "out-of-memory", false)
+            .await
+            .unwrap();
     assert_eq!(fix.values.as_deref().and_then(embedded), embedded(expected), "{fix:?}");
 }
 
 const FLUX: &str = "apiVersion: helm.toolkit.fluxcd.io/v2\nkind: HelmRelease\nmetadata: {name: jobs}\nspec:\n  chart:\n    spec: {chart: ./chart, sourceRef: {kind: GitRepository, name: own}}\n";
-const ARGO: &str =
-    "apiVersion: argoproj.io/v1alpha1\nkind: Application\nmetadata: {name: jobs}\nspec:\n  sources:\n  - repoURL: x\n    path: chart\n";
+const ARGO: &str = "apiVersion: argoproj.io/v1alpha1\nkind: Application\nmetadata: {name: jobs}\nspec:\n  sources:\n  - repoURL: x\n    path: chart\n";
 
 #[rstest]
 #[case::an_empty_file(OWN, "", "# none\n")]
@@ -200,12 +289,25 @@ const ARGO: &str =
 #[case::flux("release.yaml", FLUX, "  values:\n    team: a\n")]
 #[case::argo_without_values("release.yaml", ARGO, "")]
 #[case::argo_with_a_text("release.yaml", ARGO, "    helm:\n      values: |\n        team: a\n")]
-#[case::argo_with_a_parameter("release.yaml", ARGO, "    helm:\n      parameters: [{name: config, value: appendonly no}]\n")]
+#[case::argo_with_a_parameter(
+    "release.yaml",
+    ARGO,
+    "    helm:\n      parameters: [{name: config, value: appendonly no}]\n"
+)]
 #[tokio::test]
-async fn the_repair_goes_into_the_users_file(#[case] file: &str, #[case] start: &str, #[case] values: &str) {
+async fn the_repair_goes_into_the_users_file(
+    #[case] file: &str,
+    #[case] start: &str,
+    #[case] values: &str,
+) {
     let folder = chart(TEXT, "config: hz 9", &[(file, &format!("{start}{values}"))]);
     advice(&folder, file, "snapshot-only", true).await.unwrap();
-    assert_eq!(advice(&folder, file, "snapshot-only", false).await, None, "{:?}", fs::read_to_string(folder.path().join(file)));
+    assert_eq!(
+        advice(&folder, file, "snapshot-only", false).await,
+        None,
+        "{:?}",
+        fs::read_to_string(folder.path().join(file))
+    );
 }
 
 const SUBSTITUTES: &str = "apiVersion: kustomize.toolkit.fluxcd.io/v1
@@ -223,7 +325,10 @@ const FROM_SECRET: &str = "  valuesFrom: [{kind: Secret, name: own}]
 #[case::a_variable_beside_it("  values:\n    config: hz 5\n    team: a${HZ}\n", true)]
 #[case::a_secret(FROM_SECRET, false)]
 #[tokio::test]
-async fn text_from_a_variable_or_a_secret_is_not_copied(#[case] values: &str, #[case] has_values: bool) {
+async fn text_from_a_variable_or_a_secret_is_not_copied(
+    #[case] values: &str,
+    #[case] has_values: bool,
+) {
     let folder = chart(TEXT, "config: hz 9", &[("all.yaml", SUBSTITUTES)]);
     fs::create_dir(folder.path().join("app")).unwrap();
     fs::write(folder.path().join("app/release.yaml"), format!("{FLUX}{values}")).unwrap();
@@ -236,9 +341,16 @@ async fn text_from_a_variable_or_a_secret_is_not_copied(#[case] values: &str, #[
 #[case("loglevl notice", "misspelt-setting", "")]
 #[case("dir /data/a # b", "comment-after-setting", "which data Redis loads")]
 #[case("dir /other", "data-on-no-volume", "which data Redis loads")]
-fn advice_for_plain_manifests_has_the_cautions_of_its_repair(#[case] line: &str, #[case] id: &str, #[case] step: &str) {
+fn advice_for_plain_manifests_has_the_cautions_of_its_repair(
+    #[case] line: &str,
+    #[case] id: &str,
+    #[case] step: &str,
+) {
     let set = ManifestSet::parse(&TEMPLATE.replace("#CONFIG", line), "a.yaml").unwrap();
     let findings = check(&Index::of(&set), &Roles::of(&set), |_| Usage::default());
     let fix = findings.into_iter().find(|finding| finding.id == id).unwrap().fix.unwrap();
-    assert!(fix.steps.concat().contains(step) && fix.safe_for_existing_data == step.is_empty(), "{fix:?}");
+    assert!(
+        fix.steps.concat().contains(step) && fix.safe_for_existing_data == step.is_empty(),
+        "{fix:?}"
+    );
 }

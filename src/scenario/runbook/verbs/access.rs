@@ -29,6 +29,10 @@ pub(super) fn or_none(text: &str) -> &str {
 pub(super) fn pairs(map: &BTreeMap<String, String>, separator: &str) -> String {
     match map.is_empty() {
         true => String::from("<none>"),
-        false => map.iter().map(|(key, value)| format!("{key}={value}")).collect::<Vec<_>>().join(separator),
+        false => map
+            .iter()
+            .map(|(key, value)| format!("{key}={value}"))
+            .collect::<Vec<_>>()
+            .join(separator),
     }
 }

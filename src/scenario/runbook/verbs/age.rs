@@ -5,8 +5,15 @@ use std::time::SystemTime;
 
 /// `5s`, `3m10s`, `2d`; `<unknown>` for what is no time.
 pub(super) fn since(written: &str) -> String {
-    let second = |moment: SystemTime| moment.duration_since(SystemTime::UNIX_EPOCH).map_or(0, |since| since.as_secs().cast_signed());
-    time::read(written).map_or_else(|| String::from("<unknown>"), |then| short(second(SystemTime::now()) - second(then)))
+    let second = |moment: SystemTime| {
+        moment
+            .duration_since(SystemTime::UNIX_EPOCH)
+            .map_or(0, |since| since.as_secs().cast_signed())
+    };
+    time::read(written).map_or_else(
+        || String::from("<unknown>"),
+        |then| short(second(SystemTime::now()) - second(then)),
+    )
 }
 
 fn short(seconds: i64) -> String {

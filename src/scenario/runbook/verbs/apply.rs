@@ -40,7 +40,11 @@ pub(super) async fn run(call: &mut Call, args: Args) -> Result<(), Halt> {
 /// Says what the target accepted and does not carry out.
 pub(super) async fn say_remarks(call: &mut Call, applied: Applied) -> Result<(), Halt> {
     for without in &applied.without_program {
-        call.warn(format!("Warning: {}: container {} has no program here for {}", without.owner, without.container, without.image)).await?;
+        call.warn(format!(
+            "Warning: {}: container {} has no program here for {}",
+            without.owner, without.container, without.image
+        ))
+        .await?;
     }
     for remark in &applied.remarks {
         call.warn(format!("Warning: {remark}")).await?;
@@ -56,19 +60,30 @@ fn version(object: Option<&Value>) -> Option<&str> {
 /// `deployment.apps/redis`.
 pub(super) fn label(object: &Object) -> String {
     let (kind, group) = (object.kind().to_lowercase(), object.group());
-    if group.is_empty() { format!("{kind}/{}", object.name()) } else { format!("{kind}.{group}/{}", object.name()) }
+    if group.is_empty() {
+        format!("{kind}/{}", object.name())
+    } else {
+        format!("{kind}.{group}/{}", object.name())
+    }
 }
 
 /// The resource and key of an object of a file.
 pub(super) fn known(object: &Object) -> Result<(&'static Resource, ObjectKey), Halt> {
     let resource = kinds::of_kind(object.kind());
-    let unknown = || Halt::error(format!("no matches for kind \"{}\" in version \"{}\"", object.kind(), object.api_version()));
+    let unknown = || {
+        Halt::error(format!(
+            "no matches for kind \"{}\" in version \"{}\"",
+            object.kind(),
+            object.api_version()
+        ))
+    };
     resource.map(|resource| (resource, object.key())).ok_or_else(unknown)
 }
 
 /// The objects that `-k` and `-f` name, in the namespace of `-n`.
 pub(super) async fn objects(call: &mut Call, args: &Args) -> Result<Vec<Object>, Halt> {
-    let mut set = match (args.one("kustomize"), args.all("filename").collect::<Vec<_>>().as_slice()) {
+    let mut set = match (args.one("kustomize"), args.all("filename").collect::<Vec<_>>().as_slice())
+    {
         (Some(folder), []) => kustomization(&call.cwd.join(folder), &call.scope.options).await?,
         (None, files @ [_, ..]) => files_of(call, args, files).await?,
         (None, []) => return Err(Halt::error("must specify one of -f and -k")),
@@ -114,13 +129,16 @@ async fn files_of(call: &mut Call, args: &Args, names: &[&str]) -> Result<Manife
             read.push((PathBuf::from("STDIN"), call.all_input().await?));
         } else {
             let path = call.cwd.join(name);
-            for file in listed(&path, args.is("recursive", false)?).await.map_err(|_| missing(name))? {
+            for file in
+                listed(&path, args.is("recursive", false)?).await.map_err(|_| missing(name))?
+            {
                 let bytes = fs::read(&file).await.map_err(|_| missing(name))?;
                 read.push((file, bytes));
             }
         }
         for (file, bytes) in read {
-            let text = String::from_utf8(bytes).map_err(|_| Halt::error(format!("{} is no UTF-8 text", file.display())))?;
+            let text = String::from_utf8(bytes)
+                .map_err(|_| Halt::error(format!("{} is no UTF-8 text", file.display())))?;
             set.objects.extend(ManifestSet::parse(&text, &file).map_err(said)?.objects);
         }
     }
@@ -146,7 +164,10 @@ async fn listed(path: &Path, recursive: bool) -> std::io::Result<Vec<PathBuf>> {
             let path = entry.path();
             if entry.file_type().await?.is_dir() {
                 folders.extend(recursive.then_some(path));
-            } else if path.extension().is_some_and(|end| ["yaml", "yml", "json"].iter().any(|known| end == *known)) {
+            } else if path
+                .extension()
+                .is_some_and(|end| ["yaml", "yml", "json"].iter().any(|known| end == *known))
+            {
                 files.push(path);
             }
         }

@@ -2,7 +2,9 @@
 
 use super::{Call, Halt, Tag, exec::ended, flags::Args, pods};
 use crate::targets::{ContainerRef, ExecOutput};
-use std::{fs::Permissions, io::ErrorKind, os::unix::fs::PermissionsExt, path::Path, process::Stdio};
+use std::{
+    fs::Permissions, io::ErrorKind, os::unix::fs::PermissionsExt, path::Path, process::Stdio,
+};
 use tokio::{fs, io::AsyncWriteExt, process::Command};
 
 /// `[NAMESPACE/]POD:PATH`.
@@ -19,7 +21,8 @@ fn remote(word: &str) -> Result<Option<Remote<'_>>, Halt> {
     if word.starts_with(['/', '.']) {
         return Ok(None);
     }
-    let (namespace, pod) = pod.split_once('/').map_or((None, pod), |(namespace, pod)| (Some(namespace), pod));
+    let (namespace, pod) =
+        pod.split_once('/').map_or((None, pod), |(namespace, pod)| (Some(namespace), pod));
     match pod.is_empty() || pod.contains('/') || path.is_empty() || namespace == Some("") {
         true => Err(Halt::error(format!("{word} is no [[namespace/]pod:]file/path"))),
         false => Ok(Some(Remote { namespace, pod, path })),
@@ -32,7 +35,9 @@ pub(super) async fn run(call: &mut Call, args: Args) -> Result<(), Halt> {
         return Err(Halt::error("source and destination are required"));
     };
     match (remote(from)?, remote(to)?) {
-        (Some(_), Some(_)) => Err(Halt::error("one of src or dest must be a local file specification")),
+        (Some(_), Some(_)) => {
+            Err(Halt::error("one of src or dest must be a local file specification"))
+        }
         (None, None) => Err(Halt::error("one of src or dest must be a remote file specification")),
         (Some(from), None) => {
             let container = container(call, &args, &from).await?;
@@ -40,7 +45,9 @@ pub(super) async fn run(call: &mut Call, args: Args) -> Result<(), Halt> {
         }
         (None, Some(to)) => {
             let local = call.cwd.join(from);
-            let kind = fs::metadata(&local).await.map_err(|_| Halt::error(format!("{from} doesn't exist in local filesystem")))?;
+            let kind = fs::metadata(&local)
+                .await
+                .map_err(|_| Halt::error(format!("{from} doesn't exist in local filesystem")))?;
             let container = container(call, &args, &to).await?;
             up(call, &container, &local, &kind, to.path).await
         }
@@ -71,13 +78,23 @@ async fn succeeded(call: &Call, output: ExecOutput) -> Result<Vec<u8>, Halt> {
     Ok(output.stdout)
 }
 
-pub(super) async fn down(call: &Call, container: &ContainerRef, path: &str, local: &Path) -> Result<(), Halt> {
+pub(super) async fn down(
+    call: &Call,
+    container: &ContainerRef,
+    path: &str,
+    local: &Path,
+) -> Result<(), Halt> {
     let is_folder = shell(call, container, "test -d \"$1\"", [path, ""], b"").await?.code == 0;
     if is_folder {
-        let archive = succeeded(call, shell(call, container, "cd \"$1\" && tar cf - .", [path, ""], b"").await?).await?;
+        let archive = succeeded(
+            call,
+            shell(call, container, "cd \"$1\" && tar cf - .", [path, ""], b"").await?,
+        )
+        .await?;
         return unpack(call, &archive, local).await;
     }
-    let bytes = succeeded(call, shell(call, container, "cat -- \"$1\"", [path, ""], b"").await?).await?;
+    let bytes =
+        succeeded(call, shell(call, container, "cat -- \"$1\"", [path, ""], b"").await?).await?;
     let failed = |error: std::io::Error| Halt::error(format!("open {}: {error}", local.display()));
     if let Some(folder) = local.parent() {
         fs::create_dir_all(folder).await.map_err(failed)?;
@@ -85,7 +102,14 @@ pub(super) async fn down(call: &Call, container: &ContainerRef, path: &str, loca
     // The caller's umask counts, not ours: a backup made under `umask 077` must be nobody else's from its first byte on.
     let mode = 0o666 & !call.umask;
     let exists = fs::try_exists(local).await.map_err(failed)?;
-    let mut file = fs::OpenOptions::new().write(true).create(true).truncate(true).mode(mode & 0o600).open(local).await.map_err(failed)?;
+    let mut file = fs::OpenOptions::new()
+        .write(true)
+        .create(true)
+        .truncate(true)
+        .mode(mode & 0o600)
+        .open(local)
+        .await
+        .map_err(failed)?;
     if !exists {
         file.set_permissions(Permissions::from_mode(mode)).await.map_err(failed)?;
     }
@@ -93,17 +117,28 @@ pub(super) async fn down(call: &Call, container: &ContainerRef, path: &str, loca
     file.flush().await.map_err(failed)
 }
 
-pub(super) async fn up(call: &Call, container: &ContainerRef, local: &Path, kind: &std::fs::Metadata, path: &str) -> Result<(), Halt> {
+pub(super) async fn up(
+    call: &Call,
+    container: &ContainerRef,
+    local: &Path,
+    kind: &std::fs::Metadata,
+    path: &str,
+) -> Result<(), Halt> {
     let name = last_part(&local.to_string_lossy()).to_owned();
     // A destination that is a folder gets the source inside of it, under its own name.
     let inside = "if [ -d \"$1\" ]; then set -- \"${1%/}/$2\"; fi; ";
     if kind.is_dir() {
         let archive = pack(local).await?;
         let line = format!("{inside}mkdir -p \"$1\" && tar xmf - -C \"$1\"");
-        return succeeded(call, shell(call, container, &line, [path, &name], &archive).await?).await.map(drop);
+        return succeeded(call, shell(call, container, &line, [path, &name], &archive).await?)
+            .await
+            .map(drop);
     }
-    let bytes = fs::read(local).await.map_err(|error| Halt::error(format!("open {}: {error}", local.display())))?;
-    let line = format!("{inside}cat > \"$1\" && chmod {:o} \"$1\"", kind.permissions().mode() & 0o777);
+    let bytes = fs::read(local)
+        .await
+        .map_err(|error| Halt::error(format!("open {}: {error}", local.display())))?;
+    let line =
+        format!("{inside}cat > \"$1\" && chmod {:o} \"$1\"", kind.permissions().mode() & 0o777);
     succeeded(call, shell(call, container, &line, [path, &name], &bytes).await?).await.map(drop)
 }
 
@@ -113,7 +148,15 @@ pub(super) fn last_part(path: &str) -> &str {
 }
 
 async fn pack(folder: &Path) -> Result<Vec<u8>, Halt> {
-    let output = Command::new("tar").arg("cf").arg("-").arg("-C").arg(folder).arg(".").kill_on_drop(true).output().await;
+    let output = Command::new("tar")
+        .arg("cf")
+        .arg("-")
+        .arg("-C")
+        .arg(folder)
+        .arg(".")
+        .kill_on_drop(true)
+        .output()
+        .await;
     let output = output.map_err(|error| no_tar(&error))?;
     match output.status.success() {
         true => Ok(output.stdout),
@@ -124,9 +167,19 @@ async fn pack(folder: &Path) -> Result<Vec<u8>, Halt> {
 async fn unpack(call: &Call, archive: &[u8], folder: &Path) -> Result<(), Halt> {
     let failed = |error: std::io::Error| Halt::error(format!("open {}: {error}", folder.display()));
     fs::create_dir_all(folder).await.map_err(failed)?;
-    let umask = format!("umask {:03o} && exec tar xmf - -C \"$1\" --no-same-owner --no-same-permissions", call.umask);
+    let umask = format!(
+        "umask {:03o} && exec tar xmf - -C \"$1\" --no-same-owner --no-same-permissions",
+        call.umask
+    );
     let mut tar = Command::new("sh");
-    tar.arg("-c").arg(umask).arg("sh").arg(folder).stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::piped()).kill_on_drop(true);
+    tar.arg("-c")
+        .arg(umask)
+        .arg("sh")
+        .arg(folder)
+        .stdin(Stdio::piped())
+        .stdout(Stdio::null())
+        .stderr(Stdio::piped())
+        .kill_on_drop(true);
     let mut tar = tar.spawn().map_err(|error| no_tar(&error))?;
     if let Some(mut stdin) = tar.stdin.take() {
         match stdin.write_all(archive).await {

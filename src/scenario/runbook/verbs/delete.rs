@@ -27,8 +27,12 @@ pub(super) async fn run(call: &mut Call, args: Args) -> Result<(), Halt> {
         call.target.delete(&found.key(), grace).await?;
         let line = match (args.one("output"), force) {
             (Some(_), _) => found.label(),
-            (None, true) => format!("{} \"{}\" force deleted", found.resource.singular(), name(&found.object)),
-            (None, false) => format!("{} \"{}\" deleted", found.resource.singular(), name(&found.object)),
+            (None, true) => {
+                format!("{} \"{}\" force deleted", found.resource.singular(), name(&found.object))
+            }
+            (None, false) => {
+                format!("{} \"{}\" deleted", found.resource.singular(), name(&found.object))
+            }
         };
         call.line(line).await?;
     }
@@ -66,7 +70,9 @@ fn grace(args: &Args, force: bool) -> Result<Option<Duration>, Halt> {
     }
     let seconds = args.number("grace-period")?.and_then(|seconds| u64::try_from(seconds).ok());
     match (seconds, force) {
-        (Some(0), false) => Err(Halt::error("--grace-period=0 needs --force, or the pod may run on unseen; --grace-period=1 needs none")),
+        (Some(0), false) => Err(Halt::error(
+            "--grace-period=0 needs --force, or the pod may run on unseen; --grace-period=1 needs none",
+        )),
         (Some(seconds), _) => Ok(Some(Duration::from_secs(seconds))),
         (None, true) => Ok(Some(Duration::ZERO)),
         (None, false) => Ok(None),
@@ -77,9 +83,10 @@ fn grace(args: &Args, force: bool) -> Result<Option<Duration>, Halt> {
 pub(super) async fn gone(call: &Call, found: &Found, limit: Duration) -> Result<(), Halt> {
     let key = found.key();
     match reached(call, &Goal::Deleted, &key, text(&found.object, "/metadata/uid"), limit).await {
-        Err(Halt::TimedOut(_)) => {
-            Err(Halt::error(format!("timed out waiting for the condition on {}/{}", found.resource.plural, key.name)))
-        }
+        Err(Halt::TimedOut(_)) => Err(Halt::error(format!(
+            "timed out waiting for the condition on {}/{}",
+            found.resource.plural, key.name
+        ))),
         other => other,
     }
 }

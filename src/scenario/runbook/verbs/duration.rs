@@ -22,7 +22,8 @@ pub(super) fn parse(text: &str) -> Result<Duration, String> {
     if !unsigned.starts_with(is_of_number) {
         return Err(invalid());
     }
-    let numbers = unsigned.split(|letter| !is_of_number(letter)).filter(|number| !number.is_empty());
+    let numbers =
+        unsigned.split(|letter| !is_of_number(letter)).filter(|number| !number.is_empty());
     let units = unsigned.split(is_of_number).filter(|unit| !unit.is_empty());
     let mut sum = Duration::ZERO;
     // Go takes the units in any order, each with a fraction, and `.5s` too.
@@ -30,7 +31,8 @@ pub(super) fn parse(text: &str) -> Result<Duration, String> {
         if !UNITS.contains(&unit) {
             return Err(format!("unknown unit \"{unit}\" in duration \"{text}\""));
         }
-        sum = sum.saturating_add(time::duration(&format!("0{number}{unit}")).map_err(|_| invalid())?);
+        sum =
+            sum.saturating_add(time::duration(&format!("0{number}{unit}")).map_err(|_| invalid())?);
     }
     Ok(if text.starts_with('-') { A_WEEK } else { sum })
 }

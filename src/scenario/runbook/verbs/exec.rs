@@ -5,10 +5,13 @@ use super::{Call, Halt, Tag, flags::Args, pods};
 /// Runs a command in a container. A terminal is never made: a runbook has none.
 pub(super) async fn run(call: &mut Call, args: Args) -> Result<(), Halt> {
     let [pod] = args.words.as_slice() else {
-        return Err(Halt::error("exec [POD] [COMMAND] is not supported anymore. Use exec [POD] -- [COMMAND] instead"));
+        return Err(Halt::error(
+            "exec [POD] [COMMAND] is not supported anymore. Use exec [POD] -- [COMMAND] instead",
+        ));
     };
     let command = args.command.as_deref().filter(|command| !command.is_empty());
-    let command = command.ok_or_else(|| Halt::error("you must specify at least one command for the container"))?;
+    let command = command
+        .ok_or_else(|| Halt::error("you must specify at least one command for the container"))?;
     let pod = pods::pod(call, args.namespace(), pod).await?;
     let container = pods::container(call, &pod, args.one("container"), args.namespace()).await?;
     let stdin = if args.is("stdin", false)? { call.all_input().await? } else { Vec::new() };

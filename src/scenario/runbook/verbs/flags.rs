@@ -5,10 +5,12 @@ use std::time::Duration;
 
 /// Flags that every verb has. `name|n` has a short form. A flag with `=` behind it takes a value; any other stands alone, or has its value
 /// behind `=`.
-pub(super) const EVERYWHERE: &str = "namespace|n= request-timeout= v|v= context= kubeconfig= cluster= server|s= user= token= as=";
+pub(super) const EVERYWHERE: &str =
+    "namespace|n= request-timeout= v|v= context= kubeconfig= cluster= server|s= user= token= as=";
 
 /// Those of them that choose another cluster or another caller.
-pub(super) const FOREIGN: &[&str] = &["context", "kubeconfig", "cluster", "server", "user", "token", "as"];
+pub(super) const FOREIGN: &[&str] =
+    &["context", "kubeconfig", "cluster", "server", "user", "token", "as"];
 
 /// The arguments of a verb.
 #[derive(Clone, Debug, Default)]
@@ -27,10 +29,12 @@ pub(super) struct Args {
 pub(super) fn split_verb(words: &[String]) -> Result<(String, Vec<String>), Halt> {
     let mut at = 0;
     while let Some(word) = words.get(at).filter(|word| word.starts_with('-') && word.len() > 1) {
-        let (_, takes_value, rest) = find(word, &[EVERYWHERE]).ok_or_else(|| unknown_flag(word, ""))?;
+        let (_, takes_value, rest) =
+            find(word, &[EVERYWHERE]).ok_or_else(|| unknown_flag(word, ""))?;
         at += if takes_value && rest.is_empty() { 2 } else { 1 };
     }
-    let verb = words.get(at).ok_or_else(|| Halt::error("a verb is missing, such as get or exec"))?;
+    let verb =
+        words.get(at).ok_or_else(|| Halt::error("a verb is missing, such as get or exec"))?;
     Ok((verb.clone(), [&words[..at], &words[at + 1..]].concat()))
 }
 
@@ -40,7 +44,9 @@ fn find<'w>(word: &'w str, flags: &[&'static str]) -> Option<(&'static str, bool
         let names = flag.trim_end_matches('=');
         let (long, short) = names.split_once('|').unwrap_or((names, ""));
         let rest = match word.strip_prefix("--") {
-            Some(word) => word.strip_prefix(long).filter(|rest| rest.is_empty() || rest.starts_with('=')),
+            Some(word) => {
+                word.strip_prefix(long).filter(|rest| rest.is_empty() || rest.starts_with('='))
+            }
             None => word.strip_prefix('-')?.strip_prefix(short).filter(|_| !short.is_empty()),
         };
         rest.map(|rest| (long, names != flag, rest))
@@ -60,8 +66,18 @@ impl Args {
     }
 
     /// Reads the words of a command of Docker. If it `takes_command`, its flags end at the first other word.
-    pub(super) fn of_docker(command: &str, words: &[String], flags: &'static str, takes_command: bool) -> Result<Self, Halt> {
-        let unknown = |flag: &str| Halt::refused(format!("{command} {flag}"), "this flag is not supported in a procedure; leave it out");
+    pub(super) fn of_docker(
+        command: &str,
+        words: &[String],
+        flags: &'static str,
+        takes_command: bool,
+    ) -> Result<Self, Halt> {
+        let unknown = |flag: &str| {
+            Halt::refused(
+                format!("{command} {flag}"),
+                "this flag is not supported in a procedure; leave it out",
+            )
+        };
         let mut args = Self::of(command, words, &[flags], takes_command, unknown)?;
         args.words.extend(args.command.take().into_iter().flatten());
         Ok(args)
@@ -72,8 +88,18 @@ impl Args {
         Self { words: words.to_vec(), ..Self::default() }
     }
 
-    fn of(verb: &str, words: &[String], flags: &[&'static str], takes_command: bool, unknown: impl Fn(&str) -> Halt) -> Result<Self, Halt> {
-        let mut args = Self { verb: verb.to_owned(), raw: [&[verb.to_owned()], words].concat(), ..Self::default() };
+    fn of(
+        verb: &str,
+        words: &[String],
+        flags: &[&'static str],
+        takes_command: bool,
+        unknown: impl Fn(&str) -> Halt,
+    ) -> Result<Self, Halt> {
+        let mut args = Self {
+            verb: verb.to_owned(),
+            raw: [&[verb.to_owned()], words].concat(),
+            ..Self::default()
+        };
         let mut words = words.iter();
         while let Some(word) = words.next() {
             if word == "--" {
@@ -93,7 +119,9 @@ impl Args {
                 let missing = || Halt::error(format!("flag needs an argument: {word}"));
                 let value = match rest.strip_prefix('=') {
                     Some(value) => value,
-                    None if takes_value && rest.is_empty() => words.next().map(String::as_str).ok_or_else(missing)?,
+                    None if takes_value && rest.is_empty() => {
+                        words.next().map(String::as_str).ok_or_else(missing)?
+                    }
                     None if takes_value => rest,
                     None => "true",
                 };
@@ -113,7 +141,9 @@ impl Args {
         match self.given.iter().find(|(name, _)| FOREIGN.contains(name)) {
             Some((name, _)) => Err(Halt::NotCarriedOut {
                 what: format!("--{name}"),
-                instead: String::from("a runbook works on the target of its scenario, leave the flag out"),
+                instead: String::from(
+                    "a runbook works on the target of its scenario, leave the flag out",
+                ),
             }),
             None => Ok(()),
         }
@@ -130,9 +160,15 @@ impl Args {
     }
 
     /// What a flag's value is read as; the error is in the reader's words.
-    fn read<T>(&self, flag: &str, read: impl Fn(&str) -> Result<T, String>) -> Result<Option<T>, Halt> {
+    fn read<T>(
+        &self,
+        flag: &str,
+        read: impl Fn(&str) -> Result<T, String>,
+    ) -> Result<Option<T>, Halt> {
         let Some(text) = self.one(flag) else { return Ok(None) };
-        read(text).map(Some).map_err(|why| Halt::error(format!("invalid argument \"{text}\" for \"--{flag}\" flag: {why}")))
+        read(text).map(Some).map_err(|why| {
+            Halt::error(format!("invalid argument \"{text}\" for \"--{flag}\" flag: {why}"))
+        })
     }
 
     /// Whether a switch is on; `otherwise` where it is not given.
@@ -147,7 +183,9 @@ impl Args {
 
     /// A flag's value as a whole number.
     pub(super) fn number(&self, flag: &str) -> Result<Option<i64>, Halt> {
-        self.read(flag, |text| text.parse::<i64>().map_err(|_| format!("parsing \"{text}\": invalid syntax")))
+        self.read(flag, |text| {
+            text.parse::<i64>().map_err(|_| format!("parsing \"{text}\": invalid syntax"))
+        })
     }
 
     /// A flag's value as a time; below zero (`-1s`) counts as a week, as in `kubectl`.
@@ -199,7 +237,11 @@ mod tests {
             let args = parse(line);
             assert_eq!(args.words, ["redis-0"], "{line}");
             assert_eq!((args.namespace(), args.one("container")), ("mcp", Some("redis")), "{line}");
-            assert!(args.is("stdin", false).expect("a switch") && args.is("tty", false).expect("a switch"), "{line}");
+            assert!(
+                args.is("stdin", false).expect("a switch")
+                    && args.is("tty", false).expect("a switch"),
+                "{line}"
+            );
             assert_eq!(args.command.as_deref(), Some(&words("redis-cli -n 0 GET a")[..]), "{line}");
         }
     }
@@ -216,21 +258,32 @@ mod tests {
 
     #[test]
     fn what_is_not_known_is_refused_by_name() {
-        let error = Args::parse("exec", &words("redis-0 --pod-running-timeout=3s"), FLAGS).expect_err("unknown").to_string();
+        let error = Args::parse("exec", &words("redis-0 --pod-running-timeout=3s"), FLAGS)
+            .expect_err("unknown")
+            .to_string();
         assert_eq!(
             error,
             "error: --pod-running-timeout of kubectl exec is not supported by redis-conformance; leave it out, or do it in a step"
         );
-        let error = parse("exec --context prod a").refuse_foreign_clusters().expect_err("foreign").to_string();
+        let error = parse("exec --context prod a")
+            .refuse_foreign_clusters()
+            .expect_err("foreign")
+            .to_string();
         assert!(error.starts_with("error: --context is not supported"), "{error}");
-        assert_eq!(split_verb(&[]).expect_err("nothing").to_string(), "error: a verb is missing, such as get or exec");
+        assert_eq!(
+            split_verb(&[]).expect_err("nothing").to_string(),
+            "error: a verb is missing, such as get or exec"
+        );
         let error = split_verb(&words("--frob get")).expect_err("unknown").to_string();
         assert!(error.starts_with("error: --frob is not supported"), "{error}");
     }
 
     #[test]
     fn a_value_that_is_missing_or_wrong_is_reported() {
-        assert_eq!(Args::parse("exec", &words("a -c"), FLAGS).expect_err("no value").to_string(), "error: flag needs an argument: -c");
+        assert_eq!(
+            Args::parse("exec", &words("a -c"), FLAGS).expect_err("no value").to_string(),
+            "error: flag needs an argument: -c"
+        );
         assert!(parse("exec -i=perhaps a").is("stdin", false).is_err());
         assert!(parse("exec -c x a").number("container").is_err());
     }

@@ -33,7 +33,13 @@ pub(super) async fn run(call: &mut Call, args: Args) -> Result<(), Halt> {
     if missing.is_empty() { Ok(()) } else { Err(Halt::Silent(1)) }
 }
 
-async fn tables(call: &Call, args: &Args, form: &Form, found: &[select::Found], say_none: bool) -> Result<(), Halt> {
+async fn tables(
+    call: &Call,
+    args: &Args,
+    form: &Form,
+    found: &[select::Found],
+    say_none: bool,
+) -> Result<(), Halt> {
     if found.is_empty() && say_none {
         let words = match args.is("all-namespaces", false)? {
             true => String::from("No resources found"),

@@ -5,7 +5,8 @@ use crate::manifest::resources;
 pub(super) use crate::manifest::resources::{Resource, of_kind};
 
 /// What `all` stands for.
-const ALL: &[&str] = &["Pod", "Service", "DaemonSet", "Deployment", "ReplicaSet", "StatefulSet", "Job", "CronJob"];
+const ALL: &[&str] =
+    &["Pod", "Service", "DaemonSet", "Deployment", "ReplicaSet", "StatefulSet", "Job", "CronJob"];
 
 /// The resources that words such as `po`, `deployments.apps`, `pods,svc` or `all` mean.
 pub(super) fn named(words: &str) -> Result<Vec<&'static Resource>, Halt> {
@@ -21,7 +22,8 @@ pub(super) fn named(words: &str) -> Result<Vec<&'static Resource>, Halt> {
 
 /// The resource that a word means.
 pub(super) fn one(word: &str) -> Result<&'static Resource, Halt> {
-    resources::of_word(word).ok_or_else(|| Halt::error(format!("the server doesn't have a resource type \"{word}\"")))
+    resources::of_word(word)
+        .ok_or_else(|| Halt::error(format!("the server doesn't have a resource type \"{word}\"")))
 }
 
 #[cfg(test)]
@@ -49,10 +51,16 @@ mod tests {
 
     #[test]
     fn an_unknown_resource_is_reported_as_the_server_shows_it() {
-        assert_eq!(one("pdos").expect_err("unknown").to_string(), "error: the server doesn't have a resource type \"pdos\"");
+        assert_eq!(
+            one("pdos").expect_err("unknown").to_string(),
+            "error: the server doesn't have a resource type \"pdos\""
+        );
         assert!(one("pods.apps").is_err());
         let several = named("pods,svc").expect("known");
-        assert_eq!(several.iter().map(|resource| resource.kind).collect::<Vec<_>>(), ["Pod", "Service"]);
+        assert_eq!(
+            several.iter().map(|resource| resource.kind).collect::<Vec<_>>(),
+            ["Pod", "Service"]
+        );
         assert_eq!(named("all").expect("known").len(), ALL.len());
     }
 }

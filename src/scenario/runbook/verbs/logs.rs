@@ -31,28 +31,45 @@ pub(super) async fn run(call: &mut Call, args: Args) -> Result<(), Halt> {
     }
     for pod in &pods {
         if args.is("all-containers", false)? {
-            for container in list(pod, "/spec/initContainers").iter().chain(list(pod, "/spec/containers")) {
+            for container in
+                list(pod, "/spec/initContainers").iter().chain(list(pod, "/spec/containers"))
+            {
                 let container = text(container, "/name").to_owned();
-                let container = ContainerRef { namespace: namespace(pod).to_owned(), pod: name(pod).to_owned(), container };
+                let container = ContainerRef {
+                    namespace: namespace(pod).to_owned(),
+                    pod: name(pod).to_owned(),
+                    container,
+                };
                 show(call, &args, pod, container, tail).await?;
             }
         } else {
-            let container = pods::container(call, pod, args.one("container"), args.namespace()).await?;
+            let container =
+                pods::container(call, pod, args.one("container"), args.namespace()).await?;
             show(call, &args, pod, container, tail).await?;
         }
     }
     Ok(())
 }
 
-async fn show(call: &Call, args: &Args, pod: &Value, container: ContainerRef, tail: Option<i64>) -> Result<(), Halt> {
+async fn show(
+    call: &Call,
+    args: &Args,
+    pod: &Value,
+    container: ContainerRef,
+    tail: Option<i64>,
+) -> Result<(), Halt> {
     let previous = args.is("previous", false)?;
     if previous && ContainerStatus::of(pod, &container.container).restarts == 0 {
-        let words = format!("previous terminated container \"{}\" in pod \"{}\" not found", container.container, container.pod);
+        let words = format!(
+            "previous terminated container \"{}\" in pod \"{}\" not found",
+            container.container, container.pod
+        );
         return Err(Halt::Says(format!("Error from server (BadRequest): {words}")));
     }
     let log = call.target.logs(&container, previous).await?;
     let lines: Vec<_> = log.split_inclusive(|byte| *byte == b'\n').collect();
-    let first = tail.map_or(0, |tail| lines.len().saturating_sub(usize::try_from(tail).unwrap_or(usize::MAX)));
+    let first = tail
+        .map_or(0, |tail| lines.len().saturating_sub(usize::try_from(tail).unwrap_or(usize::MAX)));
     let mut shown = Vec::new();
     for line in &lines[first..] {
         if args.is("prefix", false)? {

@@ -86,7 +86,9 @@ impl Call {
     /// Refuses a label selector that means only such workloads: the command would succeed and do nothing.
     fn may_select(&self, selector: &str) -> Result<(), Halt> {
         let selector = selector::Selector::labels(selector)?;
-        let is_selected = |workload: &Workload<'_>| workload.object.json.pointer(workload.template).is_some_and(|pod| selector.takes(pod));
+        let is_selected = |workload: &Workload<'_>| {
+            workload.object.json.pointer(workload.template).is_some_and(|pod| selector.takes(pod))
+        };
         let selected = self.scope.set.workloads().filter(is_selected);
         let selected: Vec<Object> = selected.map(|workload| workload.object.clone()).collect();
         self.without_not_started(selected).map(drop)
@@ -173,27 +175,44 @@ verbs! {
 }
 
 /// Runs one call on the scenario, or refuses it.
-pub(super) async fn carry_out(call: &mut Call, program: &str, words: &[String]) -> Result<(), Halt> {
+pub(super) async fn carry_out(
+    call: &mut Call,
+    program: &str,
+    words: &[String],
+) -> Result<(), Halt> {
     match Tool::named(program) {
         Some(Tool::Kubectl) => kubectl(call, words).await,
         Some(Tool::Docker) => docker::carry_out(call, false, words).await,
         Some(Tool::Compose) => docker::carry_out(call, true, words).await,
         Some(Tool::Helm) => helm::run(call, words).await,
         Some(Tool::Sudo) => {
-            let flags = words.iter().take_while(|word| ["-E", "-H", "-n", "--"].contains(&word.as_str())).count();
+            let flags = words
+                .iter()
+                .take_while(|word| ["-E", "-H", "-n", "--"].contains(&word.as_str()))
+                .count();
             match words[flags..].split_first().filter(|(tool, _)| Tool::named(tool).is_some()) {
                 Some((tool, words)) => Box::pin(carry_out(call, tool, words)).await,
-                None => Err(Halt::refused(program, "it would act on this machine; use it only before `docker` or `kubectl`")),
+                None => Err(Halt::refused(
+                    program,
+                    "it would act on this machine; use it only before `docker` or `kubectl`",
+                )),
             }
         }
-        Some(Tool::RedisClient) if words == ["--version"] => call.line(format!("{program} of redis-conformance")).await,
+        Some(Tool::RedisClient) if words == ["--version"] => {
+            call.line(format!("{program} of redis-conformance")).await
+        }
         Some(Tool::RedisClient) => {
             let is_compose = call.scope.set.objects.iter().any(Object::is_of_compose);
-            let exec = if is_compose { "docker compose exec SERVICE" } else { "kubectl exec POD --" };
-            Err(Halt::refused(program, format!("it would reach a Redis outside the scenario; write `{exec} {program}`")))
+            let exec =
+                if is_compose { "docker compose exec SERVICE" } else { "kubectl exec POD --" };
+            Err(Halt::refused(
+                program,
+                format!("it would reach a Redis outside the scenario; write `{exec} {program}`"),
+            ))
         }
         Some(Tool::Outside) | None => {
-            let remedy = "if you mean that, use the step `the command \"…\" is run on this machine`";
+            let remedy =
+                "if you mean that, use the step `the command \"…\" is run on this machine`";
             Err(Halt::refused(program, format!("it would act outside the scenario; {remedy}")))
         }
     }
@@ -249,5 +268,8 @@ pub(super) fn has_variable_verb(words: &[String]) -> bool {
 
 fn unknown(verb: &str) -> Halt {
     let known: Vec<_> = VERBS.iter().map(|(name, _)| *name).collect();
-    Halt::NotCarriedOut { what: format!("kubectl {verb}"), instead: format!("it maps {}", known.join(", ")) }
+    Halt::NotCarriedOut {
+        what: format!("kubectl {verb}"),
+        instead: format!("it maps {}", known.join(", ")),
+    }
 }

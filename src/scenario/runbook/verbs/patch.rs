@@ -9,20 +9,28 @@ pub(super) async fn run(call: &mut Call, args: Args) -> Result<(), Halt> {
         (Some(text), None) => text.to_owned(),
         (None, Some(file)) => {
             let file = call.cwd.join(file);
-            tokio::fs::read_to_string(&file)
-                .await
-                .map_err(|error| Halt::error(format!("unable to read patch file: {}: {error}", file.display())))?
+            tokio::fs::read_to_string(&file).await.map_err(|error| {
+                Halt::error(format!("unable to read patch file: {}: {error}", file.display()))
+            })?
         }
-        _ => return Err(Halt::error("must specify --patch or --patch-file containing the contents of the patch")),
+        _ => {
+            return Err(Halt::error(
+                "must specify --patch or --patch-file containing the contents of the patch",
+            ));
+        }
     };
-    let patch: Value = serde_json::from_str(&text).map_err(|error| Halt::error(format!("unable to parse \"{text}\" as JSON: {error}")))?;
+    let patch: Value = serde_json::from_str(&text)
+        .map_err(|error| Halt::error(format!("unable to parse \"{text}\" as JSON: {error}")))?;
     if args.one("type") != Some("merge") {
         refuse_lists(&patch)?;
     }
     let (resource, object) = select::single(&args.words)?;
     let before = select::live(call, resource, args.namespace(), &object).await?;
     let after = call.target.patch(&resource.key(args.namespace(), &object), &patch).await?;
-    let line = match (args.one("output"), version(&before.object) == version(&after) && version(&after).is_some()) {
+    let line = match (
+        args.one("output"),
+        version(&before.object) == version(&after) && version(&after).is_some(),
+    ) {
         (Some(_), _) => before.label(),
         (None, true) => format!("{} patched (no change)", before.label()),
         (None, false) => format!("{} patched", before.label()),
@@ -47,7 +55,9 @@ fn refuse_lists(patch: &Value) -> Result<(), Halt> {
     match differs {
         Some(what) => Err(Halt::NotCarriedOut {
             what: format!("a strategic patch with {what}"),
-            instead: String::from("give --type=merge with the whole list, or change the manifest and apply it"),
+            instead: String::from(
+                "give --type=merge with the whole list, or change the manifest and apply it",
+            ),
         }),
         None => Ok(()),
     }
@@ -68,7 +78,9 @@ async fn change(call: &mut Call, args: Args, field: &str, done: &str) -> Result<
     let first = args.words.iter().position(|word| is_change(&word)).unwrap_or(args.words.len());
     let (objects, changes) = args.words.split_at(first);
     if changes.is_empty() || objects.is_empty() {
-        return Err(Halt::error(format!("an object and at least one change of its {field} are wanted")));
+        return Err(Halt::error(format!(
+            "an object and at least one change of its {field} are wanted"
+        )));
     }
     let mut map = Map::new();
     for change in changes {
@@ -82,7 +94,9 @@ async fn change(call: &mut Call, args: Args, field: &str, done: &str) -> Result<
     for found in &found {
         let present = texts(&found.object, &format!("/metadata/{field}"));
         let clash = map.iter().find_map(|(key, value)| {
-            let old = present.get(key).filter(|old| value.as_str().is_some_and(|new| new != old.as_str()))?;
+            let old = present
+                .get(key)
+                .filter(|old| value.as_str().is_some_and(|new| new != old.as_str()))?;
             Some(format!("'{key}' already has a value ({old}), and --overwrite is false"))
         });
         if let Some(words) = clash.filter(|_| !matches!(args.is("overwrite", false), Ok(true))) {

@@ -30,23 +30,42 @@ pub(super) async fn pod(call: &Call, namespace: &str, word: &str) -> Result<Valu
         "Job" => is_of(pod, &found.key()),
         _ => selector::matches(wanted, labels(pod)),
     });
-    pods.sort_by_key(|pod| (!holds(pod, "Ready"), text(pod, "/status/phase") != "Running", name(pod).to_owned()));
+    pods.sort_by_key(|pod| {
+        (!holds(pod, "Ready"), text(pod, "/status/phase") != "Running", name(pod).to_owned())
+    });
     pods.into_iter().next().ok_or_else(none)
 }
 
 /// The container that is meant: by name, by the pod's annotation, or its first, which is then said.
-pub(super) async fn container(call: &Call, pod: &Value, wanted: Option<&str>, namespace: &str) -> Result<ContainerRef, Halt> {
-    let names = |pointer: &str| list(pod, pointer).iter().map(|container| text(container, "/name").to_owned()).collect::<Vec<_>>();
+pub(super) async fn container(
+    call: &Call,
+    pod: &Value,
+    wanted: Option<&str>,
+    namespace: &str,
+) -> Result<ContainerRef, Halt> {
+    let names = |pointer: &str| {
+        list(pod, pointer)
+            .iter()
+            .map(|container| text(container, "/name").to_owned())
+            .collect::<Vec<_>>()
+    };
     let (containers, init) = (names("/spec/containers"), names("/spec/initContainers"));
     let by_default = text(pod, "/metadata/annotations/kubectl.kubernetes.io~1default-container");
     let container = match wanted {
-        Some(wanted) if containers.iter().chain(&init).any(|name| name == wanted) => wanted.to_owned(),
+        Some(wanted) if containers.iter().chain(&init).any(|name| name == wanted) => {
+            wanted.to_owned()
+        }
         Some(wanted) => {
-            return Err(Halt::Says(format!("Error from server (BadRequest): container {wanted} is not valid for pod {}", name(pod))));
+            return Err(Halt::Says(format!(
+                "Error from server (BadRequest): container {wanted} is not valid for pod {}",
+                name(pod)
+            )));
         }
         None if containers.iter().any(|name| name == by_default) => by_default.to_owned(),
         None => {
-            let first = containers.first().ok_or_else(|| Halt::error(format!("pod {} has no container", name(pod))))?;
+            let first = containers
+                .first()
+                .ok_or_else(|| Halt::error(format!("pod {} has no container", name(pod))))?;
             if containers.len() + init.len() > 1 {
                 let init = init.iter().map(|name| format!("{name} (init)"));
                 let all = containers.iter().cloned().chain(init).collect::<Vec<_>>().join(", ");
@@ -60,17 +79,23 @@ pub(super) async fn container(call: &Call, pod: &Value, wanted: Option<&str>, na
 
 /// How a pod is doing: `Running`, `CrashLoopBackOff`, `Init:0/1`, `Terminating` …
 pub(super) fn status_word(pod: &Value) -> String {
-    let mut word =
-        [text(pod, "/status/reason"), text(pod, "/status/phase")].into_iter().find(|word| !word.is_empty()).unwrap_or("Unknown").to_owned();
+    let mut word = [text(pod, "/status/reason"), text(pod, "/status/phase")]
+        .into_iter()
+        .find(|word| !word.is_empty())
+        .unwrap_or("Unknown")
+        .to_owned();
     let init = list(pod, "/status/initContainerStatuses");
     let waiting_init = init.iter().position(|status| {
-        let done = status.pointer("/state/terminated").is_some() && number(status, "/state/terminated/exitCode") == 0;
+        let done = status.pointer("/state/terminated").is_some()
+            && number(status, "/state/terminated/exitCode") == 0;
         !done && !status["started"].as_bool().unwrap_or(false)
     });
     if let Some(at) = waiting_init {
         word = match (status_of_state(&init[at]), text(&init[at], "/state/waiting/reason")) {
             (Some(ended), _) => format!("Init:{ended}"),
-            (None, reason) if !["", "PodInitializing"].contains(&reason) => format!("Init:{reason}"),
+            (None, reason) if !["", "PodInitializing"].contains(&reason) => {
+                format!("Init:{reason}")
+            }
             _ => format!("Init:{at}/{}", list(pod, "/spec/initContainers").len()),
         };
     } else {
@@ -82,13 +107,18 @@ pub(super) fn status_word(pod: &Value) -> String {
                 (reason, _) => reason.clone_into(&mut word),
             }
         }
-        let runs = |status: &&Value| status.pointer("/state/running").is_some() && status["ready"] == true;
+        let runs =
+            |status: &&Value| status.pointer("/state/running").is_some() && status["ready"] == true;
         if word == "Completed" && statuses.iter().any(|status| runs(&status)) {
             word = String::from(if holds(pod, "Ready") { "Running" } else { "NotReady" });
         }
     }
     if !text(pod, "/metadata/deletionTimestamp").is_empty() {
-        word = String::from(if text(pod, "/status/reason") == "NodeLost" { "Unknown" } else { "Terminating" });
+        word = String::from(if text(pod, "/status/reason") == "NodeLost" {
+            "Unknown"
+        } else {
+            "Terminating"
+        });
     }
     word
 }

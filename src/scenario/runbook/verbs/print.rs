@@ -34,9 +34,14 @@ impl Form {
             Some(other) => {
                 let Some(text) = other.strip_prefix("jsonpath=") else {
                     let what = format!("-o {}", other.split('=').next().unwrap_or(other));
-                    return Err(Halt::NotCarriedOut { what, instead: String::from("it prints json, yaml, name, wide and jsonpath=…") });
+                    return Err(Halt::NotCarriedOut {
+                        what,
+                        instead: String::from("it prints json, yaml, name, wide and jsonpath=…"),
+                    });
                 };
-                let template = Template::parse(text).map_err(|error| Halt::error(format!("error parsing jsonpath {text}, {error}")))?;
+                let template = Template::parse(text).map_err(|error| {
+                    Halt::error(format!("error parsing jsonpath {text}, {error}"))
+                })?;
                 Ok(Self::Path(text.to_owned(), template))
             }
         }
@@ -66,7 +71,8 @@ impl Form {
 /// JSON with four blanks a level, as `kubectl` prints it.
 pub(super) fn pretty(value: &Value) -> String {
     let mut bytes = Vec::new();
-    let mut serializer = serde_json::Serializer::with_formatter(&mut bytes, PrettyFormatter::with_indent(b"    "));
+    let mut serializer =
+        serde_json::Serializer::with_formatter(&mut bytes, PrettyFormatter::with_indent(b"    "));
     match value.serialize(&mut serializer) {
         Ok(()) => String::from_utf8_lossy(&bytes).into_owned() + "\n",
         // A JSON value in memory can always be written; should it not, its short form says the same.

@@ -33,22 +33,31 @@ pub(super) async fn run(call: &mut Call, args: Args) -> Result<(), Halt> {
     let found = select::present(call, &args, rest).await?;
     for found in &found {
         if !["Deployment", "StatefulSet"].contains(&found.resource.kind) {
-            return Err(Halt::error(format!("{} has no roll-out that is followed here", found.label())));
+            return Err(Halt::error(format!(
+                "{} has no roll-out that is followed here",
+                found.label()
+            )));
         }
-        if what == "restart" { restart(call, found).await? } else { status(call, &args, found).await? }
+        if what == "restart" {
+            restart(call, found).await?
+        } else {
+            status(call, &args, found).await?
+        }
     }
     Ok(())
 }
 
 async fn restart(call: &Call, found: &Found) -> Result<(), Halt> {
     let now = time::in_seconds(SystemTime::now());
-    let pointer = format!("/spec/template/metadata/annotations/{}", RESTARTED_AT.replace('/', "~1"));
+    let pointer =
+        format!("/spec/template/metadata/annotations/{}", RESTARTED_AT.replace('/', "~1"));
     if text(&found.object, &pointer) == now {
         return Err(Halt::error(
             "if restart has already been triggered within the past second, please wait before attempting to trigger another",
         ));
     }
-    let patch = json!({ "spec": { "template": { "metadata": { "annotations": { RESTARTED_AT: now } } } } });
+    let patch =
+        json!({ "spec": { "template": { "metadata": { "annotations": { RESTARTED_AT: now } } } } });
     call.target.patch(&found.key(), &patch).await?;
     call.line(format!("{} restarted", found.label())).await
 }
@@ -67,7 +76,11 @@ async fn status(call: &Call, args: &Args, found: &Found) -> Result<(), Halt> {
     let watch = args.is("watch", true)?;
     let shown = Mutex::new(String::new());
     let look = || async {
-        let object = call.target.get(&key).await?.ok_or_else(|| Halt::error(format!("object has been deleted: {key}")))?;
+        let object = call
+            .target
+            .get(&key)
+            .await?
+            .ok_or_else(|| Halt::error(format!("object has been deleted: {key}")))?;
         let (line, done) = match stage(&object) {
             Stage::Done(line) => (line, true),
             Stage::Underway(line) => (line, !watch),
@@ -81,7 +94,11 @@ async fn status(call: &Call, args: &Args, found: &Found) -> Result<(), Halt> {
         }
         Ok(if done { Look::Ready(()) } else { Look::NotYet(line) })
     };
-    match Until::within(limit).on(call.target.changes()).met(format!("the roll-out of {key}"), look).await {
+    match Until::within(limit)
+        .on(call.target.changes())
+        .met(format!("the roll-out of {key}"), look)
+        .await
+    {
         Err(Halt::TimedOut(_)) => Err(Halt::error("timed out waiting for the condition")),
         other => other,
     }
@@ -89,7 +106,10 @@ async fn status(call: &Call, args: &Args, found: &Found) -> Result<(), Halt> {
 
 fn stage(object: &Value) -> Stage {
     if number(object, "/metadata/generation") > number(object, "/status/observedGeneration") {
-        return Stage::Underway(format!("Waiting for {} spec update to be observed...", text(object, "/kind").to_lowercase()));
+        return Stage::Underway(format!(
+            "Waiting for {} spec update to be observed...",
+            text(object, "/kind").to_lowercase()
+        ));
     }
     match text(object, "/kind") {
         "StatefulSet" => stateful(object),
@@ -101,12 +121,18 @@ fn deployment(object: &Value) -> Stage {
     let name = name(object);
     let wanted = object.pointer("/spec/replicas").and_then(Value::as_i64).unwrap_or(1);
     let count = |field: &str| number(object, &format!("/status/{field}"));
-    let (all, updated, available) = (count("replicas"), count("updatedReplicas"), count("availableReplicas"));
-    let late = |condition: &&Value| text(condition, "/type") == "Progressing" && text(condition, "/reason") == "ProgressDeadlineExceeded";
+    let (all, updated, available) =
+        (count("replicas"), count("updatedReplicas"), count("availableReplicas"));
+    let late = |condition: &&Value| {
+        text(condition, "/type") == "Progressing"
+            && text(condition, "/reason") == "ProgressDeadlineExceeded"
+    };
     if list(object, "/status/conditions").iter().any(|condition| late(&condition)) {
         return Stage::Failed(format!("deployment \"{name}\" exceeded its progress deadline"));
     }
-    let waiting = |what: String| Stage::Underway(format!("Waiting for deployment \"{name}\" rollout to finish: {what}..."));
+    let waiting = |what: String| {
+        Stage::Underway(format!("Waiting for deployment \"{name}\" rollout to finish: {what}..."))
+    };
     if updated < wanted {
         return waiting(format!("{updated} out of {wanted} new replicas have been updated"));
     }
@@ -121,7 +147,9 @@ fn deployment(object: &Value) -> Stage {
 
 fn stateful(object: &Value) -> Stage {
     if text(object, "/spec/updateStrategy/type") == "OnDelete" {
-        return Stage::Failed(String::from("rollout status is only available for RollingUpdate strategy type"));
+        return Stage::Failed(String::from(
+            "rollout status is only available for RollingUpdate strategy type",
+        ));
     }
     let wanted = object.pointer("/spec/replicas").and_then(Value::as_i64).unwrap_or(1);
     let count = |field: &str| number(object, &format!("/status/{field}"));
@@ -133,17 +161,25 @@ fn stateful(object: &Value) -> Stage {
     if partition > 0 {
         return match updated < wanted - partition {
             true => {
-                let words = format!("{updated} out of {} new pods have been updated", wanted - partition);
+                let words =
+                    format!("{updated} out of {} new pods have been updated", wanted - partition);
                 Stage::Underway(format!("Waiting for partitioned roll out to finish: {words}..."))
             }
-            false => Stage::Done(format!("partitioned roll out complete: {updated} new pods have been updated...")),
+            false => Stage::Done(format!(
+                "partitioned roll out complete: {updated} new pods have been updated..."
+            )),
         };
     }
     let revision = text(object, "/status/updateRevision");
     if revision != text(object, "/status/currentRevision") {
-        return Stage::Underway(format!("waiting for statefulset rolling update to complete {updated} pods at revision {revision}..."));
+        return Stage::Underway(format!(
+            "waiting for statefulset rolling update to complete {updated} pods at revision {revision}..."
+        ));
     }
-    Stage::Done(format!("statefulset rolling update complete {} pods at revision {revision}...", count("currentReplicas")))
+    Stage::Done(format!(
+        "statefulset rolling update complete {} pods at revision {revision}...",
+        count("currentReplicas")
+    ))
 }
 
 #[cfg(test)]

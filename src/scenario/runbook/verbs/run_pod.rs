@@ -26,11 +26,14 @@ pub(super) async fn run(call: &mut Call, args: Args) -> Result<(), Halt> {
         return Err(Halt::error("--rm should only be used for attached containers"));
     }
     let [name] = args.words.as_slice() else { return Err(Halt::error("NAME is required for run")) };
-    let image = args.one("image").ok_or_else(|| Halt::error("required flag(s) \"image\" not set"))?;
+    let image =
+        args.one("image").ok_or_else(|| Halt::error("required flag(s) \"image\" not set"))?;
     let resource = kinds::one("pod")?;
     let key = resource.key(args.namespace(), name);
     if call.target.get(&key).await?.is_some() {
-        return Err(Halt::Says(format!("Error from server (AlreadyExists): pods \"{name}\" already exists")));
+        return Err(Halt::Says(format!(
+            "Error from server (AlreadyExists): pods \"{name}\" already exists"
+        )));
     }
     let place = Place::of_file(format!("kubectl run {name}"));
     let object = Object::made(pod(&args, &key, image)?, place);
@@ -60,11 +63,15 @@ fn pod(args: &Args, key: &ObjectKey, image: &str) -> Result<Value, Halt> {
         let field = if args.is("command", false)? { "command" } else { "args" };
         container.insert(String::from(field), json!(command));
     }
-    let pair = |text: &str| text.split_once('=').map(|(name, value)| (name.to_owned(), value.to_owned()));
+    let pair =
+        |text: &str| text.split_once('=').map(|(name, value)| (name.to_owned(), value.to_owned()));
     let env: Option<Vec<_>> = args.all("env").map(pair).collect();
     let env = env.ok_or_else(|| Halt::error("--env wants NAME=VALUE"))?;
     if !env.is_empty() {
-        container.insert(String::from("env"), env.iter().map(|(name, value)| json!({ "name": name, "value": value })).collect());
+        container.insert(
+            String::from("env"),
+            env.iter().map(|(name, value)| json!({ "name": name, "value": value })).collect(),
+        );
     }
     if let Some(port) = args.number("port")? {
         container.insert(String::from("ports"), json!([{ "containerPort": port }]));
@@ -88,10 +95,17 @@ fn pod(args: &Args, key: &ObjectKey, image: &str) -> Result<Value, Halt> {
 /// Waits for the end of the container's first process, shows what it wrote, and ends as it ended unless it is started again.
 async fn show(call: &Call, args: &Args, key: &ObjectKey) -> Result<(), Halt> {
     let limit = args.time("pod-running-timeout")?.unwrap_or(Duration::from_secs(60));
-    let begun = |status: &Value| status.pointer("/state/running").is_some() || ended_state(status).is_some();
+    let begun = |status: &Value| {
+        status.pointer("/state/running").is_some() || ended_state(status).is_some()
+    };
     status(call, key, limit, "to run", begun).await?;
-    let status_at_end = status(call, key, A_WEEK, "to end", |status| ended_state(status).is_some()).await?;
-    let container = ContainerRef { namespace: key.namespace.clone(), pod: key.name.clone(), container: key.name.clone() };
+    let status_at_end =
+        status(call, key, A_WEEK, "to end", |status| ended_state(status).is_some()).await?;
+    let container = ContainerRef {
+        namespace: key.namespace.clone(),
+        pod: key.name.clone(),
+        container: key.name.clone(),
+    };
     let restarts = |status: &Value| number(status, "/restartCount");
     let previous = status_at_end.pointer("/state/terminated").is_none();
     let mut log = call.target.logs(&container, previous).await?;
@@ -114,16 +128,29 @@ async fn show(call: &Call, args: &Args, key: &ObjectKey) -> Result<(), Halt> {
 }
 
 fn ended_state(status: &Value) -> Option<&Value> {
-    ["/state/terminated", "/lastState/terminated"].iter().find_map(|pointer| status.pointer(pointer)).filter(|ended| !ended.is_null())
+    ["/state/terminated", "/lastState/terminated"]
+        .iter()
+        .find_map(|pointer| status.pointer(pointer))
+        .filter(|ended| !ended.is_null())
 }
 
 /// The container's status once it is as wanted.
-async fn status(call: &Call, key: &ObjectKey, limit: Duration, what: &str, wanted: impl Fn(&Value) -> bool) -> Result<Value, Halt> {
+async fn status(
+    call: &Call,
+    key: &ObjectKey,
+    limit: Duration,
+    what: &str,
+    wanted: impl Fn(&Value) -> bool,
+) -> Result<Value, Halt> {
     let wanted = &wanted;
     let look = || async move {
         let pod = call.target.get(key).await?.ok_or_else(|| Halt::not_found("pods", &key.name))?;
         let status = list(&pod, "/status/containerStatuses").first().cloned().unwrap_or_default();
-        let seen = format!("{} {}", super::pods::status_word(&pod), text(&status, "/state/waiting/message"));
+        let seen = format!(
+            "{} {}",
+            super::pods::status_word(&pod),
+            text(&status, "/state/waiting/message")
+        );
         Ok::<_, Halt>(if wanted(&status) { Look::Ready(status) } else { Look::NotYet(seen) })
     };
     match Until::within(limit).on(call.target.changes()).met(format!("{key} {what}"), look).await {

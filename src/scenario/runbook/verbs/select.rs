@@ -43,11 +43,15 @@ pub(super) enum Meant {
 /// Reads `KIND`, `KIND NAME…` or `KIND/NAME…`.
 pub(super) fn meant(words: &[String]) -> Result<Meant, Halt> {
     let Some((first, rest)) = words.split_first() else {
-        return Err(Halt::error("You must specify the type of resource, such as pod, and perhaps a name"));
+        return Err(Halt::error(
+            "You must specify the type of resource, such as pod, and perhaps a name",
+        ));
     };
     if words.iter().any(|word| word.contains('/')) {
         let pair = |word: &String| match word.split_once('/') {
-            Some((kind, name)) if !kind.is_empty() && !name.is_empty() => Ok((kinds::one(kind)?, name.to_owned())),
+            Some((kind, name)) if !kind.is_empty() && !name.is_empty() => {
+                Ok((kinds::one(kind)?, name.to_owned()))
+            }
             _ => Err(Halt::error(
                 "there is no need to specify a resource type as a separate argument when passing arguments in resource/name form",
             )),
@@ -58,14 +62,23 @@ pub(super) fn meant(words: &[String]) -> Result<Meant, Halt> {
     if rest.is_empty() {
         return Ok(Meant::Kinds(resources));
     }
-    Ok(Meant::Names(resources.iter().flat_map(|resource| rest.iter().map(|name| (*resource, name.clone()))).collect()))
+    Ok(Meant::Names(
+        resources
+            .iter()
+            .flat_map(|resource| rest.iter().map(|name| (*resource, name.clone())))
+            .collect(),
+    ))
 }
 
 /// What the words mean where a whole kind must be narrowed, by a selector or by `--all`.
 pub(super) fn narrowed(args: &Args) -> Result<Meant, Halt> {
-    let narrowed = args.one("selector").is_some() || args.one("field-selector").is_some() || args.is("all", false)?;
+    let narrowed = args.one("selector").is_some()
+        || args.one("field-selector").is_some()
+        || args.is("all", false)?;
     match meant(&args.words)? {
-        Meant::Kinds(_) if !narrowed => Err(Halt::error("resource(s) were provided, but no name was specified")),
+        Meant::Kinds(_) if !narrowed => {
+            Err(Halt::error("resource(s) were provided, but no name was specified"))
+        }
         meant => Ok(meant),
     }
 }
@@ -79,7 +92,12 @@ pub(super) fn single(words: &[String]) -> Result<(&'static Resource, String), Ha
 }
 
 /// The live object of a name; the server's own words where there is none.
-pub(super) async fn live(call: &Call, resource: &'static Resource, namespace: &str, name: &str) -> Result<Found, Halt> {
+pub(super) async fn live(
+    call: &Call,
+    resource: &'static Resource,
+    namespace: &str,
+    name: &str,
+) -> Result<Found, Halt> {
     match call.target.get(&resource.key(namespace, name)).await? {
         Some(object) => Ok(Found { resource, object }),
         None => Err(Halt::not_found(&resource.plural(), name)),
@@ -87,7 +105,11 @@ pub(super) async fn live(call: &Call, resource: &'static Resource, namespace: &s
 }
 
 /// The objects that words and selectors mean, and what to say of those that are missing.
-pub(super) async fn all(call: &Call, args: &Args, words: &[String]) -> Result<(Vec<Found>, Vec<Halt>), Halt> {
+pub(super) async fn all(
+    call: &Call,
+    args: &Args,
+    words: &[String],
+) -> Result<(Vec<Found>, Vec<Halt>), Halt> {
     let labels = args.one("selector").map(Selector::labels).transpose()?;
     let fields = args.one("field-selector").map(Selector::labels).transpose()?;
     let everywhere = args.is("all-namespaces", false)?;
@@ -96,7 +118,9 @@ pub(super) async fn all(call: &Call, args: &Args, words: &[String]) -> Result<(V
         Meant::Names(_) if labels.is_some() || fields.is_some() => {
             return Err(Halt::error("name cannot be provided when a selector is specified"));
         }
-        Meant::Names(_) if everywhere => return Err(Halt::error("a resource cannot be retrieved by name across all namespaces")),
+        Meant::Names(_) if everywhere => {
+            return Err(Halt::error("a resource cannot be retrieved by name across all namespaces"));
+        }
         Meant::Names(names) => {
             for (resource, name) in names {
                 match live(call, resource, args.namespace(), &name).await {
@@ -111,7 +135,9 @@ pub(super) async fn all(call: &Call, args: &Args, words: &[String]) -> Result<(V
                 let within = (resource.is_namespaced() && !everywhere).then(|| args.namespace());
                 let mut objects = call.target.list(resource.kind, within).await?;
                 objects.retain(|object| labels.as_ref().is_none_or(|labels| labels.takes(object)));
-                objects.retain(|object| fields.as_ref().is_none_or(|fields| fields.takes_fields(object)));
+                objects.retain(|object| {
+                    fields.as_ref().is_none_or(|fields| fields.takes_fields(object))
+                });
                 // As the API server lists them, so that `{.items[0]}` is the same each time.
                 objects.sort_by(|a, b| (namespace(a), name(a)).cmp(&(namespace(b), name(b))));
                 found.extend(objects.into_iter().map(|object| Found { resource, object }));
@@ -122,7 +148,11 @@ pub(super) async fn all(call: &Call, args: &Args, words: &[String]) -> Result<(V
 }
 
 /// The same where none may be missing.
-pub(super) async fn present(call: &Call, args: &Args, words: &[String]) -> Result<Vec<Found>, Halt> {
+pub(super) async fn present(
+    call: &Call,
+    args: &Args,
+    words: &[String],
+) -> Result<Vec<Found>, Halt> {
     let (found, missing) = all(call, args, words).await?;
     missing.into_iter().next().map_or(Ok(found), Err)
 }

@@ -22,7 +22,11 @@ impl Selector {
     /// Reads `-l`.
     pub(super) fn labels(words: &str) -> Result<Self, Halt> {
         let parts = split(words).into_iter().map(str::trim).filter(|part| !part.is_empty());
-        parts.map(condition).collect::<Option<_>>().map(Self).ok_or_else(|| Halt::error(format!("unable to parse requirement: {words}")))
+        parts
+            .map(condition)
+            .collect::<Option<_>>()
+            .map(Self)
+            .ok_or_else(|| Halt::error(format!("unable to parse requirement: {words}")))
     }
 
     /// Whether an object's labels satisfy it.
@@ -38,7 +42,9 @@ impl Selector {
 
     fn holds(&self, find: impl Fn(&str) -> Option<String>) -> bool {
         self.0.iter().all(|Condition { key, values, is_so }| {
-            find(key).is_some_and(|value| values.as_ref().is_none_or(|values| values.contains(&value))) == *is_so
+            find(key)
+                .is_some_and(|value| values.as_ref().is_none_or(|values| values.contains(&value)))
+                == *is_so
         })
     }
 }
@@ -57,7 +63,9 @@ fn split(words: &str) -> Vec<&str> {
 fn condition(part: &str) -> Option<Condition> {
     let known = |key: &str| {
         let key = key.trim();
-        (!key.is_empty() && key.chars().all(|letter| letter.is_ascii_alphanumeric() || "-_./".contains(letter))).then(|| key.to_owned())
+        (!key.is_empty()
+            && key.chars().all(|letter| letter.is_ascii_alphanumeric() || "-_./".contains(letter)))
+        .then(|| key.to_owned())
     };
     let set = |values: &str| {
         let values = values.trim().strip_prefix('(')?.strip_suffix(')')?;

@@ -27,7 +27,8 @@ impl Look {
     /// The table's text.
     pub(super) fn written(&self, found: &[Found]) -> String {
         let rows: Vec<_> = found.iter().map(|found| self.row(found)).collect();
-        let header: Option<Vec<String>> = rows.first().map(|row| row.iter().map(|(header, _)| (*header).to_owned()).collect());
+        let header: Option<Vec<String>> =
+            rows.first().map(|row| row.iter().map(|(header, _)| (*header).to_owned()).collect());
         let cells = rows.iter().map(|row| row.iter().map(|(_, cell)| cell.clone()).collect());
         aligned(&header.filter(|_| !self.bare).into_iter().chain(cells).collect::<Vec<_>>())
     }
@@ -53,10 +54,17 @@ impl Look {
 /// Rows with every column as wide as its widest cell and three blanks between.
 pub(super) fn aligned(rows: &[Vec<String>]) -> String {
     let columns = rows.iter().map(Vec::len).max().unwrap_or_default();
-    let width = |column: usize| rows.iter().filter_map(|row| row.get(column)).map(|cell| cell.chars().count()).max().unwrap_or_default();
+    let width = |column: usize| {
+        rows.iter()
+            .filter_map(|row| row.get(column))
+            .map(|cell| cell.chars().count())
+            .max()
+            .unwrap_or_default()
+    };
     let widths: Vec<_> = (0..columns).map(width).collect();
     let line = |row: &Vec<String>| {
-        let cells: Vec<_> = row.iter().zip(&widths).map(|(cell, width)| format!("{cell:width$}")).collect();
+        let cells: Vec<_> =
+            row.iter().zip(&widths).map(|(cell, width)| format!("{cell:width$}")).collect();
         cells.join("   ").trim_end().to_owned() + "\n"
     };
     rows.iter().map(line).collect()
@@ -67,17 +75,34 @@ fn columns(kind: &str, object: &Value, wide: bool) -> Vec<(&'static str, String)
     let at = |pointer: &str| text(object, pointer).to_owned();
     let count = |pointer: &str| number(object, pointer).to_string();
     let replicas = || object.pointer("/spec/replicas").and_then(Value::as_i64).unwrap_or(1);
-    let size = |pointer: &str| object.pointer(pointer).and_then(Value::as_object).map_or(0, serde_json::Map::len).to_string();
-    let plain = |pointer: &str| object.pointer(pointer).map_or_else(|| String::from("N/A"), super::jsonpath::printed);
+    let size = |pointer: &str| {
+        object
+            .pointer(pointer)
+            .and_then(Value::as_object)
+            .map_or(0, serde_json::Map::len)
+            .to_string()
+    };
+    let plain = |pointer: &str| {
+        object.pointer(pointer).map_or_else(|| String::from("N/A"), super::jsonpath::printed)
+    };
     let shown = |pointer: &str| or_none(text(object, pointer)).to_owned();
     let ready = || format!("{}/{}", number(object, "/status/readyReplicas"), replicas());
     let mut row = vec![("NAME", name(object).to_owned())];
     match kind {
         "Pod" => {
             let statuses = ContainerStatus::lasting(object);
-            let sidecars = statuses.clone().filter(|status| status.kind == ContainerKind::Sidecar).count();
-            let ready = format!("{}/{}", statuses.filter(|status| status.ready).count(), list(object, "/spec/containers").len() + sidecars);
-            row.extend([("READY", ready), ("STATUS", status_word(object)), ("RESTARTS", restarts(object))]);
+            let sidecars =
+                statuses.clone().filter(|status| status.kind == ContainerKind::Sidecar).count();
+            let ready = format!(
+                "{}/{}",
+                statuses.filter(|status| status.ready).count(),
+                list(object, "/spec/containers").len() + sidecars
+            );
+            row.extend([
+                ("READY", ready),
+                ("STATUS", status_word(object)),
+                ("RESTARTS", restarts(object)),
+            ]);
         }
         "Deployment" => row.extend([
             ("READY", ready()),
@@ -93,7 +118,10 @@ fn columns(kind: &str, object: &Value, wide: bool) -> Vec<(&'static str, String)
         "Service" => {
             let ports: Vec<_> = list(object, "/spec/ports").iter().map(port).collect();
             row.extend([("TYPE", at("/spec/type")), ("CLUSTER-IP", shown("/spec/clusterIP"))]);
-            row.extend([("EXTERNAL-IP", String::from("<none>")), ("PORT(S)", or_none(&ports.join(",")).to_owned())]);
+            row.extend([
+                ("EXTERNAL-IP", String::from("<none>")),
+                ("PORT(S)", or_none(&ports.join(",")).to_owned()),
+            ]);
         }
         "Endpoints" => row.push(("ENDPOINTS", endpoints(object))),
         "PersistentVolumeClaim" => row.extend([
@@ -104,7 +132,11 @@ fn columns(kind: &str, object: &Value, wide: bool) -> Vec<(&'static str, String)
             ("STORAGECLASS", at("/spec/storageClassName")),
         ]),
         "PersistentVolume" => {
-            let claim = format!("{}/{}", text(object, "/spec/claimRef/namespace"), text(object, "/spec/claimRef/name"));
+            let claim = format!(
+                "{}/{}",
+                text(object, "/spec/claimRef/namespace"),
+                text(object, "/spec/claimRef/name")
+            );
             row.extend([
                 ("CAPACITY", at("/spec/capacity/storage")),
                 ("ACCESS MODES", modes(list(object, "/spec/accessModes"))),
@@ -115,29 +147,55 @@ fn columns(kind: &str, object: &Value, wide: bool) -> Vec<(&'static str, String)
             ]);
         }
         "StorageClass" => {
-            if text(object, "/metadata/annotations/storageclass.kubernetes.io~1is-default-class") == "true" {
+            if text(object, "/metadata/annotations/storageclass.kubernetes.io~1is-default-class")
+                == "true"
+            {
                 row[0].1.push_str(" (default)");
             }
-            row.extend([("PROVISIONER", at("/provisioner")), ("RECLAIMPOLICY", at("/reclaimPolicy"))]);
+            row.extend([
+                ("PROVISIONER", at("/provisioner")),
+                ("RECLAIMPOLICY", at("/reclaimPolicy")),
+            ]);
             let expands = (object["allowVolumeExpansion"] == true).to_string();
-            row.extend([("VOLUMEBINDINGMODE", at("/volumeBindingMode")), ("ALLOWVOLUMEEXPANSION", expands)]);
+            row.extend([
+                ("VOLUMEBINDINGMODE", at("/volumeBindingMode")),
+                ("ALLOWVOLUMEEXPANSION", expands),
+            ]);
         }
         "ConfigMap" => row.push(("DATA", size("/data"))),
         "Secret" => row.extend([("TYPE", at("/type")), ("DATA", size("/data"))]),
         "Namespace" => row.push(("STATUS", at("/status/phase"))),
-        "Node" => row.push(("STATUS", String::from(if holds(object, "Ready") { "Ready" } else { "NotReady" }))),
+        "Node" => row.push((
+            "STATUS",
+            String::from(if holds(object, "Ready") { "Ready" } else { "NotReady" }),
+        )),
         "PodDisruptionBudget" => row.extend([
             ("MIN AVAILABLE", plain("/spec/minAvailable")),
             ("MAX UNAVAILABLE", plain("/spec/maxUnavailable")),
             ("ALLOWED DISRUPTIONS", count("/status/disruptionsAllowed")),
         ]),
-        "NetworkPolicy" => row.push(("POD-SELECTOR", super::access::pairs(&texts(object, "/spec/podSelector/matchLabels"), ","))),
+        "NetworkPolicy" => row.push((
+            "POD-SELECTOR",
+            super::access::pairs(&texts(object, "/spec/podSelector/matchLabels"), ","),
+        )),
         "Event" => {
             let times = ["/lastTimestamp", "/eventTime", "/metadata/creationTimestamp"];
-            let last = times.iter().map(|pointer| text(object, pointer)).find(|time| !time.is_empty()).unwrap_or_default();
-            let about = format!("{}/{}", text(object, "/involvedObject/kind").to_lowercase(), text(object, "/involvedObject/name"));
+            let last = times
+                .iter()
+                .map(|pointer| text(object, pointer))
+                .find(|time| !time.is_empty())
+                .unwrap_or_default();
+            let about = format!(
+                "{}/{}",
+                text(object, "/involvedObject/kind").to_lowercase(),
+                text(object, "/involvedObject/name")
+            );
             let message = text(object, "/message").trim().to_owned();
-            row = vec![("LAST SEEN", age::since(last)), ("TYPE", at("/type")), ("REASON", at("/reason"))];
+            row = vec![
+                ("LAST SEEN", age::since(last)),
+                ("TYPE", at("/type")),
+                ("REASON", at("/reason")),
+            ];
             row.extend([("OBJECT", about), ("MESSAGE", message)]);
             return row;
         }
@@ -155,7 +213,10 @@ fn columns(kind: &str, object: &Value, wide: bool) -> Vec<(&'static str, String)
 
 fn restarts(pod: &Value) -> String {
     let sum: u64 = ContainerStatus::lasting(pod).map(|status| status.restarts).sum();
-    let last = ContainerStatus::lasting(pod).filter_map(|status| Some(status.last_exit?.finished_at)).max().unwrap_or_default();
+    let last = ContainerStatus::lasting(pod)
+        .filter_map(|status| Some(status.last_exit?.finished_at))
+        .max()
+        .unwrap_or_default();
     match (sum, last) {
         (0, _) | (_, "") => sum.to_string(),
         (sum, last) => format!("{sum} ({} ago)", age::since(last)),
@@ -167,7 +228,8 @@ fn port(port: &Value) -> String {
         0 => String::new(),
         node => format!(":{node}"),
     };
-    let protocol = Some(text(port, "/protocol")).filter(|protocol| !protocol.is_empty()).unwrap_or("TCP");
+    let protocol =
+        Some(text(port, "/protocol")).filter(|protocol| !protocol.is_empty()).unwrap_or("TCP");
     format!("{}{node}/{protocol}", number(port, "/port"))
 }
 
@@ -202,7 +264,8 @@ mod tests {
 
     fn look(kind: &str, object: Value) -> String {
         let found = [Found { resource: kinds::of_kind(kind).expect("known"), object }];
-        Look { wide: false, namespaces: false, bare: true, labels: false, kinds: false }.written(&found)
+        Look { wide: false, namespaces: false, bare: true, labels: false, kinds: false }
+            .written(&found)
     }
 
     #[rstest]
@@ -221,7 +284,10 @@ mod tests {
     fn columns_are_aligned_and_headed() {
         let pod = |name: &str, ready: bool| json!({ "metadata": { "name": name, "namespace": "mcp" }, "spec": { "containers": [{}] }, "status": { "phase": "Running", "containerStatuses": [{ "ready": ready, "restartCount": 2, "state": { "running": {} } }] } });
         let resource = kinds::of_kind("Pod").expect("known");
-        let found = [Found { resource, object: pod("redis-0", true) }, Found { resource, object: pod("a", false) }];
+        let found = [
+            Found { resource, object: pod("redis-0", true) },
+            Found { resource, object: pod("a", false) },
+        ];
         let look = Look { wide: false, namespaces: true, bare: false, labels: true, kinds: true };
         let expected = "NAMESPACE   NAME          READY   STATUS    RESTARTS   AGE         LABELS\n\
                         mcp         pod/redis-0   1/1     Running   2          <unknown>   <none>\n\

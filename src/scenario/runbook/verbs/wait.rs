@@ -38,10 +38,13 @@ impl Goal {
             // Filters have signs of equality too, so the value begins behind the closing brace where there is one.
             let (path, wanted) = match path.rfind('}') {
                 Some(brace) => (&path[..=brace], path[brace + 1..].strip_prefix('=')),
-                None => path.split_once('=').map_or((path, None), |(path, wanted)| (path, Some(wanted))),
+                None => {
+                    path.split_once('=').map_or((path, None), |(path, wanted)| (path, Some(wanted)))
+                }
             };
             let wanted = wanted.map(|wanted| wanted.trim_matches(['\'', '"']).to_owned());
-            let template = Template::parse_relaxed(path).map_err(|error| Halt::error(format!("error parsing jsonpath {path}, {error}")))?;
+            let template = Template::parse_relaxed(path)
+                .map_err(|error| Halt::error(format!("error parsing jsonpath {path}, {error}")))?;
             return Ok(Self::Path { template, wanted });
         }
         match words {
@@ -58,9 +61,15 @@ impl Goal {
             Self::Created => None,
             Self::Condition { kind, status } => {
                 let mut conditions = list(object, "/status/conditions").iter();
-                match conditions.find(|condition| text(condition, "/type").eq_ignore_ascii_case(kind)) {
+                match conditions
+                    .find(|condition| text(condition, "/type").eq_ignore_ascii_case(kind))
+                {
                     Some(found) if text(found, "/status").eq_ignore_ascii_case(status) => None,
-                    Some(found) => Some(format!("{kind} is {} ({})", text(found, "/status"), text(found, "/reason"))),
+                    Some(found) => Some(format!(
+                        "{kind} is {} ({})",
+                        text(found, "/status"),
+                        text(found, "/reason")
+                    )),
                     None => Some(format!("it has no condition {kind}")),
                 }
             }
@@ -69,9 +78,17 @@ impl Goal {
                 match (found.as_slice(), wanted) {
                     ([], _) => Some(String::from("the path finds nothing")),
                     ([_], None) => None,
-                    ([value], Some(wanted)) if !value.is_object() && !value.is_array() && printed(value) == *wanted => None,
+                    ([value], Some(wanted))
+                        if !value.is_object() && !value.is_array() && printed(value) == *wanted =>
+                    {
+                        None
+                    }
                     ([value], Some(_)) => Some(format!("the path finds {}", printed(value))),
-                    _ => return Err(Halt::error("given jsonpath expression matches more than one value")),
+                    _ => {
+                        return Err(Halt::error(
+                            "given jsonpath expression matches more than one value",
+                        ));
+                    }
                 }
             }
         })
@@ -80,7 +97,10 @@ impl Goal {
 
 /// Waits until objects are as wanted.
 pub(super) async fn run(call: &mut Call, args: Args) -> Result<(), Halt> {
-    let goal = Goal::parse(args.one("for").ok_or_else(|| Halt::error("--for is missing, such as --for=condition=Ready"))?)?;
+    let goal = Goal::parse(
+        args.one("for")
+            .ok_or_else(|| Halt::error("--for is missing, such as --for=condition=Ready"))?,
+    )?;
     let limit = args.time("timeout")?.unwrap_or(BY_DEFAULT);
     let deadline = Instant::now() + limit;
     if let (Meant::Names(names), Goal::Created) = (select::narrowed(&args)?, &goal) {
@@ -98,18 +118,34 @@ pub(super) async fn run(call: &mut Call, args: Args) -> Result<(), Halt> {
     }
     for found in &found {
         let left = deadline.saturating_duration_since(Instant::now());
-        one(call, &goal, found.resource, &found.key(), text(&found.object, "/metadata/uid"), left).await?;
-        let line = if args.one("output").is_some() { found.label() } else { format!("{} condition met", found.label()) };
+        one(call, &goal, found.resource, &found.key(), text(&found.object, "/metadata/uid"), left)
+            .await?;
+        let line = if args.one("output").is_some() {
+            found.label()
+        } else {
+            format!("{} condition met", found.label())
+        };
         call.line(line).await?;
     }
     Ok(())
 }
 
 /// Waits for one object. Says a time-out in `kubectl`'s words, and what the last look saw in our own.
-async fn one(call: &Call, goal: &Goal, resource: &Resource, key: &ObjectKey, uid: &str, limit: Duration) -> Result<(), Halt> {
+async fn one(
+    call: &Call,
+    goal: &Goal,
+    resource: &Resource,
+    key: &ObjectKey,
+    uid: &str,
+    limit: Duration,
+) -> Result<(), Halt> {
     match reached(call, goal, key, uid, limit).await {
         Err(Halt::TimedOut(timed_out)) => {
-            call.warn(format!("error: timed out waiting for the condition on {}/{}", resource.plural, key.name)).await?;
+            call.warn(format!(
+                "error: timed out waiting for the condition on {}/{}",
+                resource.plural, key.name
+            ))
+            .await?;
             call.warn(format!("redis-conformance: last result: {}", timed_out.last)).await?;
             Err(Halt::Silent(1))
         }
@@ -118,10 +154,18 @@ async fn one(call: &Call, goal: &Goal, resource: &Resource, key: &ObjectKey, uid
 }
 
 /// Waits until an object is as wanted; one that is recreated under its name, with another `uid`, is not it and has gone too.
-pub(super) async fn reached(call: &Call, goal: &Goal, key: &ObjectKey, uid: &str, limit: Duration) -> Result<(), Halt> {
+pub(super) async fn reached(
+    call: &Call,
+    goal: &Goal,
+    key: &ObjectKey,
+    uid: &str,
+    limit: Duration,
+) -> Result<(), Halt> {
     let look = || async {
         let object = call.target.get(key).await?;
-        let object = object.filter(|object| !matches!(goal, Goal::Deleted) || text(object, "/metadata/uid") == uid);
+        let object = object.filter(|object| {
+            !matches!(goal, Goal::Deleted) || text(object, "/metadata/uid") == uid
+        });
         Ok::<_, Halt>(match (object, goal) {
             (None, Goal::Deleted) => Look::Ready(()),
             (None, Goal::Created) => Look::NotYet(String::from("it is not there")),
@@ -152,12 +196,16 @@ mod tests {
     #[case("delete", Some("it is still there"))]
     fn a_goal_is_met_or_says_what_it_saw(#[case] words: &str, #[case] expected: Option<&str>) {
         let object = json!({ "status": { "phase": "Bound", "conditions": [{ "type": "Ready", "status": "True", "reason": "Up" }] } });
-        let misses = Goal::parse(words).and_then(|goal| goal.misses(&object)).expect("it can be read");
+        let misses =
+            Goal::parse(words).and_then(|goal| goal.misses(&object)).expect("it can be read");
         assert_eq!(misses.as_deref(), expected);
     }
 
     #[test]
     fn an_unknown_goal_is_refused() {
-        assert_eq!(Goal::parse("ready").expect_err("unknown").to_string(), "error: unrecognized condition: \"ready\"");
+        assert_eq!(
+            Goal::parse("ready").expect_err("unknown").to_string(),
+            "error: unrecognized condition: \"ready\""
+        );
     }
 }

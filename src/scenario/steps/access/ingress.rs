@@ -3,7 +3,10 @@
 use crate::{
     manifest::{
         Index, Object, Place, Workload, json,
-        network_policy::{Direction, FIX_FOR_ADDED_LABEL, NAMESPACE_NAME, Pod, Term, Unmet, added_by_kustomization},
+        network_policy::{
+            Direction, FIX_FOR_ADDED_LABEL, NAMESPACE_NAME, Pod, Term, Unmet,
+            added_by_kustomization,
+        },
         selector,
     },
     scenario::steps::Failure,
@@ -39,13 +42,19 @@ struct Mismatch {
 impl<'a> Attempt<'a> {
     /// The failure for a connection that was kept out, with the unmet terms of the entries that come nearest to it.
     pub(super) fn kept_out(&self, seen: &str) -> Failure {
-        let title = format!("a NetworkPolicy keeps a pod of {} from port {} of Redis", self.namespace, self.port);
+        let title = format!(
+            "a NetworkPolicy keeps a pod of {} from port {} of Redis",
+            self.namespace, self.port
+        );
         self.unmet_terms(seen).titled(&title).titled(seen)
     }
 
     /// The failure for a connection that came through, with the entries that admit it.
     pub(super) fn let_in(&self, seen: &str) -> Failure {
-        let title = format!("no NetworkPolicy keeps a pod of {} from port {} of Redis", self.namespace, self.port);
+        let title = format!(
+            "no NetworkPolicy keeps a pod of {} from port {} of Redis",
+            self.namespace, self.port
+        );
         self.admitting_entries(seen).titled(&title).titled(seen)
     }
 
@@ -56,16 +65,28 @@ impl<'a> Attempt<'a> {
                 .fixed_by("Let the egress rules of the client's policies allow this connection.");
         }
         // The entry for replication was not meant for this pod.
-        entries.retain(|entry| !entry.peer.is_some_and(|peer| selects_by_label(&peer["podSelector"], self.redis.labels())));
-        let mut candidates: Vec<Vec<Mismatch>> = entries.iter().map(|entry| self.unmet(entry)).collect();
+        entries.retain(|entry| {
+            !entry
+                .peer
+                .is_some_and(|peer| selects_by_label(&peer["podSelector"], self.redis.labels()))
+        });
+        let mut candidates: Vec<Vec<Mismatch>> =
+            entries.iter().map(|entry| self.unmet(entry)).collect();
         let fewest = candidates.iter().map(Vec::len).min();
         candidates.retain(|unmet| Some(unmet.len()) == fewest);
         let change = match &candidates[..] {
-            [] => return Failure::violated(format!("{seen}: no ingress rule is for it")).fixed_by(self.new_rule()),
+            [] => {
+                return Failure::violated(format!("{seen}: no ingress rule is for it"))
+                    .fixed_by(self.new_rule());
+            }
             [only] => each_change_once(only),
             _ => self.new_rule(),
         };
-        let terms: String = candidates.iter().flatten().map(|unmet| format!("\n{}, at {}", unmet.text, unmet.place)).collect();
+        let terms: String = candidates
+            .iter()
+            .flatten()
+            .map(|unmet| format!("\n{}, at {}", unmet.text, unmet.place))
+            .collect();
         let places = candidates.iter().flatten().map(|unmet| unmet.place.clone());
         Failure::violated(format!("{seen}{terms}")).standing_at(places).fixed_by(change)
     }
@@ -78,15 +99,23 @@ impl<'a> Attempt<'a> {
         let admits = |entry: &Entry<'_>| {
             let why = match entry.peer {
                 None => "a rule without `from` admits every pod",
-                Some(peer) if has_terms(&peer["podSelector"]) => "its `podSelector` matches this pod",
+                Some(peer) if has_terms(&peer["podSelector"]) => {
+                    "its `podSelector` matches this pod"
+                }
                 Some(_) => "a peer without labels of pods admits a whole namespace",
             };
             let place = entry.policy.place_of(&entry.pointer);
-            Failure::violated_at(place.clone(), format!("{seen}: in NetworkPolicy {}, {why}", entry.policy.name()))
-                .fixed_by(format!("At {place}, admit only the pods that need Redis, and only on their ports."))
+            Failure::violated_at(
+                place.clone(),
+                format!("{seen}: in NetworkPolicy {}, {why}", entry.policy.name()),
+            )
+            .fixed_by(format!(
+                "At {place}, admit only the pods that need Redis, and only on their ports."
+            ))
         };
         let entries = self.entries();
-        let all = Failure::all(entries.iter().filter(|entry| self.unmet(entry).is_empty()).map(admits));
+        let all =
+            Failure::all(entries.iter().filter(|entry| self.unmet(entry).is_empty()).map(admits));
         all.err().unwrap_or_else(|| Failure::violated(seen))
     }
 
@@ -102,15 +131,29 @@ impl<'a> Attempt<'a> {
     /// Whether each entry that admits the connection needs the label that the run gave its namespace.
     pub(super) fn needs_added_label(&self) -> bool {
         let no_labels = Map::new();
-        let unlabelled = Pod { namespace: self.namespace, labels: &self.labels, namespace_labels: Some(&no_labels), spec: &Value::Null };
-        let needs_it = |entry: &Entry<'_>| entry.peer.is_some_and(|peer| !unlabelled.unmet(peer, entry.policy.namespace()).is_empty());
+        let unlabelled = Pod {
+            namespace: self.namespace,
+            labels: &self.labels,
+            namespace_labels: Some(&no_labels),
+            spec: &Value::Null,
+        };
+        let needs_it = |entry: &Entry<'_>| {
+            entry
+                .peer
+                .is_some_and(|peer| !unlabelled.unmet(peer, entry.policy.namespace()).is_empty())
+        };
         let mut admitting = self.entries();
         admitting.retain(|entry| self.unmet(entry).is_empty());
-        self.set.named("Namespace", "", self.namespace).is_none() && !admitting.is_empty() && admitting.iter().all(needs_it)
+        self.set.named("Namespace", "", self.namespace).is_none()
+            && !admitting.is_empty()
+            && admitting.iter().all(needs_it)
     }
 
     fn new_rule(&self) -> String {
-        format!("Add an ingress rule that admits this pod of {} on port {}.", self.namespace, self.port)
+        format!(
+            "Add an ingress rule that admits this pod of {} on port {}.",
+            self.namespace, self.port
+        )
     }
 
     fn policies(&self) -> Vec<&'a Object> {
@@ -123,9 +166,17 @@ impl<'a> Attempt<'a> {
         for policy in self.policies() {
             for (rule, written) in policy.items_at("/spec/ingress") {
                 if json::list(written, "/from").is_empty() {
-                    entries.push(Entry { policy, rule: rule.clone(), pointer: rule.clone(), peer: None });
+                    entries.push(Entry {
+                        policy,
+                        rule: rule.clone(),
+                        pointer: rule.clone(),
+                        peer: None,
+                    });
                 }
-                for (pointer, peer) in policy.items_at(&format!("{rule}/from")).filter(|(_, peer)| peer["ipBlock"].is_null()) {
+                for (pointer, peer) in policy
+                    .items_at(&format!("{rule}/from"))
+                    .filter(|(_, peer)| peer["ipBlock"].is_null())
+                {
                     entries.push(Entry { policy, rule: rule.clone(), pointer, peer: Some(peer) });
                 }
             }
@@ -136,14 +187,32 @@ impl<'a> Attempt<'a> {
     fn unmet(&self, entry: &Entry<'_>) -> Vec<Mismatch> {
         let port = self.port;
         let mut all = Vec::new();
-        if !entry.policy.at(&entry.rule).is_some_and(|rule| Pod::of(self.set, &self.redis).has_port_in(rule, port)) {
+        if !entry
+            .policy
+            .at(&entry.rule)
+            .is_some_and(|rule| Pod::of(self.set, &self.redis).has_port_in(rule, port))
+        {
             let text = format!("does not list port {port} in this rule");
-            all.push(entry.mismatch(&format!("{}/ports", entry.rule), &text, format!("Add port {port} to the rule.")));
+            all.push(entry.mismatch(
+                &format!("{}/ports", entry.rule),
+                &text,
+                format!("Add port {port} to the rule."),
+            ));
         }
         let Some(peer) = entry.peer else { return all };
         let namespace_labels = self.namespace_labels();
-        let client = Pod { namespace: self.namespace, labels: &self.labels, namespace_labels: Some(&namespace_labels), spec: &Value::Null };
-        all.extend(client.unmet(peer, entry.policy.namespace()).iter().map(|unmet| entry.explain(unmet, self.namespace)));
+        let client = Pod {
+            namespace: self.namespace,
+            labels: &self.labels,
+            namespace_labels: Some(&namespace_labels),
+            spec: &Value::Null,
+        };
+        all.extend(
+            client
+                .unmet(peer, entry.policy.namespace())
+                .iter()
+                .map(|unmet| entry.explain(unmet, self.namespace)),
+        );
         all
     }
 
@@ -161,29 +230,58 @@ impl Entry<'_> {
     fn explain(&self, unmet: &Unmet, namespace: &str) -> Mismatch {
         match unmet {
             Unmet::OwnNamespace => {
-                let text = format!("has no `namespaceSelector` here, so it admits only pods of {}", self.policy.namespace());
-                self.mismatch(&self.pointer, &text, format!("Give the peer a `namespaceSelector` for {namespace}."))
+                let text = format!(
+                    "has no `namespaceSelector` here, so it admits only pods of {}",
+                    self.policy.namespace()
+                );
+                self.mismatch(
+                    &self.pointer,
+                    &text,
+                    format!("Give the peer a `namespaceSelector` for {namespace}."),
+                )
             }
             Unmet::PodLabel(term) => self.explain_label(term, "podSelector", "the pod"),
-            Unmet::NamespaceLabel(term) => self.explain_label(term, "namespaceSelector", &format!("namespace {namespace}")),
+            Unmet::NamespaceLabel(term) => {
+                self.explain_label(term, "namespaceSelector", &format!("namespace {namespace}"))
+            }
         }
     }
 
-    fn explain_label(&self, Term { key, text, found }: &Term, field: &str, owner: &str) -> Mismatch {
-        let has = found.as_ref().map_or_else(|| format!("no label {key}"), |value| format!("`{key}: {value}`"));
-        if let Some(place) = added_by_kustomization(self.policy, &format!("{}/{field}", self.pointer), key) {
-            let text = format!("the kustomization adds `{text}` to NetworkPolicy {}, and {owner} has {has}", self.policy.name());
+    fn explain_label(
+        &self,
+        Term { key, text, found }: &Term,
+        field: &str,
+        owner: &str,
+    ) -> Mismatch {
+        let has = found
+            .as_ref()
+            .map_or_else(|| format!("no label {key}"), |value| format!("`{key}: {value}`"));
+        if let Some(place) =
+            added_by_kustomization(self.policy, &format!("{}/{field}", self.pointer), key)
+        {
+            let text = format!(
+                "the kustomization adds `{text}` to NetworkPolicy {}, and {owner} has {has}",
+                self.policy.name()
+            );
             return Mismatch { text, change: FIX_FOR_ADDED_LABEL.to_owned(), place };
         }
         let change = match key.as_str() {
             NAMESPACE_NAME => format!("Let the `{field}` select {owner}."),
             _ => format!("Correct the label `{key}` of {owner}, or that term of the `{field}`."),
         };
-        self.mismatch(&format!("{}/{field}", self.pointer), &format!("asks for `{text}`, and {owner} has {has}"), change)
+        self.mismatch(
+            &format!("{}/{field}", self.pointer),
+            &format!("asks for `{text}`, and {owner} has {has}"),
+            change,
+        )
     }
 
     fn mismatch(&self, pointer: &str, text: &str, change: String) -> Mismatch {
-        Mismatch { text: format!("NetworkPolicy {} {text}", self.policy.name()), change, place: self.policy.place_of(pointer) }
+        Mismatch {
+            text: format!("NetworkPolicy {} {text}", self.policy.name()),
+            change,
+            place: self.policy.place_of(pointer),
+        }
     }
 }
 
@@ -199,7 +297,8 @@ fn each_change_once(unmet: &[Mismatch]) -> String {
 }
 
 fn has_terms(selector: &Value) -> bool {
-    !json::map(selector, "/matchLabels").is_empty() || !json::list(selector, "/matchExpressions").is_empty()
+    !json::map(selector, "/matchLabels").is_empty()
+        || !json::list(selector, "/matchExpressions").is_empty()
 }
 
 fn selects_by_label(wanted: &Value, labels: &Map<String, Value>) -> bool {
@@ -227,21 +326,52 @@ spec:
     - RULE
 ";
 
-    fn explained(rule: &str, namespace: &str, explain: impl FnOnce(&Attempt<'_>) -> Failure) -> String {
+    fn explained(
+        rule: &str,
+        namespace: &str,
+        explain: impl FnOnce(&Attempt<'_>) -> Failure,
+    ) -> String {
         let set = ManifestSet::parse(&SET.replace("RULE", rule), "a.yaml").expect("manifests");
-        let (redis, labels) = (set.workloads().next().expect("a pod"), Map::from_iter([("app".to_owned(), json!("shop"))]));
-        explain(&Attempt { set: &Index::of(&set), redis, namespace, labels, port: 6379 }).to_string()
+        let (redis, labels) = (
+            set.workloads().next().expect("a pod"),
+            Map::from_iter([("app".to_owned(), json!("shop"))]),
+        );
+        explain(&Attempt { set: &Index::of(&set), redis, namespace, labels, port: 6379 })
+            .to_string()
     }
 
     #[rstest]
-    #[case::pod("from: [{ podSelector: { matchLabels: { app: store } } }]", "a", "asks for `app: store`, and the pod has `app: shop`")]
-    #[case::namespace("from: [{ namespaceSelector: { matchLabels: { team: x } } }]", "a", "`team: x`, and namespace a has no label team")]
-    #[case::expression("from: [{ podSelector: { matchExpressions: [{ key: tier, operator: Exists }] } }]", "a", "asks for `tier Exists`")]
-    #[case::other_namespace("from: [{ podSelector: { matchLabels: { app: shop } } }]", "b", "admits only pods of a")]
+    #[case::pod(
+        "from: [{ podSelector: { matchLabels: { app: store } } }]",
+        "a",
+        "asks for `app: store`, and the pod has `app: shop`"
+    )]
+    #[case::namespace(
+        "from: [{ namespaceSelector: { matchLabels: { team: x } } }]",
+        "a",
+        "`team: x`, and namespace a has no label team"
+    )]
+    #[case::expression(
+        "from: [{ podSelector: { matchExpressions: [{ key: tier, operator: Exists }] } }]",
+        "a",
+        "asks for `tier Exists`"
+    )]
+    #[case::other_namespace(
+        "from: [{ podSelector: { matchLabels: { app: shop } } }]",
+        "b",
+        "admits only pods of a"
+    )]
     #[case::port("ports: [{ port: 6380 }]", "a", "does not list port 6379")]
-    fn the_term_that_keeps_a_pod_out_is_named(#[case] rule: &str, #[case] namespace: &str, #[case] expected: &str) {
+    fn the_term_that_keeps_a_pod_out_is_named(
+        #[case] rule: &str,
+        #[case] namespace: &str,
+        #[case] expected: &str,
+    ) {
         let text = explained(rule, namespace, |attempt| attempt.kept_out("it is kept out"));
-        assert!(text.contains(expected) && text.contains("at a.yaml:13:") && text.lines().count() == 2, "{text}");
+        assert!(
+            text.contains(expected) && text.contains("at a.yaml:13:") && text.lines().count() == 2,
+            "{text}"
+        );
     }
 
     #[rstest]

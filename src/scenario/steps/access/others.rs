@@ -29,28 +29,47 @@ pub(super) enum Relation {
 }
 
 /// The workloads of a set, each with its relation to the Redis of the scenario.
-pub(super) fn relations<'s>(world: &World, set: &'s ManifestSet) -> Step<Vec<(Workload<'s>, Relation)>> {
+pub(super) fn relations<'s>(
+    world: &World,
+    set: &'s ManifestSet,
+) -> Step<Vec<(Workload<'s>, Relation)>> {
     let index = Index::of(set);
     let roles = Roles::of_index(&index);
     let redis = world.stage.redis()?.role;
-    let servers: Vec<&Server> = peers(&roles, &redis).into_iter().map(|(server, _)| server).collect();
-    let mut parts: BTreeSet<ObjectKey> = Listener::all(&index, &servers).into_iter().map(|listener| listener.id.workload).collect();
+    let servers: Vec<&Server> =
+        peers(&roles, &redis).into_iter().map(|(server, _)| server).collect();
+    let mut parts: BTreeSet<ObjectKey> =
+        Listener::all(&index, &servers).into_iter().map(|listener| listener.id.workload).collect();
     parts.extend(roles.exporters.iter().map(|exporter| exporter.id.workload.clone()));
 
-    let (own, foreign): (Vec<&Redis>, Vec<&Redis>) = roles.redis.iter().partition(|one| parts.contains(&one.server.id.workload));
+    let (own, foreign): (Vec<&Redis>, Vec<&Redis>) =
+        roles.redis.iter().partition(|one| parts.contains(&one.server.id.workload));
     let applications = world.stage.applications()?;
     let connections = own.iter().flat_map(|one| applications.usage(one, None, false).connections);
-    let configured: BTreeSet<String> = connections.filter(|connection| !connection.is_external).flat_map(|one| one.clients).collect();
-    let foreign_services: Vec<&ObjectKey> = foreign.iter().flat_map(|one| &one.server.services).map(|service| &service.key).collect();
+    let configured: BTreeSet<String> = connections
+        .filter(|connection| !connection.is_external)
+        .flat_map(|one| one.clients)
+        .collect();
+    let foreign_services: Vec<&ObjectKey> =
+        foreign.iter().flat_map(|one| &one.server.services).map(|service| &service.key).collect();
 
     let mut all = Vec::new();
     for workload in set.workloads() {
         let key = workload.object.key();
-        let addresses: Vec<_> = roles.clients.iter().filter(|client| client.id.workload == key).flat_map(|one| &one.addresses).collect();
-        let has_address = addresses.iter().any(|address| !foreign_services.contains(&&address.service));
+        let addresses: Vec<_> = roles
+            .clients
+            .iter()
+            .filter(|client| client.id.workload == key)
+            .flat_map(|one| &one.addresses)
+            .collect();
+        let has_address =
+            addresses.iter().any(|address| !foreign_services.contains(&&address.service));
         let relation = if parts.contains(&key) {
             Relation::Part
-        } else if has_address || configured.contains(&workload.object.subject()) || calls(&index, &workload, &servers) {
+        } else if has_address
+            || configured.contains(&workload.object.subject())
+            || calls(&index, &workload, &servers)
+        {
             Relation::Client
         } else if !addresses.is_empty() {
             Relation::ClientOfAnother
@@ -67,7 +86,9 @@ pub(super) fn relations<'s>(world: &World, set: &'s ManifestSet) -> Step<Vec<(Wo
 /// Whether one of its commands connects to one of the servers, as `redis-cli -h redis` does.
 fn calls(set: &Index<'_>, workload: &Workload<'_>, servers: &[&Server]) -> bool {
     let mut calls = workload.containers().flat_map(|container| Call::all_of(set, &container));
-    calls.any(|call| servers.iter().flat_map(|server| &server.services).any(|service| call.names(service)))
+    calls.any(|call| {
+        servers.iter().flat_map(|server| &server.services).any(|service| call.names(service))
+    })
 }
 
 fn may_use_redis(set: &Index<'_>, workload: &Workload<'_>) -> bool {
@@ -79,7 +100,10 @@ fn may_use_redis(set: &Index<'_>, workload: &Workload<'_>) -> bool {
         ("ConfigMap", "/valueFrom/configMapKeyRef/name"),
         ("ConfigMap", "/configMap/name"),
     ];
-    let mut sources = Vec::from_iter(json::list(&workload.object.json, &format!("{}/volumes", workload.pod_spec())));
+    let mut sources = Vec::from_iter(json::list(
+        &workload.object.json,
+        &format!("{}/volumes", workload.pod_spec()),
+    ));
     for container in workload.containers() {
         for field in ["/env", "/envFrom", "/command", "/args"] {
             sources.extend(json::list(container.json, field));
@@ -107,8 +131,15 @@ pub(super) struct Admission<'s> {
 impl<'s> Admission<'s> {
     pub(super) fn of(set: &'s Index<'s>, server: &Server) -> Step<Self> {
         let key = &server.id.workload;
-        let redis = set.get(key).and_then(Workload::of).ok_or_else(|| Failure::broken(format!("{key} has no pod template")))?;
-        let policies = set.all.of_kind("NetworkPolicy").map(|policy| policy.json["spec"].to_string()).collect();
+        let redis = set
+            .get(key)
+            .and_then(Workload::of)
+            .ok_or_else(|| Failure::broken(format!("{key} has no pod template")))?;
+        let policies = set
+            .all
+            .of_kind("NetworkPolicy")
+            .map(|policy| policy.json["spec"].to_string())
+            .collect();
         Ok(Self { set, redis, port: server.entrance().0, policies })
     }
 
@@ -116,15 +147,28 @@ impl<'s> Admission<'s> {
     pub(super) fn pods_of(&self, workload: &Workload<'_>) -> BTreeSet<Peer> {
         let mut all = BTreeSet::new();
         for mut labels in workload.pod_labels() {
-            labels.retain(|name, _| workload.labels().contains_key(name) || self.policies.contains(name));
-            all.insert(Peer { namespace: workload.object.namespace().into(), labels: json::texts(&json!(labels), ""), workload: None });
+            labels.retain(|name, _| {
+                workload.labels().contains_key(name) || self.policies.contains(name)
+            });
+            all.insert(Peer {
+                namespace: workload.object.namespace().into(),
+                labels: json::texts(&json!(labels), ""),
+                workload: None,
+            });
         }
         all
     }
 
     fn entries_for(&self, pod: &Peer) -> Vec<(String, String)> {
         let labels = pod.labels.iter().map(|(name, value)| (name.clone(), json!(value))).collect();
-        Attempt { set: self.set, redis: self.redis, namespace: &pod.namespace, labels, port: self.port }.admitted_by()
+        Attempt {
+            set: self.set,
+            redis: self.redis,
+            namespace: &pod.namespace,
+            labels,
+            port: self.port,
+        }
+        .admitted_by()
     }
 
     /// The user is not to blame for what a policy of the run admits.
@@ -133,18 +177,29 @@ impl<'s> Admission<'s> {
     }
 
     /// A connection that must fail, for each of these workloads that a policy admits.
-    pub(super) fn forbidden(&self, world: &mut World, others: &[(Workload<'_>, Relation)]) -> Vec<Connection> {
+    pub(super) fn forbidden(
+        &self,
+        world: &mut World,
+        others: &[(Workload<'_>, Relation)],
+    ) -> Vec<Connection> {
         const MOST_PODS: usize = 10;
         let mut all = Vec::new();
         for (workload, relation) in others {
-            let Some(pod) = self.pods_of(workload).into_iter().find(|pod| self.is_admitted(pod)) else { continue };
+            let Some(pod) = self.pods_of(workload).into_iter().find(|pod| self.is_admitted(pod))
+            else {
+                continue;
+            };
             let name = workload.object.subject();
             if *relation == Relation::Unknown {
                 world.not_asked(name, "is admitted by a NetworkPolicy, and the manifests do not show whether it uses Redis");
             } else if all.len() == MOST_PODS {
                 world.not_asked(name, &format!("is admitted by a NetworkPolicy, and only {MOST_PODS} such workloads are tried"));
             } else {
-                all.push(Connection { from: Peer { workload: Some(name), ..pod }, port: self.port, allowed: false });
+                all.push(Connection {
+                    from: Peer { workload: Some(name), ..pod },
+                    port: self.port,
+                    allowed: false,
+                });
             }
         }
         all
@@ -153,21 +208,29 @@ impl<'s> Admission<'s> {
     /// Says so if a policy admits an address range, a whole namespace, or labels that no workload has.
     pub(super) fn state_unknown_peers(&self, world: &mut World) {
         for place in self.unknown_peers() {
-            let reason = format!("the NetworkPolicy also admits clients that are not in the manifests, at {place}");
+            let reason = format!(
+                "the NetworkPolicy also admits clients that are not in the manifests, at {place}"
+            );
             caveat::add(world, "among the workloads of the manifests", reason);
         }
     }
 
     fn unknown_peers(&self) -> Vec<Place> {
         let pods = self.set.all.workloads().flat_map(|workload| self.pods_of(&workload));
-        let used: BTreeSet<(String, String)> = pods.flat_map(|pod| self.entries_for(&pod)).collect();
+        let used: BTreeSet<(String, String)> =
+            pods.flat_map(|pod| self.entries_for(&pod)).collect();
         let redis = Pod::of(self.set, &self.redis);
 
         let mut places = Vec::new();
         for policy in redis.policies(self.set, Direction::Ingress) {
-            for (rule, _) in policy.items_at("/spec/ingress").filter(|(_, rule)| redis.has_port_in(rule, self.port)) {
+            for (rule, _) in policy
+                .items_at("/spec/ingress")
+                .filter(|(_, rule)| redis.has_port_in(rule, self.port))
+            {
                 for (pointer, peer) in policy.items_at(&format!("{rule}/from")) {
-                    if json::map(peer, "/podSelector").is_empty() || !used.contains(&(policy.name().to_owned(), pointer.clone())) {
+                    if json::map(peer, "/podSelector").is_empty()
+                        || !used.contains(&(policy.name().to_owned(), pointer.clone()))
+                    {
                         places.push(policy.place_of(&pointer));
                     }
                 }

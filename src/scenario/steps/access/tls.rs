@@ -41,17 +41,35 @@ impl Stage {
 async fn a_certificate_is_in(world: &mut World, certificate: String, key: String) -> Step {
     world.stage.only_namespaces_are_there().await?;
     let folder = world.stage.evidence().folder().to_owned();
-    let leaves = |file: &&String| world.stage.trust().is_confined() && (file.starts_with('/') || file.contains(".."));
+    let leaves = |file: &&String| {
+        world.stage.trust().is_confined() && (file.starts_with('/') || file.contains(".."))
+    };
     if let Some(file) = [&certificate, &key].into_iter().find(leaves) {
         return Err(Failure::skipped(world.stage.trust().refuse_path(file.as_ref())));
     }
     // The key is no evidence.
-    world.data.passing.push(TempPath::try_from_path(folder.join(&key)).map_err(|error| Failure::broken(error.to_string()))?);
+    world.data.passing.push(
+        TempPath::try_from_path(folder.join(&key))
+            .map_err(|error| Failure::broken(error.to_string()))?,
+    );
     let make = "mkdir -p -- \"$(dirname -- \"$CERTIFICATE\")\" \"$(dirname -- \"$KEY\")\"\n\
          openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -days 2 -subj /CN=redis -keyout \"$KEY\" -out \"$CERTIFICATE\"\n"
         .to_owned();
-    let block = Block { place: world.stage.case.scenario.place.clone(), heading: String::new(), id: None, text: make, edits: Vec::new() };
-    runbook::run_block(world, "making a certificate", &block, &folder, &[("CERTIFICATE", &certificate), ("KEY", &key)]).await
+    let block = Block {
+        place: world.stage.case.scenario.place.clone(),
+        heading: String::new(),
+        id: None,
+        text: make,
+        edits: Vec::new(),
+    };
+    runbook::run_block(
+        world,
+        "making a certificate",
+        &block,
+        &folder,
+        &[("CERTIFICATE", &certificate), ("KEY", &key)],
+    )
+    .await
 }
 
 declare!(redis_has_a_certificate: RunsRunbook);
@@ -63,7 +81,11 @@ async fn redis_has_a_certificate(world: &mut World) -> Step {
         done => return done,
     }
     let (namespace, roles) = (world.stage.redis()?.workload.namespace, world.stage.roles()?);
-    let services: BTreeSet<&str> = roles.servers().flat_map(|server| &server.services).map(|service| service.key.name.as_str()).collect();
+    let services: BTreeSet<&str> = roles
+        .servers()
+        .flat_map(|server| &server.services)
+        .map(|service| service.key.name.as_str())
+        .collect();
     let hosts = services.iter().map(|service| format!("{service}.{namespace}.svc.cluster.local"));
     let text = format!(
         "printf '[req]\\ndistinguished_name=name\\n[name]\\n' > openssl.cnf\n\
@@ -72,14 +94,33 @@ async fn redis_has_a_certificate(world: &mut World) -> Step {
          cp tls.crt ca.crt\n\
          kubectl create secret generic {TLS_SECRET} -n \"$NAMESPACE\" --from-file=ca.crt --from-file=tls.crt --from-file=tls.key\n"
     );
-    let block = Block { place: world.stage.case.scenario.place.clone(), heading: String::new(), id: None, text, edits: Vec::new() };
-    let folder = tempfile::tempdir().map_err(|error| Failure::broken(format!("no folder for keys: {error}")))?;
+    let block = Block {
+        place: world.stage.case.scenario.place.clone(),
+        heading: String::new(),
+        id: None,
+        text,
+        edits: Vec::new(),
+    };
+    let folder = tempfile::tempdir()
+        .map_err(|error| Failure::broken(format!("no folder for keys: {error}")))?;
     let doubt = "TLS may not work with a generated certificate (add a block `# runbook: tls-certificates` to README.md)";
     world.stage.assumed.add(Assumption::new(Kind::Invented, Effect::Hinders, "certificate", doubt));
-    world.stage.note(format!("the Secret {TLS_SECRET} holds a generated certificate, also as ca.crt"));
+    world
+        .stage
+        .note(format!("the Secret {TLS_SECRET} holds a generated certificate, also as ca.crt"));
     let target = world.stage.target().await?;
-    let names: String = hosts.map(|host| target.host(&host)).map(|host| format!(",DNS:{host},DNS:*.{host}")).collect();
-    runbook::run_block(world, "generating a certificate", &block, folder.path(), &[("NAMES", &names), ("NAMESPACE", &namespace)]).await
+    let names: String = hosts
+        .map(|host| target.host(&host))
+        .map(|host| format!(",DNS:{host},DNS:*.{host}"))
+        .collect();
+    runbook::run_block(
+        world,
+        "generating a certificate",
+        &block,
+        folder.path(),
+        &[("NAMES", &names), ("NAMESPACE", &namespace)],
+    )
+    .await
 }
 
 /// Applies the overlay `tls` without a CA certificate, which the Secret does not contain.
@@ -108,7 +149,8 @@ fn listening(table: &str) -> BTreeSet<u16> {
 /// Tries every open port of each Redis and Sentinel. Clients must get an answer with TLS and none without.
 #[then("no Redis and no Sentinel answers without TLS")]
 async fn nobody_answers_without_tls(world: &mut World) -> Step {
-    let (client, place) = (world.client().await?, world.stage.place_of_setting(&["port", "tls-port"]));
+    let (client, place) =
+        (world.client().await?, world.stage.place_of_setting(&["port", "tls-port"]));
     let service = world.run().await?.service().await?.map(|service| service.host);
     let generated = world.stage.set()?.generated_certificate();
     // A built-in guarantee also covers the certificate that its document makes.
@@ -122,9 +164,12 @@ async fn nobody_answers_without_tls(world: &mut World) -> Step {
     for member in [world.every_redis().await?, world.every_sentinel().await?].concat() {
         let (endpoint, name) = (&member.endpoint, &member.container);
         // Applications check the name in the certificate. The names in a stand-in prove nothing.
-        let host = member.host.as_ref().map(|host| format!("{host}.{}.svc.cluster.local", name.namespace));
+        let host =
+            member.host.as_ref().map(|host| format!("{host}.{}.svc.cluster.local", name.namespace));
         let strict = match host.or_else(|| service.clone()) {
-            Some(host) if generated.is_none() => Endpoint { verify: Verify::Full, ..endpoint.clone() }.certified_as(host),
+            Some(host) if generated.is_none() => {
+                Endpoint { verify: Verify::Full, ..endpoint.clone() }.certified_as(host)
+            }
             _ => endpoint.clone(),
         };
         // Without a server, silence would prove nothing.
@@ -145,9 +190,14 @@ async fn nobody_answers_without_tls(world: &mut World) -> Step {
             );
             continue;
         }
-        let ports = listening(&world.stage.ask(&member.container, &["sh", "-c", "cat /proc/net/tcp*"]).await?);
+        let ports = listening(
+            &world.stage.ask(&member.container, &["sh", "-c", "cat /proc/net/tcp*"]).await?,
+        );
         if !ports.contains(&endpoint.port) {
-            return Err(Failure::broken(format!("{name} answers on port {}, and is seen to listen on {ports:?}", endpoint.port)));
+            return Err(Failure::broken(format!(
+                "{name} answers on port {}, and is seen to listen on {ports:?}",
+                endpoint.port
+            )));
         }
         for port in ports {
             let stranger = Endpoint { tls: None, ..endpoint.at(endpoint.host.clone(), port) };
@@ -159,12 +209,15 @@ async fn nobody_answers_without_tls(world: &mut World) -> Step {
                 Answer::Unknown(_) => true,
             };
             if !is_sent_away {
-                let change = format!("Close port {port}. For Redis and Sentinel, `port 0` does that.");
+                let change =
+                    format!("Close port {port}. For Redis and Sentinel, `port 0` does that.");
                 failures.push(
-                    Failure::violated(format!("{name} answers without TLS on port {port}: {reply}"))
-                        .titled(&format!("{name} answers without TLS on port {port}"))
-                        .pointing_to(place.clone())
-                        .fixed_by(change),
+                    Failure::violated(format!(
+                        "{name} answers without TLS on port {port}: {reply}"
+                    ))
+                    .titled(&format!("{name} answers without TLS on port {port}"))
+                    .pointing_to(place.clone())
+                    .fixed_by(change),
                 );
             }
         }

@@ -62,12 +62,18 @@ pub(super) struct Peer {
 
 impl Peer {
     pub(super) fn new(namespace: &str, name: &str, value: &str) -> Self {
-        Self { namespace: namespace.into(), labels: [(name.into(), value.into())].into(), workload: None }
+        Self {
+            namespace: namespace.into(),
+            labels: [(name.into(), value.into())].into(),
+            workload: None,
+        }
     }
 
     /// From a label as features write it: `app: catalog-api`.
     fn parse(namespace: &str, label: &str) -> Step<Self> {
-        let (name, value) = label.split_once(": ").ok_or_else(|| Failure::broken(format!("{label:?} is no label")))?;
+        let (name, value) = label
+            .split_once(": ")
+            .ok_or_else(|| Failure::broken(format!("{label:?} is no label")))?;
         Ok(Self::new(namespace, name, value))
     }
 }
@@ -77,7 +83,8 @@ impl fmt::Display for Peer {
         if let Some(workload) = &self.workload {
             return write!(f, "a pod with the labels of {workload}");
         }
-        let labels: Vec<String> = self.labels.iter().map(|(name, value)| format!("{name}: {value}")).collect();
+        let labels: Vec<String> =
+            self.labels.iter().map(|(name, value)| format!("{name}: {value}")).collect();
         write!(f, "a pod of {} with the label {}", self.namespace, labels.join(", "))
     }
 }
@@ -93,8 +100,13 @@ impl Stage {
     /// Starts such a pod. It also answers connections.
     async fn visitor(&mut self, peer: &Peer) -> Step<Visitor> {
         let (target, namespace) = (self.target().await?, peer.namespace.as_str());
-        let pod = format!("visitor-{:x}", BuildHasherDefault::<DefaultHasher>::default().hash_one(peer));
-        let container = ContainerRef { namespace: namespace.into(), pod: pod.clone(), container: "visitor".into() };
+        let pod =
+            format!("visitor-{:x}", BuildHasherDefault::<DefaultHasher>::default().hash_one(peer));
+        let container = ContainerRef {
+            namespace: namespace.into(),
+            pod: pod.clone(),
+            container: "visitor".into(),
+        };
         let greeter = json!({
             "name": "visitor", "image": CLIENT_IMAGE, "args": [GREETER],
             "resources": { "requests": { "cpu": "10m", "memory": "32Mi" } },
@@ -112,31 +124,56 @@ impl Stage {
         objects.push(pod);
         target.apply(&objects).await?;
         let address = self.address_of(&key).await?;
-        Ok(Visitor { client: Client::within(Arc::clone(&target), &container).await?, container, address })
+        Ok(Visitor {
+            client: Client::within(Arc::clone(&target), &container).await?,
+            container,
+            address,
+        })
     }
 }
 
 /// A run does not enforce a network plugin's own policies, so its connections prove nothing about pods that one of those selects.
-async fn require_standard_policies(stage: &Stage, of_redis: Direction, peers: impl IntoIterator<Item = &Peer>) -> Step {
-    let written = stage.case.subject.manifests().await.map_err(|error| Failure::from(error.as_ref()))?;
+async fn require_standard_policies(
+    stage: &Stage,
+    of_redis: Direction,
+    peers: impl IntoIterator<Item = &Peer>,
+) -> Step {
+    let written =
+        stage.case.subject.manifests().await.map_err(|error| Failure::from(error.as_ref()))?;
     let index = Index::of(&written);
     let redis = stage.redis_object()?;
-    let mut unknown = Workload::of(&redis).and_then(|redis| Pod::of(&index, &redis).plugin_policy(&index, of_redis));
-    let of_peers = if of_redis == Direction::Ingress { Direction::Egress } else { Direction::Ingress };
+    let mut unknown = Workload::of(&redis)
+        .and_then(|redis| Pod::of(&index, &redis).plugin_policy(&index, of_redis));
+    let of_peers =
+        if of_redis == Direction::Ingress { Direction::Egress } else { Direction::Ingress };
     for peer in peers {
         let labels = peer.labels.iter().map(|(name, value)| (name.clone(), json!(value))).collect();
-        let pod = Pod { namespace: &peer.namespace, labels: &labels, namespace_labels: None, spec: &Value::Null };
+        let pod = Pod {
+            namespace: &peer.namespace,
+            labels: &labels,
+            namespace_labels: None,
+            spec: &Value::Null,
+        };
         unknown = unknown.or(pod.plugin_policy(&index, of_peers));
     }
-    unknown.map_or(Ok(()), |policy| Err(Failure::skipped(not_evaluated(policy)).standing_at([policy.place.clone()])))
+    unknown.map_or(Ok(()), |policy| {
+        Err(Failure::skipped(not_evaluated(policy)).standing_at([policy.place.clone()]))
+    })
 }
 
 /// The reply, or why no connection opened in any attempt before `until`. An error reply counts as reached.
-async fn reaches(client: &Client, host: &str, port: u16, until: Instant) -> Step<Result<String, String>> {
+async fn reaches(
+    client: &Client,
+    host: &str,
+    port: u16,
+    until: Instant,
+) -> Step<Result<String, String>> {
     loop {
         let reply = client.command_within(&Endpoint::new(host, port), &["PING"], ASKED).await?;
         match &reply.answer {
-            Answer::Refused(why) if was_not_sent(why) && Instant::now() < until => pause(RETRY).await,
+            Answer::Refused(why) if was_not_sent(why) && Instant::now() < until => {
+                pause(RETRY).await
+            }
             Answer::Refused(why) if was_not_sent(why) => return Ok(Err(why.clone())),
             _ => return Ok(Ok(reply.to_string())),
         }
@@ -144,7 +181,11 @@ async fn reaches(client: &Client, host: &str, port: u16, until: Instant) -> Step
 }
 
 /// The same for one attempt from a container of Redis. A policy may drop the packets, or reject them as that of k3s does.
-async fn reaches_from(target: &dyn Target, from: &ContainerRef, to: &Endpoint) -> Step<Result<String, String>> {
+async fn reaches_from(
+    target: &dyn Target,
+    from: &ContainerRef,
+    to: &Endpoint,
+) -> Step<Result<String, String>> {
     Ok(match ping_from(target, from, to).await? {
         Canary::Heard(output) if !output.contains("Could not connect to ") => Ok(output),
         Canary::Heard(why) | Canary::Lost(why) => Err(why),
@@ -160,7 +201,9 @@ async fn connections_come_through_as_listed(world: &mut World, step: &gherkin::S
         return Err(Failure::broken(format!("the table has the columns {}", header.join(", "))));
     }
     let connection = |row: &Vec<String>| {
-        let [namespace, label, port, allowed] = &row[..] else { return Err(Failure::broken("a row has four cells")) };
+        let [namespace, label, port, allowed] = &row[..] else {
+            return Err(Failure::broken("a row has four cells"));
+        };
         let port = port.parse().map_err(|_| Failure::broken(format!("{port:?} is no port")))?;
         Ok(Connection { from: Peer::parse(namespace, label)?, port, allowed: allowed == "yes" })
     };
@@ -170,8 +213,14 @@ async fn connections_come_through_as_listed(world: &mut World, step: &gherkin::S
 
 pub(super) async fn try_connections(world: &mut World, connections: Vec<Connection>) -> Step {
     world.stage.target().await?.capability(Capability::NetworkPolicies).await?;
-    require_standard_policies(&world.stage, Direction::Ingress, connections.iter().map(|connection| &connection.from)).await?;
-    let (members, place) = (world.every_redis().await?, world.stage.place_of_policy("/spec/ingress"));
+    require_standard_policies(
+        &world.stage,
+        Direction::Ingress,
+        connections.iter().map(|connection| &connection.from),
+    )
+    .await?;
+    let (members, place) =
+        (world.every_redis().await?, world.stage.place_of_policy("/spec/ingress"));
     let workload = world.stage.redis()?.workload;
     let mut unasked = None;
     let mut asked = Vec::new();
@@ -183,7 +232,8 @@ pub(super) async fn try_connections(world: &mut World, connections: Vec<Connecti
         }
     }
     // Those who may come through are made last and asked first: once the rules know them, silence towards the others is the policy's.
-    let (may, may_not): (Vec<_>, Vec<_>) = asked.into_iter().partition(|connection| connection.allowed);
+    let (may, may_not): (Vec<_>, Vec<_>) =
+        asked.into_iter().partition(|connection| connection.allowed);
     let mut visitors: BTreeMap<&Peer, Visitor> = BTreeMap::new();
     for Connection { from, .. } in may_not.iter().chain(&may) {
         if let Entry::Vacant(free) = visitors.entry(from) {
@@ -194,28 +244,45 @@ pub(super) async fn try_connections(world: &mut World, connections: Vec<Connecti
     // Rules may learn of a new pod late; who is let in at last is let in.
     let until = Instant::now() + POLICY_DELAY;
     let (set, object, mut failures) = (world.stage.set()?, world.stage.redis_object()?, Vec::new());
-    let redis = Workload::of(&object).ok_or_else(|| Failure::broken(format!("{workload} has no pod template")))?;
+    let redis = Workload::of(&object)
+        .ok_or_else(|| Failure::broken(format!("{workload} has no pod template")))?;
     let index = Index::of(&set);
     for Connection { from, port, allowed } in may.iter().chain(&may_not) {
         let visitor = &visitors[from];
         let until = if *allowed { until } else { Instant::now() };
-        let found = try_join_all(members.iter().map(|member| reaches(&visitor.client, &member.endpoint.host, *port, until)));
-        let wrong: Vec<_> = members.iter().zip(found.await?).filter(|(_, found)| found.is_ok() != *allowed).collect();
+        let found = try_join_all(
+            members
+                .iter()
+                .map(|member| reaches(&visitor.client, &member.endpoint.host, *port, until)),
+        );
+        let wrong: Vec<_> = members
+            .iter()
+            .zip(found.await?)
+            .filter(|(_, found)| found.is_ok() != *allowed)
+            .collect();
         let labels = from.labels.iter().map(|(name, value)| (name.clone(), json!(value))).collect();
-        let attempt = Attempt { set: &index, redis, namespace: &from.namespace, labels, port: *port };
+        let attempt =
+            Attempt { set: &index, redis, namespace: &from.namespace, labels, port: *port };
         if *allowed && attempt.needs_added_label() {
             let label = format!("the label `name: {}`", from.namespace);
-            let text = format!("the policy needs {label} on that namespace; the run added it, and neither a file nor Kubernetes does");
+            let text = format!(
+                "the policy needs {label} on that namespace; the run added it, and neither a file nor Kubernetes does"
+            );
             world.stage.assumed.add(Assumption::new(Kind::Invented, Effect::Helps, label, text));
         }
         let Some((_, Ok(detail) | Err(detail))) = wrong.first() else { continue };
-        let pods = wrong.iter().map(|(member, _)| member.name.as_str()).collect::<Vec<_>>().join(", ");
+        let pods =
+            wrong.iter().map(|(member, _)| member.name.as_str()).collect::<Vec<_>>().join(", ");
         let failure = if *allowed {
             attempt.kept_out(&format!("{from} does not reach port {port} of {pods} ({detail})"))
         } else {
             attempt.let_in(&format!("{from} reaches port {port} of {pods} ({detail})"))
         };
-        failures.push(if failure.places().is_empty() { failure.pointing_to(place.clone()) } else { failure });
+        failures.push(if failure.places().is_empty() {
+            failure.pointing_to(place.clone())
+        } else {
+            failure
+        });
     }
     Failure::all(failures)?;
     unasked.map_or(Ok(()), |without| Err(missing_image(&without, &without.container)))
@@ -229,11 +296,20 @@ async fn no_redis_reaches(world: &mut World, namespace: String, label: String) -
     let peer = Peer::parse(&namespace, &label)?;
     require_standard_policies(&world.stage, Direction::Egress, [&peer]).await?;
     let visitor = world.stage.visitor(&peer).await?;
-    let (target, members, place) = (world.stage.target().await?, world.every_redis().await?, world.stage.place_of_policy("/spec/egress"));
+    let (target, members, place) = (
+        world.stage.target().await?,
+        world.every_redis().await?,
+        world.stage.place_of_policy("/spec/egress"),
+    );
     // Somebody must reach it, or silence would prove nothing.
     let client = world.client().await?;
-    if let Err(why) = reaches(&client, &visitor.address, GREETER_PORT, Instant::now() + POLICY_DELAY).await? {
-        return Err(Failure::broken(format!("{} answers no connection: {why}", visitor.container.pod)));
+    if let Err(why) =
+        reaches(&client, &visitor.address, GREETER_PORT, Instant::now() + POLICY_DELAY).await?
+    {
+        return Err(Failure::broken(format!(
+            "{} answers no connection: {why}",
+            visitor.container.pod
+        )));
     }
     let greeter = Endpoint::new(visitor.address.clone(), GREETER_PORT);
     let mut failures = Vec::new();

@@ -21,7 +21,8 @@ use serde_json::{Value, json};
 
 /// The failure of a step, after that of a dependency if there is one. It is no violation if the dependency lacks something here.
 pub(in crate::scenario::steps) async fn explain(world: &mut World, failure: Failure) -> Failure {
-    let is_explained = !failure.is_violation() || failure.has_loss() || !failure.findings().is_empty();
+    let is_explained =
+        !failure.is_violation() || failure.has_loss() || !failure.findings().is_empty();
     // The example servers of a built-in system need nothing but Redis.
     if is_explained || world.applications.started.is_empty() || world.stage.case.is_built_in() {
         return failure;
@@ -39,7 +40,9 @@ pub(in crate::scenario::steps) async fn explain(world: &mut World, failure: Fail
 /// Adds why Redis lost its keys, unless the failure is about something else than data.
 async fn with_lost_keys(world: &World, failure: Failure) -> Failure {
     let step = world.stage.case.scenario.steps.get(world.step);
-    let ignores_data = step.is_some_and(|step| Property::InjectsFault.is_of(step) || Property::IgnoresData.is_of(step));
+    let ignores_data = step.is_some_and(|step| {
+        Property::InjectsFault.is_of(step) || Property::IgnoresData.is_of(step)
+    });
     if ignores_data || failure.cause().is_some() || failure.is_due_to(Circumstance::Late) {
         return failure;
     }
@@ -57,7 +60,8 @@ async fn failed_dependency(world: &mut World, failure: &Failure) -> Step<Option<
     let roles = world.stage.roles()?;
     let target = world.stage.target().await?;
     let started = world.applications.started.clone();
-    let applications: Vec<_> = set.workloads().filter(|workload| started.contains(&workload.object.key())).collect();
+    let applications: Vec<_> =
+        set.workloads().filter(|workload| started.contains(&workload.object.key())).collect();
 
     // An application that has worked until a fault does not need what was missing all along.
     let never_worked = world.fault.began().is_none() && uses_application(world);
@@ -67,7 +71,9 @@ async fn failed_dependency(world: &mut World, failure: &Failure) -> Step<Option<
     for other in &workloads {
         let key = other.object.key();
         let is_named = host_names(&set, other).iter().any(|host| has_words(&message, host));
-        let is_needed = applications.iter().any(|application| application.object.key() != key && needs(&set, application, other));
+        let is_needed = applications
+            .iter()
+            .any(|application| application.object.key() != key && needs(&set, application, other));
         let has_crashed = failure.cause().is_some();
         let is_suspect = if started.contains(&key) {
             // A step may have ended this one on purpose, or has reported its crash itself.
@@ -81,13 +87,23 @@ async fn failed_dependency(world: &mut World, failure: &Failure) -> Step<Option<
             continue;
         }
 
-        if let Some(without) = world.stage.applied()?.without_program.iter().find(|without| without.owner == key) {
-            let record = Assumption::hindering(Kind::StandIn, &without.image, format!("{} did not run", other.object.subject()));
-            return Ok(Some(missing_image(without, &key.name).within(&record.text).held_against(Some(record))));
+        if let Some(without) =
+            world.stage.applied()?.without_program.iter().find(|without| without.owner == key)
+        {
+            let record = Assumption::hindering(
+                Kind::StandIn,
+                &without.image,
+                format!("{} did not run", other.object.subject()),
+            );
+            return Ok(Some(
+                missing_image(without, &key.name).within(&record.text).held_against(Some(record)),
+            ));
         }
         for pod in pods_of(target.as_ref(), &key).await?.iter().filter(|pod| !is_terminating(pod)) {
             if let Some(obstacle) = crash_in(pod) {
-                return Ok(Some(world.stage.not_started(other.object, &key_of(pod).name, &obstacle).await));
+                return Ok(Some(
+                    world.stage.not_started(other.object, &key_of(pod).name, &obstacle).await,
+                ));
             }
         }
     }
@@ -111,7 +127,8 @@ fn host_names<'s>(set: &'s ManifestSet, workload: &Workload<'s>) -> Vec<&'s str>
 fn needs<'s>(set: &'s ManifestSet, application: &Workload<'s>, other: &Workload<'s>) -> bool {
     let mut settings = Vec::new();
     for container in application.containers() {
-        settings.extend(set.environment(&container).into_iter().filter_map(|variable| variable.value));
+        settings
+            .extend(set.environment(&container).into_iter().filter_map(|variable| variable.value));
         let mut words = Vec::new();
         every_text(&container.json["args"], &mut words);
         settings.extend(words.into_iter().map(str::to_owned));
@@ -125,7 +142,8 @@ fn needs<'s>(set: &'s ManifestSet, application: &Workload<'s>, other: &Workload<
 fn crash_in(pod: &Value) -> Option<Obstacle> {
     ContainerStatus::all(pod).filter(|status| !status.ready).find_map(|status| {
         let exit = status.exit().or(status.last_exit).filter(|exit| exit.code != 0)?;
-        let words = format!("container {} exited with code {}: {}", status.name, exit.code, exit.message);
+        let words =
+            format!("container {} exited with code {}: {}", status.name, exit.code, exit.message);
         Some(Obstacle { words, missing: false, ending: Some(status.name.to_owned()) })
     })
 }

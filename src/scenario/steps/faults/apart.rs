@@ -9,7 +9,8 @@ use serde_json::Value;
 
 /// The labels that tell the nodes of a usual cluster apart.
 const TOPOLOGY_KEYS: [&str; 2] = ["kubernetes.io/hostname", "topology.kubernetes.io/zone"];
-const REQUIRED: &str = "/spec/affinity/podAntiAffinity/requiredDuringSchedulingIgnoredDuringExecution";
+const REQUIRED: &str =
+    "/spec/affinity/podAntiAffinity/requiredDuringSchedulingIgnoredDuringExecution";
 
 /// What keeps pods apart, the weakest first.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -29,7 +30,8 @@ impl Separation {
         for (index, pod) in pods.iter().enumerate() {
             for other in &pods[..index] {
                 if !exclude_each_other(pod, other) {
-                    weakest = weakest.min(Self::asked_by(set, pod, other).max(Self::asked_by(set, other, pod)));
+                    weakest = weakest
+                        .min(Self::asked_by(set, pod, other).max(Self::asked_by(set, other, pod)));
                 }
             }
         }
@@ -68,20 +70,26 @@ fn selects(set: &ManifestSet, term: &Value, owner: &Value, other: &Value) -> boo
     let written = set.of_kind("Namespace").find(|object| object.name() == namespace);
     let mut labels = written.map(|object| json::labels(&object.json).clone()).unwrap_or_default();
     labels.insert(NAMESPACE_NAME.into(), namespace.into());
-    named.iter().any(|name| name == namespace) || selector::matches(&term["namespaceSelector"], &labels)
+    named.iter().any(|name| name == namespace)
+        || selector::matches(&term["namespaceSelector"], &labels)
 }
 
 /// Whether no node can take both, even without a rule about other pods.
 fn exclude_each_other(pod: &Value, other: &Value) -> bool {
-    let is_one_daemon_set =
-        json::controller(pod).is_some_and(|owner| owner["kind"] == "DaemonSet" && json::controller(other) == Some(owner));
+    let is_one_daemon_set = json::controller(pod).is_some_and(|owner| {
+        owner["kind"] == "DaemonSet" && json::controller(other) == Some(owner)
+    });
     let share_a_port = host_ports(pod).any(|port| host_ports(other).any(|its| its == port));
     let wanted = json::map(other, "/spec/nodeSelector");
-    let want_other_nodes = json::map(pod, "/spec/nodeSelector").iter().any(|(key, value)| wanted.get(key).is_some_and(|its| its != value));
+    let want_other_nodes = json::map(pod, "/spec/nodeSelector")
+        .iter()
+        .any(|(key, value)| wanted.get(key).is_some_and(|its| its != value));
     is_one_daemon_set || share_a_port || want_other_nodes
 }
 
 fn host_ports(pod: &Value) -> impl Iterator<Item = u64> {
-    let ports = json::list(pod, "/spec/containers").iter().flat_map(|container| json::list(container, "/ports"));
+    let ports = json::list(pod, "/spec/containers")
+        .iter()
+        .flat_map(|container| json::list(container, "/ports"));
     ports.filter_map(|port| port["hostPort"].as_u64()).filter(|port| *port > 0)
 }

@@ -29,10 +29,12 @@ async fn a_redis_is_evicted(world: &mut World) -> Step {
     // A budget that has not seen the last pod allows one eviction too many, or none.
     let pods = world.stage.redis_pods().await?.len();
     let has_counted = |status: &Status| {
-        status.current_healthy == status.expected_pods && usize::try_from(status.current_healthy).is_ok_and(|healthy| healthy >= pods)
+        status.current_healthy == status.expected_pods
+            && usize::try_from(status.current_healthy).is_ok_and(|healthy| healthy >= pods)
     };
     for budget in &world.stage.redis()?.role.budgets {
-        let counted = world.stage.await_budget(budget, "count every Redis as healthy", has_counted).await;
+        let counted =
+            world.stage.await_budget(budget, "count every Redis as healthy", has_counted).await;
         counted.map_err(|failure| failure.undecided_if(Some("no Redis was evicted".into())))?;
     }
     let evict = async |run: &Run| {
@@ -46,7 +48,10 @@ async fn a_redis_is_evicted(world: &mut World) -> Step {
                 Err(error) => Err(error.into()),
             }
         };
-        Until::within(COUNTED).every(Duration::from_millis(200)).met("one Redis to be evicted", poll).await
+        Until::within(COUNTED)
+            .every(Duration::from_millis(200))
+            .met("one Redis to be evicted", poll)
+            .await
     };
     world.inject_with(Some(Event::NodeDrained), evict).await
 }
@@ -62,7 +67,9 @@ async fn no_other_may_be_evicted(world: &mut World) -> Step {
     let pods = world.stage.redis_pods().await?;
     let others = || pods.iter().filter(|pod| pod["metadata"]["name"] != first.as_str());
     if pods.iter().any(|pod| pod["metadata"]["name"] == first.as_str() && holds(pod, "Ready")) {
-        return Err(Failure::broken(format!("{first} was back before another one could be evicted")));
+        return Err(Failure::broken(format!(
+            "{first} was back before another one could be evicted"
+        )));
     }
     world.premise(Premise::AtLeastOne("other Redis pod"), others().next().is_some());
     world.asks_one_workload()?;
@@ -70,9 +77,15 @@ async fn no_other_may_be_evicted(world: &mut World) -> Step {
         match target.evict(&key_of(pod)).await {
             Err(TargetError::Kept { reason, .. }) => world.stage.note(reason),
             Ok(()) => {
-                return Err(Failure::violated(format!("{} was evicted while {first} was away", key_of(pod)))
-                    .titled(&format!("no disruption budget kept {} from being evicted while {first} was away", key_of(pod).name))
-                    .pointing_to(world.stage.place_of_budget()));
+                return Err(Failure::violated(format!(
+                    "{} was evicted while {first} was away",
+                    key_of(pod)
+                ))
+                .titled(&format!(
+                    "no disruption budget kept {} from being evicted while {first} was away",
+                    key_of(pod).name
+                ))
+                .pointing_to(world.stage.place_of_budget()));
             }
             Err(error) => return Err(error.into()),
         }
@@ -87,9 +100,14 @@ async fn no_other_may_be_evicted(world: &mut World) -> Step {
 async fn the_budget_keeps_available(world: &mut World, available: i32, all: i32) -> Step {
     let (redis, place) = (world.stage.redis()?, world.stage.place_of_budget());
     let [budget] = &redis.role.budgets[..] else {
-        return Err(Failure::violated(format!("{} budgets are for Redis", redis.role.budgets.len())).pointing_to(place));
+        return Err(Failure::violated(format!(
+            "{} budgets are for Redis",
+            redis.role.budgets.len()
+        ))
+        .pointing_to(place));
     };
-    let keeps = |status: &Status| (status.desired_healthy, status.expected_pods) == (available, all);
+    let keeps =
+        |status: &Status| (status.desired_healthy, status.expected_pods) == (available, all);
     world.stage.await_budget(budget, &format!("keep {available} of {all}"), keeps).await.map(drop)
 }
 
@@ -100,15 +118,22 @@ async fn the_budget_keeps_available(world: &mut World, available: i32, all: i32)
 #[then(expr = "the budget keeps a majority of {int} available")]
 async fn the_budget_keeps_a_majority(world: &mut World, pods: i32) -> Step {
     let budgets = world.stage.redis()?.role.budgets;
-    let budget = budgets.first().ok_or_else(|| Failure::absent("no PodDisruptionBudget selects Redis"))?;
-    let kept =
-        world.stage.await_budget(budget, &format!("cover {pods} pods"), |status| status.expected_pods == pods).await?.desired_healthy;
+    let budget =
+        budgets.first().ok_or_else(|| Failure::absent("no PodDisruptionBudget selects Redis"))?;
+    let kept = world
+        .stage
+        .await_budget(budget, &format!("cover {pods} pods"), |status| status.expected_pods == pods)
+        .await?
+        .desired_healthy;
     if kept > pods / 2 {
         return Ok(());
     }
-    let failure = Failure::violated(format!("{budget} keeps {kept} of {pods} pods, so a drain may evict the majority"))
-        .titled(&format!("the disruption budget keeps {kept} of {pods} pods, expected a majority"));
-    Err(failure.pointing_to(world.stage.place_around(|_| vec![budget.clone()], "/spec/minAvailable")))
+    let failure = Failure::violated(format!(
+        "{budget} keeps {kept} of {pods} pods, so a drain may evict the majority"
+    ))
+    .titled(&format!("the disruption budget keeps {kept} of {pods} pods, expected a majority"));
+    Err(failure
+        .pointing_to(world.stage.place_around(|_| vec![budget.clone()], "/spec/minAvailable")))
 }
 
 #[derive(Deserialize)]
@@ -126,12 +151,20 @@ struct Status {
 }
 
 impl Stage {
-    async fn await_budget(&self, budget: &ObjectKey, what: &str, fits: impl Fn(&Status) -> bool) -> Step<Status> {
+    async fn await_budget(
+        &self,
+        budget: &ObjectKey,
+        what: &str,
+        fits: impl Fn(&Status) -> bool,
+    ) -> Step<Status> {
         let poll = async |target: &dyn Target| {
-            let live: Option<PodDisruptionBudget> = target.get(budget).await?.map(serde_json::from_value).transpose()?;
+            let live: Option<PodDisruptionBudget> =
+                target.get(budget).await?.map(serde_json::from_value).transpose()?;
             let status = live.and_then(|live| live.status).unwrap_or_default();
-            let seen =
-                format!("it keeps {} of {}, and {} are healthy", status.desired_healthy, status.expected_pods, status.current_healthy);
+            let seen = format!(
+                "it keeps {} of {}, and {} are healthy",
+                status.desired_healthy, status.expected_pods, status.current_healthy
+            );
             Ok(if fits(&status) { Look::Ready(status) } else { Look::NotYet(seen) })
         };
         self.watch(self.default_timeout(), format!("{budget} to {what}"), poll)

@@ -29,29 +29,51 @@ pub(in crate::scenario::steps) enum Persistence {
 impl Persistence {
     /// `changes` is how many the clients of the scenario make within the bound.
     fn of_rules(save: &str, bound: Duration, changes: u64) -> Self {
-        let numbers: Vec<u64> = save.split_whitespace().map_while(|number| number.parse().ok()).collect();
-        let in_time = numbers.chunks_exact(2).filter(|rule| rule[0] <= bound.as_secs() && rule[1] <= changes.max(1));
-        in_time.map(|rule| rule[1]).min().map_or_else(|| Self::TooLate(save.to_owned()), |changes| Self::Snapshot { changes })
+        let numbers: Vec<u64> =
+            save.split_whitespace().map_while(|number| number.parse().ok()).collect();
+        let in_time = numbers
+            .chunks_exact(2)
+            .filter(|rule| rule[0] <= bound.as_secs() && rule[1] <= changes.max(1));
+        in_time
+            .map(|rule| rule[1])
+            .min()
+            .map_or_else(|| Self::TooLate(save.to_owned()), |changes| Self::Snapshot { changes })
     }
 }
 
 impl World {
     /// Lets each Redis do now what its settings would do within the bound. Returns those of the masters, or `None` if `SAVE` is disabled.
-    pub(in crate::scenario::steps) async fn persist_early(&mut self, run: &Run, bound: Duration) -> Step<Option<Vec<Persistence>>> {
+    pub(in crate::scenario::steps) async fn persist_early(
+        &mut self,
+        run: &Run,
+        bound: Duration,
+    ) -> Step<Option<Vec<Persistence>>> {
         let (masters, mut found) = (self.every_master().await?, Vec::new());
         // After a fault a replica may be away.
         let all = if run.has_faults() { masters.clone() } else { self.every_redis().await? };
         for redis in &all {
-            let persistence = if self.setting_of(redis, "appendonly").await?.is_some_and(|value| value.eq_ignore_ascii_case("yes")) {
+            let persistence = if self
+                .setting_of(redis, "appendonly")
+                .await?
+                .is_some_and(|value| value.eq_ignore_ascii_case("yes"))
+            {
                 Persistence::AppendOnly
             } else {
                 let save = self.setting_of(redis, "save").await?.unwrap_or_default();
-                Persistence::of_rules(&save, bound, changes_to_save(self, run, &redis.endpoint).await?)
+                Persistence::of_rules(
+                    &save,
+                    bound,
+                    changes_to_save(self, run, &redis.endpoint).await?,
+                )
             };
-            if matches!(persistence, Persistence::Snapshot { .. }) && !save_snapshot(self, &redis.endpoint).await? {
+            if matches!(persistence, Persistence::Snapshot { .. })
+                && !save_snapshot(self, &redis.endpoint).await?
+            {
                 return Ok(None);
             }
-            found.extend(masters.iter().any(|master| master.name == redis.name).then_some(persistence));
+            found.extend(
+                masters.iter().any(|master| master.name == redis.name).then_some(persistence),
+            );
         }
         Ok(Some(found))
     }
@@ -60,12 +82,16 @@ impl World {
 /// How many changes count for a save rule. Clients that keep writing may reach any number.
 async fn changes_to_save(world: &mut World, run: &Run, redis: &Endpoint) -> Step<u64> {
     let info = world.reply(redis, &["INFO", "persistence"]).await?.text().unwrap_or_default();
-    let so_far = replies::field(&info, "rdb_changes_since_last_save").and_then(|changes| changes.parse().ok());
+    let so_far = replies::field(&info, "rdb_changes_since_last_save")
+        .and_then(|changes| changes.parse().ok());
     Ok(so_far.filter(|_| run.write_progress().is_none()).unwrap_or(u64::MAX))
 }
 
 /// Returns whether Redis knows and allows the command. A snapshot that fails shows as a loss, as that of the rule would.
-pub(in crate::scenario::steps) async fn save_snapshot(world: &mut World, redis: &Endpoint) -> Step<bool> {
+pub(in crate::scenario::steps) async fn save_snapshot(
+    world: &mut World,
+    redis: &Endpoint,
+) -> Step<bool> {
     let client = world.client().await?;
     let poll = || async {
         Ok(match client.command(redis, &["SAVE"]).await?.answer {
@@ -92,8 +118,15 @@ mod tests {
     #[case("600 1", 0, Some(1))]
     #[case("3600 1 300 100 60 10000", u64::MAX, Some(100))]
     #[case("3600 1 60 10000", 300, None)]
-    fn the_rule_that_counts_is_in_time_and_needs_the_fewest_changes(#[case] save: &str, #[case] made: u64, #[case] needs: Option<u64>) {
-        let expected = needs.map_or_else(|| Persistence::TooLate(save.into()), |changes| Persistence::Snapshot { changes });
+    fn the_rule_that_counts_is_in_time_and_needs_the_fewest_changes(
+        #[case] save: &str,
+        #[case] made: u64,
+        #[case] needs: Option<u64>,
+    ) {
+        let expected = needs.map_or_else(
+            || Persistence::TooLate(save.into()),
+            |changes| Persistence::Snapshot { changes },
+        );
         assert_eq!(Persistence::of_rules(save, Duration::from_mins(15), made), expected);
     }
 }

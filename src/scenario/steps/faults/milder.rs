@@ -22,7 +22,11 @@ use cucumber::gherkin::StepType;
 use std::collections::BTreeSet;
 
 /// `phrase` stands on the line of the guarantee.
-pub(in crate::scenario::steps) fn qualify(world: &mut World, phrase: &str, reason: impl Into<String>) {
+pub(in crate::scenario::steps) fn qualify(
+    world: &mut World,
+    phrase: &str,
+    reason: impl Into<String>,
+) {
     world.stage.assumed.add(Assumption::new(Kind::Caveat, Effect::Helps, phrase, reason));
 }
 
@@ -37,8 +41,16 @@ pub(crate) async fn qualify_pass(world: &mut World) -> Step {
 
     let is_empty = |world: &World| !world.fault.records.values().any(FaultRecord::has_hit_anything);
     // No step shows whether a team meant its operation as a restart. Those of the built-in documents are known.
-    let is_backup = world.stage.case.scenario.steps.last().is_some_and(|step| Property::ChecksBackup.is_of(step));
-    let may_mean_restart = world.fault.has_operation_before(world.step) && !is_backup && !world.stage.case.is_built_in();
+    let is_backup = world
+        .stage
+        .case
+        .scenario
+        .steps
+        .last()
+        .is_some_and(|step| Property::ChecksBackup.is_of(step));
+    let may_mean_restart = world.fault.has_operation_before(world.step)
+        && !is_backup
+        && !world.stage.case.is_built_in();
     if let Some(reason) = unfinished_rollout(world).await? {
         qualify(world, "before the end of the rollout", reason);
     } else if may_mean_restart && is_empty(world) {
@@ -52,7 +64,8 @@ pub(crate) async fn qualify_pass(world: &mut World) -> Step {
         qualify(world, "before the replicas synchronised", reason);
     }
 
-    let mut checks = world.stage.case.scenario.steps.iter().filter(|step| step.ty == StepType::Then);
+    let mut checks =
+        world.stage.case.scenario.steps.iter().filter(|step| step.ty == StepType::Then);
     let may_check_data = checks.any(|step| !Property::IgnoresData.is_of(step));
     if may_check_data && world.engine.run.as_deref().is_some_and(rests_on_page_cache) {
         let reason = "the lost node kept the writes that Redis had not synced; test their loss with: When \"power-cut\" happens to it";
@@ -66,7 +79,12 @@ fn qualify_same_node(world: &mut World) -> Step {
     let Some(run) = world.engine.run.clone() else { return Ok(()) };
     let masters = run.shard_masters();
     let observation = run.observation.borrow();
-    if !observation.shards.iter().zip(&masters).any(|(shard, master)| found_data_on_node(&observation, shard, master)) {
+    if !observation
+        .shards
+        .iter()
+        .zip(&masters)
+        .any(|(shard, master)| found_data_on_node(&observation, shard, master))
+    {
         return Ok(());
     }
 
@@ -81,24 +99,33 @@ fn qualify_same_node(world: &mut World) -> Step {
 /// Whether `master` is a new pod on the old one's node, with no other source for its data than a hostPath.
 fn found_data_on_node(observation: &Observation, shard: &Shard, master: &Member) -> bool {
     let (before, persistence) = (&observation.before.view, &shard.persistence);
-    let is_stored = persistence.is_on_host_path() && (persistence.append_only || persistence.snapshots);
+    let is_stored =
+        persistence.is_on_host_path() && (persistence.append_only || persistence.snapshots);
     let is_kept = shard.read_back.as_ref().is_none_or(|read| read.lost == 0);
-    let has_stayed = before.redis().any(|(old, _)| old.pod == shard.pod && old.uid != master.uid && old.node == master.node);
+    let has_stayed = before
+        .redis()
+        .any(|(old, _)| old.pod == shard.pod && old.uid != master.uid && old.node == master.node);
     is_stored && is_kept && has_stayed && before.replicas().next().is_none()
 }
 
 fn is_pinned_to_node(object: &Object) -> bool {
     let Some(workload) = Workload::of(object) else { return false };
-    let field = |name: &str| object.at(&format!("{}/{name}", workload.pod_spec())).filter(|value| !value.is_null());
-    let selectors = ["nodeSelector", "affinity/nodeAffinity/requiredDuringSchedulingIgnoredDuringExecution"];
+    let field = |name: &str| {
+        object.at(&format!("{}/{name}", workload.pod_spec())).filter(|value| !value.is_null())
+    };
+    let selectors =
+        ["nodeSelector", "affinity/nodeAffinity/requiredDuringSchedulingIgnoredDuringExecution"];
     let terms: String = selectors.into_iter().filter_map(field).map(ToString::to_string).collect();
-    let names_node = field("nodeName").is_some() || terms.contains("kubernetes.io/hostname") || terms.contains("metadata.name");
+    let names_node = field("nodeName").is_some()
+        || terms.contains("kubernetes.io/hostname")
+        || terms.contains("metadata.name");
     names_node || object.kind() == "DaemonSet" || object.is_of_compose()
 }
 
 /// Names the workloads whose old pods outlived an operation that may have been meant to replace them.
 async fn qualify_spared_pods(world: &mut World) -> Step {
-    let spared: Vec<ObjectKey> = world.fault.requests.keys().filter(|key| world.fault.has_spared(key)).cloned().collect();
+    let spared: Vec<ObjectKey> =
+        world.fault.requests.keys().filter(|key| world.fault.has_spared(key)).cloned().collect();
     for workload in &spared {
         let again = if world.fault.has_ended_since(workload, 0) { " again" } else { "" };
         let reason = format!("{workload} answered from the pods that it had before");
@@ -111,7 +138,13 @@ async fn qualify_spared_pods(world: &mut World) -> Step {
         held_back.extend(record.pods.held_back(target.as_ref()).await?);
     }
     for workload in held_back.iter().filter(|workload| !spared.contains(workload)) {
-        qualify(world, "with old pods left", format!("`partition`, `paused` or `OnDelete` kept {workload} from replacing all its pods"));
+        qualify(
+            world,
+            "with old pods left",
+            format!(
+                "`partition`, `paused` or `OnDelete` kept {workload} from replacing all its pods"
+            ),
+        );
     }
     Ok(())
 }
@@ -124,12 +157,24 @@ pub(in crate::scenario::steps) fn qualify_unless_redis_was_hit(world: &mut World
     }
     if world.fault.has_hit_redis_since(step) {
         if world.fault.awaiting_recovery().is_none() {
-            qualify(world, "Redis did not restart again", "the commands since the check of the last fault ended no Redis");
+            qualify(
+                world,
+                "Redis did not restart again",
+                "the commands since the check of the last fault ended no Redis",
+            );
         }
     } else if world.fault.records.range(step..).any(|(_, record)| record.has_hit_anything()) {
-        qualify(world, "Redis did not restart", "the steps before the check ended no Redis, and no master changed");
+        qualify(
+            world,
+            "Redis did not restart",
+            "the steps before the check ended no Redis, and no master changed",
+        );
     } else {
-        qualify(world, "nothing restarted", "the steps before the check ended no process, and no master changed");
+        qualify(
+            world,
+            "nothing restarted",
+            "the steps before the check ended no process, and no master changed",
+        );
     }
 }
 
@@ -146,8 +191,13 @@ fn rests_on_page_cache(run: &Run) -> bool {
     let stopped = &run.tracker.borrow().on_stopped_nodes;
     let observation = run.observation.borrow();
     for (shard, master) in observation.shards.iter().zip(run.shard_masters()) {
-        let has_run_elsewhere = observation.before.view.redis().any(|(old, _)| old.pod == master.pod && !stopped.contains(&old.pod));
-        let syncs_later = shard.persistence.append_only && shard.config.get("appendfsync").is_none_or(|policy| policy != "always");
+        let has_run_elsewhere = observation
+            .before
+            .view
+            .redis()
+            .any(|(old, _)| old.pod == master.pod && !stopped.contains(&old.pod));
+        let syncs_later = shard.persistence.append_only
+            && shard.config.get("appendfsync").is_none_or(|policy| policy != "always");
         if !stopped.is_empty() && !has_run_elsewhere && syncs_later {
             return true;
         }
@@ -157,10 +207,16 @@ fn rests_on_page_cache(run: &Run) -> bool {
 
 /// For a check that all writes are lost.
 pub(in crate::scenario::steps) fn qualify_total_loss(world: &mut World) {
-    let Some(run) = world.engine.run.clone().filter(|_| !world.grounds.data_was_deleted) else { return };
+    let Some(run) = world.engine.run.clone().filter(|_| !world.grounds.data_was_deleted) else {
+        return;
+    };
     let observation = run.observation.borrow();
     let has_same_pod = observation.before.view.redis().any(|(old, _)| old.uid == run.master().uid);
-    let event = observation.event.unwrap_or(if has_same_pod { Event::ContainerKilled } else { Event::PodForceDeleted });
+    let event = observation.event.unwrap_or(if has_same_pod {
+        Event::ContainerKilled
+    } else {
+        Event::PodForceDeleted
+    });
     if observation.shards.iter().any(|shard| would_keep_a_snapshot(shard, event)) {
         let reason = "the fault came before a save rule took a snapshot; older writes would survive on the volume";
         qualify(world, "only before the first snapshot", reason);
@@ -169,9 +225,11 @@ pub(in crate::scenario::steps) fn qualify_total_loss(world: &mut World) {
 
 fn would_keep_a_snapshot(shard: &Shard, event: Event) -> bool {
     let persistence = &shard.persistence;
-    let is_on_volume = persistence.storage != Storage::BesideClaim && !persistence.has_misplaced_volume;
+    let is_on_volume =
+        persistence.storage != Storage::BesideClaim && !persistence.has_misplaced_volume;
     let with_file = Persistence { append_only: true, ..persistence.clone() };
-    let keeps_files = persistence.source.is_some() || is_on_volume && with_file.promise(event).is_some();
+    let keeps_files =
+        persistence.source.is_some() || is_on_volume && with_file.promise(event).is_some();
     let has_only_snapshots = persistence.snapshots && !persistence.append_only;
     has_only_snapshots && keeps_files && !event.spec().graceful
 }
@@ -180,10 +238,21 @@ fn would_keep_a_snapshot(shard: &Shard, event: Event) -> bool {
 pub(super) fn qualify_restart_without_policy(world: &mut World, run: &Run) -> Step {
     let observation = run.observation.borrow();
     let Some(fault) = observation.faults.last() else { return Ok(()) };
-    let was_started_on_purpose = !fault.stops.is_empty() || world.fault.last_of_redis().is_some_and(|record| record.healed.is_some());
-    let has_restarted = run.view().redis().any(|(member, _)| member.restarts > 0 && fault.pods.contains(&member.pod));
-    if has_restarted && !was_started_on_purpose && world.stage.redis_object()?.missing_restart_policy().is_some() {
-        qualify(world, "restarted by the test", "Docker leaves this Redis stopped; set `restart: unless-stopped`");
+    let was_started_on_purpose = !fault.stops.is_empty()
+        || world.fault.last_of_redis().is_some_and(|record| record.healed.is_some());
+    let has_restarted = run
+        .view()
+        .redis()
+        .any(|(member, _)| member.restarts > 0 && fault.pods.contains(&member.pod));
+    if has_restarted
+        && !was_started_on_purpose
+        && world.stage.redis_object()?.missing_restart_policy().is_some()
+    {
+        qualify(
+            world,
+            "restarted by the test",
+            "Docker leaves this Redis stopped; set `restart: unless-stopped`",
+        );
     }
     Ok(())
 }
@@ -205,7 +274,8 @@ mod tests {
         #[case] is_new: bool,
         #[case] expected: bool,
     ) {
-        let json = std::fs::read("fixtures/survival/observations/control-single.pod-deleted.json").expect("recorded");
+        let json = std::fs::read("fixtures/survival/observations/control-single.pod-deleted.json")
+            .expect("recorded");
         let observation: Observation = serde_json::from_slice(&json).expect("an observation");
         let mut shard = observation.shards[0].clone();
         shard.persistence.storage = storage;

@@ -32,7 +32,9 @@ use crate::{
 use cucumber::{given, when};
 pub(super) use failover::RECONNECT;
 pub(super) use long_bound::{Persistence, REAL_TIME, save_snapshot};
-pub(crate) use record::{Timeline, a_fault_begins, a_fault_is_healed, record_healing_of_redis, record_item};
+pub(crate) use record::{
+    Timeline, a_fault_begins, a_fault_is_healed, record_healing_of_redis, record_item,
+};
 pub(super) use recovery::{Downtime, await_delayed_refusal, is_ready_within};
 use std::time::{Duration, Instant};
 
@@ -42,7 +44,9 @@ impl From<FaultError> for Failure {
             FaultError::Target(error) => error.into(),
             FaultError::Traffic(error) => error.into(),
             // Manifests that keep a pod from being evicted promise nothing about its eviction.
-            FaultError::Kept(reason) => Self::skipped(format!("the manifests keep the pod where it is: {reason}")),
+            FaultError::Kept(reason) => {
+                Self::skipped(format!("the manifests keep the pod where it is: {reason}"))
+            }
             unproved @ FaultError::Unproved(_) => Self::broken(unproved.to_string()),
         }
     }
@@ -50,7 +54,11 @@ impl From<FaultError> for Failure {
 
 impl World {
     /// Lets `inject` break a steady deployment. `like` is the event that decides which loss the manifests allow.
-    pub(crate) async fn inject_with<T>(&mut self, like: Option<survival::Event>, inject: impl AsyncFnOnce(&Run) -> Step<T>) -> Step<T> {
+    pub(crate) async fn inject_with<T>(
+        &mut self,
+        like: Option<survival::Event>,
+        inject: impl AsyncFnOnce(&Run) -> Step<T>,
+    ) -> Step<T> {
         let run = self.steady_run().await?;
         Box::pin(workers::watch_listeners(self)).await?;
         self.age_writes(&run).await?;
@@ -84,7 +92,10 @@ pub(super) async fn inject_fault(world: &mut World, victim: Victim, kind: FaultK
     let follows_policy = !world.stage.case.is_built_in();
     let mut stays_down = false;
     let inject = async |run: &Run| {
-        if matches!(victim, Victim::Redis | Victim::Master) && run.has_faults() && !run.has_lasting_fault() {
+        if matches!(victim, Victim::Redis | Victim::Master)
+            && run.has_faults()
+            && !run.has_lasting_fault()
+        {
             run.await_masters(None).await?;
         }
         let victims = run.choose(victim).await?;
@@ -95,36 +106,61 @@ pub(super) async fn inject_fault(world: &mut World, victim: Victim, kind: FaultK
         Ok(run.update_fault(|fault| (fault.outlived_grace, fault.was_graceful)))
     };
     // The built-in documents expect that the pod stays away. A team's scenario may be about the operator that replaces it.
-    if kind == FaultKind::Stop && world.stage.case.is_built_in() && world.stage.redis_object()?.made_for().is_some() {
-        return Err(Failure::skipped("an operator would replace the stopped pod; test its failover with `verify PATH --event failover`"));
+    if kind == FaultKind::Stop
+        && world.stage.case.is_built_in()
+        && world.stage.redis_object()?.made_for().is_some()
+    {
+        return Err(Failure::skipped(
+            "an operator would replace the stopped pod; test its failover with `verify PATH --event failover`",
+        ));
     }
     if kind == FaultKind::Stop {
         world.stage.assumed.touch(Topic::Stop);
     }
     // A Compose service that is stopped keeps its container.
-    let like = if kind == FaultKind::Stop && world.stage.redis()?.of_compose { FaultKind::Kill } else { kind };
+    let like = if kind == FaultKind::Stop && world.stage.redis()?.of_compose {
+        FaultKind::Kill
+    } else {
+        kind
+    };
     let (outlived_grace, was_graceful) = world.inject_with(Some(like.event()), inject).await?;
     if was_graceful {
-        world.not_asked("a crash".into(), "was not tested: this cluster can only end the pod gracefully");
+        world.not_asked(
+            "a crash".into(),
+            "was not tested: this cluster can only end the pod gracefully",
+        );
     }
     if outlived_grace {
         world.stage.note("SIGTERM did not stop it within its grace period, so it was killed");
     }
     // A team's promise of recovery depends on its restart policy.
-    let needs_restart = matches!(kind, FaultKind::Kill | FaultKind::Terminate | FaultKind::LoseNode) && follows_policy && !stays_down;
+    let needs_restart =
+        matches!(kind, FaultKind::Kill | FaultKind::Terminate | FaultKind::LoseNode)
+            && follows_policy
+            && !stays_down;
     match world.stage.redis_object()?.missing_restart_policy().filter(|_| needs_restart) {
         Some(place) => world.warn(
-            Failure::violated_at(place, "the test starts Redis again, and Docker may not; set `restart: unless-stopped`")
-                .titled("without a restart policy, Docker may not start Redis again"),
+            Failure::violated_at(
+                place,
+                "the test starts Redis again, and Docker may not; set `restart: unless-stopped`",
+            )
+            .titled("without a restart policy, Docker may not start Redis again"),
         ),
         None => Ok(()),
     }
 }
 
 /// The report shows this limit beside the time that recovery took.
-fn recovery_is_due(world: &mut World, since: Instant, time: Duration, by: &str, place: Option<Place>) {
+fn recovery_is_due(
+    world: &mut World,
+    since: Instant,
+    time: Duration,
+    by: &str,
+    place: Option<Place>,
+) {
     let from = world.stage.evidence().clock().elapsed().saturating_sub(since.elapsed());
-    world.fault.limit = Some(Limit { span: Span { from, until: from + time }, by: by.to_owned(), place });
+    world.fault.limit =
+        Some(Limit { span: Span { from, until: from + time }, by: by.to_owned(), place });
 }
 
 fn fault_began(world: &World) -> Step<Instant> {
@@ -143,7 +179,11 @@ declare!(redis_refuses_connections: InjectsFault, Lasts);
 /// Stops all Redis and Sentinel pods, keeps them away for this long, and starts new ones.
 #[when(expr = "Redis refuses connections for {duration}")]
 async fn redis_refuses_connections(world: &mut World, time: words::Duration) -> Step {
-    world.inject_with(Some(survival::Event::AllPodsDeleted), async |run| Ok(Box::pin(run.stop_for(time.0)).await?)).await
+    world
+        .inject_with(Some(survival::Event::AllPodsDeleted), async |run| {
+            Ok(Box::pin(run.stop_for(time.0)).await?)
+        })
+        .await
 }
 
 declare!(redis_comes_back_empty: InjectsFault);

@@ -20,7 +20,11 @@ use std::time::Duration;
 pub(super) fn last_victim(run: &Run) -> Step<Member> {
     let observation = run.observation.borrow();
     let victim = observation.faults.last().and_then(|fault| {
-        observation.view_before(fault)?.members.iter().find(|member| !member.is_sentinel && fault.pods.contains(&member.pod))
+        observation
+            .view_before(fault)?
+            .members
+            .iter()
+            .find(|member| !member.is_sentinel && fault.pods.contains(&member.pod))
     });
     victim.cloned().ok_or_else(|| Failure::broken("no earlier step injected a fault into a Redis"))
 }
@@ -52,34 +56,51 @@ fn require_evictable_pods(world: &World) -> Step {
 async fn the_replacement_is_pending(world: &mut World) -> Step {
     let (run, redis) = (world.run().await?, world.stage.redis()?);
     let old = last_victim(&run)?;
-    let has_claim =
-        json::list(&run.deployment.pod(&old).json, "/spec/volumes").iter().any(|volume| volume["persistentVolumeClaim"].is_object());
+    let has_claim = json::list(&run.deployment.pod(&old).json, "/spec/volumes")
+        .iter()
+        .any(|volume| volume["persistentVolumeClaim"].is_object());
     if !has_claim && !redis.role.data.volume.outlives_the_pod() {
-        let seen = format!("{} keeps its data on no volume that outlives the pod, so no volume holds up a new pod", old.pod);
-        return Err(Failure::violated_at(redis.role.data.place.clone(), seen).titled("the volume of Redis is not bound to its node"));
+        let seen = format!(
+            "{} keeps its data on no volume that outlives the pod, so no volume holds up a new pod",
+            old.pod
+        );
+        return Err(Failure::violated_at(redis.role.data.place.clone(), seen)
+            .titled("the volume of Redis is not bound to its node"));
     }
 
     let poll = || async {
         let view = run.poll().await?;
         for member in view.members.iter().filter(|member| member.workload == old.workload) {
             match &member.state {
-                State::Unschedulable(why) if why.contains("node affinity") => return Ok(Look::Ready(why.clone())),
+                State::Unschedulable(why) if why.contains("node affinity") => {
+                    return Ok(Look::Ready(why.clone()));
+                }
                 // A StatefulSet makes no second pod of a name before it knows that the first one has ended.
-                _ if member.uid == old.uid && member.terminating && redis.workload.kind == "StatefulSet" => {
-                    return Ok(Look::Ready(format!("{} is Terminating, and is not replaced before {} returns", old.pod, old.node)));
+                _ if member.uid == old.uid
+                    && member.terminating
+                    && redis.workload.kind == "StatefulSet" =>
+                {
+                    return Ok(Look::Ready(format!(
+                        "{} is Terminating, and is not replaced before {} returns",
+                        old.pod, old.node
+                    )));
                 }
                 State::Redis(_) if member.uid != old.uid && member.ready => {
-                    let seen = format!("{} is ready on {}: its volume is not bound to the node that it had", member.pod, member.node);
-                    return Err(
-                        Failure::violated_at(redis.role.data.place.clone(), seen).titled("the volume of Redis is not bound to its node")
+                    let seen = format!(
+                        "{} is ready on {}: its volume is not bound to the node that it had",
+                        member.pod, member.node
                     );
+                    return Err(Failure::violated_at(redis.role.data.place.clone(), seen)
+                        .titled("the volume of Redis is not bound to its node"));
                 }
                 _ => {}
             }
         }
         Ok(Look::NotYet(view.to_string()))
     };
-    let limit = fault::toleration(&run.deployment.pod(&old).json) + NODE_MONITOR + world.stage.default_timeout();
+    let limit = fault::toleration(&run.deployment.pod(&old).json)
+        + NODE_MONITOR
+        + world.stage.default_timeout();
     let what = format!("a pod of {} that waits for a volume on {}", redis.workload, old.node);
     let reason = Until::within(limit).on(run.target().changes()).met(what, poll).await?;
     world.stage.note(format!("while the node is gone: {reason}"));
@@ -97,8 +118,11 @@ async fn the_nodes_are_drained(world: &mut World) -> Step {
         for member in run.view().members.iter().filter(|member| !member.is_sentinel) {
             match run.drain(member, limit).await {
                 Err(survival::Error::Fault(error)) if matches!(*error, FaultError::Kept(_)) => {
-                    return Err(Failure::violated(format!("the drain of {} does not end: {error}", member.node))
-                        .titled(&format!("the drain of {} does not end", member.node)));
+                    return Err(Failure::violated(format!(
+                        "the drain of {} does not end: {error}",
+                        member.node
+                    ))
+                    .titled(&format!("the drain of {} does not end", member.node)));
                 }
                 drained => drained?,
             }
@@ -129,7 +153,9 @@ async fn the_whole_cluster_is_restarted(world: &mut World) -> Step {
                 _ => Look::Ready(()),
             })
         };
-        let stopped = Until::within(Duration::from_secs(120)).on(target.changes()).met::<_, FaultError, _>("Redis to stop", poll);
+        let stopped = Until::within(Duration::from_secs(120))
+            .on(target.changes())
+            .met::<_, FaultError, _>("Redis to stop", poll);
         Ok(stopped.await?)
     };
     world.inject_with(Some(Event::PodForceDeleted), restart).await?;

@@ -43,12 +43,23 @@ async fn no_two_on_the_same_node(world: &mut World) -> Step {
     let mut failures = Vec::new();
     let (mut pods, target) = (world.stage.redis_pods().await?, world.stage.target().await?);
     for workload in world.other_redis()? {
-        pods.extend(pods_of(target.as_ref(), &workload).await?.into_iter().filter(|pod| !is_terminating(pod)));
+        pods.extend(
+            pods_of(target.as_ref(), &workload)
+                .await?
+                .into_iter()
+                .filter(|pod| !is_terminating(pod)),
+        );
     }
     for pod in pods.iter().filter(|pod| json::has(pod, "/spec/nodeName")) {
-        let (node, name) = (json::text(pod, "/spec/nodeName").to_owned(), json::text(pod, "/metadata/name").to_owned());
+        let (node, name) = (
+            json::text(pod, "/spec/nodeName").to_owned(),
+            json::text(pod, "/metadata/name").to_owned(),
+        );
         if let Some(other) = nodes.insert(node.clone(), name.clone()) {
-            failures.push(Failure::violated(format!("{other} and {name} both run on {node}")).pointing_to(world.stage.place_of_affinity()));
+            failures.push(
+                Failure::violated(format!("{other} and {name} both run on {node}"))
+                    .pointing_to(world.stage.place_of_affinity()),
+            );
         }
     }
     Failure::all(failures)?;
@@ -63,14 +74,24 @@ fn state_separation(world: &mut World, separation: Separation) {
     match separation {
         Separation::Required => {}
         Separation::Preference => {
-            caveat::add(world, "apart while enough nodes are free", "no required anti-affinity keeps the Redis pods apart");
+            caveat::add(
+                world,
+                "apart while enough nodes are free",
+                "no required anti-affinity keeps the Redis pods apart",
+            );
         }
         Separation::NodeLabel(key) => {
-            let reason = format!("the `topologyKey` that spreads the Redis pods is {key}, and not kubernetes.io/hostname");
+            let reason = format!(
+                "the `topologyKey` that spreads the Redis pods is {key}, and not kubernetes.io/hostname"
+            );
             caveat::add(world, format!("if the nodes differ in the label {key}"), reason);
         }
         Separation::Chance => {
-            caveat::add(world, "apart by chance", "no anti-affinity selects the other Redis pods, so two may share a node");
+            caveat::add(
+                world,
+                "apart by chance",
+                "no anti-affinity selects the other Redis pods, so two may share a node",
+            );
         }
     }
 }
@@ -84,7 +105,9 @@ async fn the_manifests_ask_to_spread(world: &mut World) -> Step {
     let (object, redis) = (world.stage.redis_object()?, world.stage.redis()?);
     let place = world.stage.place_of_affinity();
     let Some(mut pod) = object.at(&redis.template).filter(|pod| is_spread(pod)).cloned() else {
-        return Err(Failure::violated("no anti-affinity rule selects the Redis pods").pointing_to(place));
+        return Err(
+            Failure::violated("no anti-affinity rule selects the Redis pods").pointing_to(place)
+        );
     };
 
     let namespace = object.namespace();
@@ -98,10 +121,14 @@ async fn the_manifests_ask_to_spread(world: &mut World) -> Step {
                 && spreading_terms(&pod).any(|term| !term["namespaceSelector"].is_null());
             // Manifests without a namespace may be applied to any.
             let is_unknown = namespace == "default" || lacks_labels;
-            return Err(Failure::violated(format!("the anti-affinity is for other namespaces than {namespace}, where Redis runs"))
-                .pointing_to(place)
-                .fixed_by("Remove `namespaces` and `namespaceSelector` from the anti-affinity.")
-                .unless(is_unknown.then(|| "the manifests do not describe the namespace of Redis".into())));
+            return Err(Failure::violated(format!(
+                "the anti-affinity is for other namespaces than {namespace}, where Redis runs"
+            ))
+            .pointing_to(place)
+            .fixed_by("Remove `namespaces` and `namespaceSelector` from the anti-affinity.")
+            .unless(
+                is_unknown.then(|| "the manifests do not describe the namespace of Redis".into()),
+            ));
         }
     }
     Ok(())
@@ -113,11 +140,20 @@ declare!(a_cluster_with_nodes: NeedsNodes);
 async fn a_cluster_with_nodes(world: &mut World, count: u32) -> Step {
     let target = world.stage.target().await?;
     target.capability(Capability::Nodes(count)).await?;
-    let takes_pods = |node: &&Value| json::list(node, "/spec/taints").iter().all(|taint| taint["effect"] != "NoSchedule");
+    let takes_pods = |node: &&Value| {
+        json::list(node, "/spec/taints").iter().all(|taint| taint["effect"] != "NoSchedule")
+    };
     let nodes = target.list("Node", None).await?.iter().filter(takes_pods).count();
     if nodes > count as usize {
-        let text = format!("the cluster has {nodes} nodes, not {count}; to use fewer, begin with: When only {count} nodes are schedulable");
-        world.stage.assumed.add(Assumption::new(Kind::MoreNodes, Effect::Helps, format!("{nodes} nodes"), text));
+        let text = format!(
+            "the cluster has {nodes} nodes, not {count}; to use fewer, begin with: When only {count} nodes are schedulable"
+        );
+        world.stage.assumed.add(Assumption::new(
+            Kind::MoreNodes,
+            Effect::Helps,
+            format!("{nodes} nodes"),
+            text,
+        ));
     }
     Ok(())
 }
@@ -165,8 +201,11 @@ async fn a_redis_waits_for_a_node(world: &mut World) -> Step {
 async fn the_redis_pod_waits_for_its_claim(world: &mut World) -> Step {
     let redis = world.stage.redis()?;
     let missing = || {
-        Failure::violated_at(redis.role.data.place.clone(), format!("Redis mounts no claim at {}", redis.role.data.dir))
-            .titled("no claim holds the data directory of Redis")
+        Failure::violated_at(
+            redis.role.data.place.clone(),
+            format!("Redis mounts no claim at {}", redis.role.data.dir),
+        )
+        .titled("no claim holds the data directory of Redis")
     };
     let claim = redis.claim().ok_or_else(missing)?;
     // Without the quotes, the name could be part of another claim's name or of the scheduler's own words.
@@ -178,27 +217,47 @@ async fn await_pending(world: &mut World, reasons: &[&str]) -> Step {
     let redis = world.stage.redis()?;
     let wanted = redis.role.server.replicas.unwrap_or(1);
     let poll = async |target: &dyn Target| {
-        let (placed, pending): (Vec<_>, Vec<_>) =
-            pods_of(target, &redis.workload).await?.into_iter().partition(|pod| json::has(pod, "/spec/nodeName"));
+        let (placed, pending): (Vec<_>, Vec<_>) = pods_of(target, &redis.workload)
+            .await?
+            .into_iter()
+            .partition(|pod| json::has(pod, "/spec/nodeName"));
         if placed.len() as u64 >= wanted {
-            let nodes: Vec<&str> = placed.iter().map(|pod| json::text(pod, "/spec/nodeName")).collect();
-            return Err(Failure::violated(format!("every Redis pod got a node: {}", nodes.join(", ")))
-                .titled("every Redis pod got a node, expected one to stay Pending"));
+            let nodes: Vec<&str> =
+                placed.iter().map(|pod| json::text(pod, "/spec/nodeName")).collect();
+            return Err(Failure::violated(format!(
+                "every Redis pod got a node: {}",
+                nodes.join(", ")
+            ))
+            .titled("every Redis pod got a node, expected one to stay Pending"));
         }
         let events = target.list("Event", Some(&redis.workload.namespace)).await?;
         let last: Vec<String> = pending.iter().map(|pod| last_event_of(&events, pod)).collect();
-        let refusal = last.iter().find(|event| reasons.iter().any(|reason| event.contains(reason))).cloned();
-        Ok(refusal.map_or_else(|| Look::NotYet(format!("{} of {wanted} are on a node; {}", placed.len(), last.join("; "))), Look::Ready))
+        let refusal =
+            last.iter().find(|event| reasons.iter().any(|reason| event.contains(reason))).cloned();
+        Ok(refusal.map_or_else(
+            || {
+                Look::NotYet(format!(
+                    "{} of {wanted} are on a node; {}",
+                    placed.len(),
+                    last.join("; ")
+                ))
+            },
+            Look::Ready,
+        ))
     };
-    let what = format!("a pod of {} that is Pending because of {}", redis.workload, reasons.join(" or "));
-    let target = world
-        .stage
-        .standing()
-        .cloned()
-        .ok_or_else(|| Failure::broken("nothing was applied by an earlier step; begin with: Given Redis runs"))?;
-    let wait = Until::within(Duration::from_secs(60)).on(target.changes()).met(what, || poll(target.as_ref()));
+    let what =
+        format!("a pod of {} that is Pending because of {}", redis.workload, reasons.join(" or "));
+    let target = world.stage.standing().cloned().ok_or_else(|| {
+        Failure::broken("nothing was applied by an earlier step; begin with: Given Redis runs")
+    })?;
+    let wait = Until::within(Duration::from_secs(60))
+        .on(target.changes())
+        .met(what, || poll(target.as_ref()));
     // A StatefulSet creates no further pod while one crashes.
-    let waited = world.stage.while_these_start(std::slice::from_ref(&redis.workload), async { Ok(wait.await) }).await;
+    let waited = world
+        .stage
+        .while_these_start(std::slice::from_ref(&redis.workload), async { Ok(wait.await) })
+        .await;
     let refusal = waited.map_err(Failure::blocked)??;
     world.stage.note(format!("the pod is Pending: {refusal}"));
     Ok(())
@@ -218,48 +277,80 @@ async fn each_has_a_claim_of_any_class(world: &mut World, size: String) -> Step 
 
 async fn check_claims(world: &mut World, size: &str, class: Option<&str>) -> Step {
     let (redis, place) = (world.stage.redis()?, world.stage.place_of_data());
-    let own_claim =
-        format!("Keep the data on an entry of `volumeClaimTemplates` with `storage: {size}`. A running StatefulSet must be recreated.");
+    let own_claim = format!(
+        "Keep the data on an entry of `volumeClaimTemplates` with `storage: {size}`. A running StatefulSet must be recreated."
+    );
     let mut seen = BTreeSet::new();
     let mut failures = Vec::new();
     for pod in &world.stage.redis_pods().await? {
         let name = key_of(pod).name;
         let Some(key) = claim_of(pod, &redis) else {
             failures.push(
-                Failure::violated(format!("{name} keeps its data on no claim")).pointing_to(place.clone()).unsafely_fixed_by(&own_claim),
+                Failure::violated(format!("{name} keeps its data on no claim"))
+                    .pointing_to(place.clone())
+                    .unsafely_fixed_by(&own_claim),
             );
             continue;
         };
-        let live = world.stage.target().await?.get(&key).await?.ok_or_else(|| Failure::broken(format!("{key} is gone")))?;
+        let live = world
+            .stage
+            .target()
+            .await?
+            .get(&key)
+            .await?
+            .ok_or_else(|| Failure::broken(format!("{key} is gone")))?;
         let asked = Quantity::of(&live["spec"]["resources"]["requests"]["storage"]).ok();
-        if asked != size.parse().ok() || class.is_some_and(|class| live["spec"]["storageClassName"] != class) {
+        if asked != size.parse().ok()
+            || class.is_some_and(|class| live["spec"]["storageClassName"] != class)
+        {
             let spec = format!(
                 "{} in class {}",
                 json::text(&live, "/spec/resources/requests/storage"),
                 json::text(&live, "/spec/storageClassName")
             );
             let workload = world.stage.redis_object()?;
-            let is_its = |template: &serde_json::Value| key.name == format!("{}-{name}", json::text(template, "/metadata/name"));
-            let template = workload.items_at("/spec/volumeClaimTemplates").find(|(_, template)| is_its(template));
-            let field = if asked == size.parse().ok() { "storageClassName" } else { "resources/requests/storage" };
-            let place = template.map(|(at, _)| workload.place_of(&format!("{at}/spec/{field}"))).or(place.clone());
+            let is_its = |template: &serde_json::Value| {
+                key.name == format!("{}-{name}", json::text(template, "/metadata/name"))
+            };
+            let template = workload
+                .items_at("/spec/volumeClaimTemplates")
+                .find(|(_, template)| is_its(template));
+            let field = if asked == size.parse().ok() {
+                "storageClassName"
+            } else {
+                "resources/requests/storage"
+            };
+            let place = template
+                .map(|(at, _)| workload.place_of(&format!("{at}/spec/{field}")))
+                .or(place.clone());
             let wrong_size = (asked != size.parse().ok()).then(|| format!("`storage: {size}`"));
-            let wrong_class =
-                class.filter(|class| live["spec"]["storageClassName"] != *class).map(|class| format!("`storageClassName: {class}`"));
+            let wrong_class = class
+                .filter(|class| live["spec"]["storageClassName"] != *class)
+                .map(|class| format!("`storageClassName: {class}`"));
             let fields: Vec<String> = wrong_size.into_iter().chain(wrong_class).collect();
-            let change = format!("Give the claim {}. A running StatefulSet must be recreated.", fields.join(" and "));
+            let change = format!(
+                "Give the claim {}. A running StatefulSet must be recreated.",
+                fields.join(" and ")
+            );
             failures.push(
                 Failure::violated(format!("{} asks for {spec}", key.name))
-                    .titled(&format!("the claim {} has another size or access mode than expected", key.name))
+                    .titled(&format!(
+                        "the claim {} has another size or access mode than expected",
+                        key.name
+                    ))
                     .pointing_to(place)
                     .unsafely_fixed_by(change),
             );
             continue;
         }
-        world.stage.note(format!("the storage class is {}", json::text(&live, "/spec/storageClassName")));
+        world
+            .stage
+            .note(format!("the storage class is {}", json::text(&live, "/spec/storageClassName")));
         if !seen.insert(identity(&live)) {
             failures.push(
-                Failure::violated(format!("{} is not of {name} alone", key.name)).pointing_to(place.clone()).unsafely_fixed_by(&own_claim),
+                Failure::violated(format!("{} is not of {name} alone", key.name))
+                    .pointing_to(place.clone())
+                    .unsafely_fixed_by(&own_claim),
             );
         }
     }
@@ -277,7 +368,8 @@ async fn each_has_the_claim_that_it_had(world: &mut World) -> Step {
     let pods = world.stage.redis_pods().await?;
     let mut now = BTreeSet::new();
     for key in pods.iter().filter_map(|pod| claim_of(pod, &redis)) {
-        let live = target.get(&key).await?.ok_or_else(|| Failure::violated(format!("{key} is gone")))?;
+        let live =
+            target.get(&key).await?.ok_or_else(|| Failure::violated(format!("{key} is gone")))?;
         now.insert(identity(&live));
     }
     if now.is_empty() || now != world.data.claims {
@@ -295,7 +387,11 @@ fn identity(claim: &Value) -> String {
 fn claim_of(pod: &Value, redis: &Redis) -> Option<ObjectKey> {
     let volume = volume_at(pod, &redis.container, &redis.role.data.mount_path)?;
     let name = volume.pointer("/persistentVolumeClaim/claimName")?.as_str()?.to_owned();
-    Some(ObjectKey { kind: "PersistentVolumeClaim".into(), namespace: redis.workload.namespace.clone(), name })
+    Some(ObjectKey {
+        kind: "PersistentVolumeClaim".into(),
+        namespace: redis.workload.namespace.clone(),
+        name,
+    })
 }
 
 impl Stage {

@@ -75,11 +75,17 @@ pub(super) struct Rollout {
 
 impl PodWatch {
     /// `stopped` are the workloads that a fault keeps without pods.
-    pub(super) async fn start(target: &dyn Target, set: &ManifestSet, stopped: Vec<ObjectKey>) -> Step<Self> {
-        let mut workloads: BTreeMap<_, _> = stopped.into_iter().map(|key| (key, WatchedWorkload::default())).collect();
+    pub(super) async fn start(
+        target: &dyn Target,
+        set: &ManifestSet,
+        stopped: Vec<ObjectKey>,
+    ) -> Step<Self> {
+        let mut workloads: BTreeMap<_, _> =
+            stopped.into_iter().map(|key| (key, WatchedWorkload::default())).collect();
         for pod in target.list("Pod", None).await? {
             let key = workload_of(&pod);
-            let is_running = !is_terminating(&pod) && ContainerStatus::lasting(&pod).any(|status| status.is_running());
+            let is_running = !is_terminating(&pod)
+                && ContainerStatus::lasting(&pod).any(|status| status.is_running());
             if is_running && key.kind != "Job" && set.get(&key).is_some() {
                 workloads.entry(key).or_default().old_pods.push(pod);
             }
@@ -88,7 +94,11 @@ impl PodWatch {
         for (key, workload) in &mut workloads {
             workload.generation = generation_of(target, key).await?;
             if let Some(key) = set.get(key).and_then(Object::made_for) {
-                workload.operator = Some(WatchedResource { generation: generation_of(target, &key).await?, key, changed_at: None });
+                workload.operator = Some(WatchedResource {
+                    generation: generation_of(target, &key).await?,
+                    key,
+                    changed_at: None,
+                });
             }
         }
         Ok(Self(workloads))
@@ -108,7 +118,8 @@ impl PodWatch {
         let now = Instant::now();
         for (key, workload) in &mut self.0 {
             workload.has_ended |= workload.old_pods.iter().any(|old| has_ended(old, &pods));
-            if pods.iter().any(|pod| is_of(pod, key) && !is_terminating(pod) && holds(pod, "Ready")) {
+            if pods.iter().any(|pod| is_of(pod, key) && !is_terminating(pod) && holds(pod, "Ready"))
+            {
                 workload.unready_at = None;
             } else if let Some(previous) = workload.unready_at.replace(now) {
                 workload.unready_for += now - previous;
@@ -124,16 +135,26 @@ impl PodWatch {
 
     /// How long each workload that was ended or started had no ready pod.
     pub(super) fn outages(&self) -> BTreeMap<ObjectKey, Duration> {
-        let hit = self.0.iter().filter(|(_, workload)| workload.has_ended || workload.old_pods.is_empty());
+        let hit = self
+            .0
+            .iter()
+            .filter(|(_, workload)| workload.has_ended || workload.old_pods.is_empty());
         hit.map(|(key, workload)| (key.clone(), workload.unready_for)).collect()
     }
 
     /// The workloads that the step changed, and whose controller leaves pods of the old version running.
     pub(super) async fn held_back(&self, target: &dyn Target) -> Step<Vec<ObjectKey>> {
         let mut all = Vec::new();
-        for (key, workload) in self.0.iter().filter(|(key, _)| matches!(key.kind.as_str(), "Deployment" | "StatefulSet")) {
+        for (key, workload) in self
+            .0
+            .iter()
+            .filter(|(key, _)| matches!(key.kind.as_str(), "Deployment" | "StatefulSet"))
+        {
             let Some(live) = target.get(key).await? else { continue };
-            if live["metadata"]["generation"] != workload.generation && has_old_pods(&live) && !has_outdated_pods(&live) {
+            if live["metadata"]["generation"] != workload.generation
+                && has_old_pods(&live)
+                && !has_outdated_pods(&live)
+            {
                 all.push(key.clone());
             }
         }
@@ -153,13 +174,21 @@ impl PodWatch {
         let pods = self.poll(target).await?;
         for (key, workload) in &self.0 {
             let own = pods.iter().filter(|pod| is_of(pod, key));
-            let (old, new): (Vec<&Value>, Vec<&Value>) = own.partition(|pod| same_pod(pod, &workload.old_pods).is_some());
+            let (old, new): (Vec<&Value>, Vec<&Value>) =
+                own.partition(|pod| same_pod(pod, &workload.old_pods).is_some());
             let terminating = old.iter().filter(|pod| is_terminating(pod)).count();
             let is_ending = terminating > 0;
             if is_ending || outdated.contains(key) {
-                let obstacle = new.into_iter().find_map(|pod| permanent_obstacle(pod, "", RESTARTS)).filter(|_| !is_ending);
+                let obstacle = new
+                    .into_iter()
+                    .find_map(|pod| permanent_obstacle(pod, "", RESTARTS))
+                    .filter(|_| !is_ending);
                 let progress = (old.len(), terminating);
-                return Ok(Some(Rollout { workload: key.clone(), progress, obstacle: obstacle.map(|obstacle| obstacle.words) }));
+                return Ok(Some(Rollout {
+                    workload: key.clone(),
+                    progress,
+                    obstacle: obstacle.map(|obstacle| obstacle.words),
+                }));
             }
         }
         Ok(None)
@@ -177,7 +206,8 @@ fn has_old_pods(workload: &Value) -> bool {
 
 fn workload_of(pod: &Value) -> ObjectKey {
     let owner = text(pod, "/metadata/ownerReferences/0/name");
-    let (kind, name) = match (text(pod, "/metadata/ownerReferences/0/kind"), owner.rsplit_once('-')) {
+    let (kind, name) = match (text(pod, "/metadata/ownerReferences/0/kind"), owner.rsplit_once('-'))
+    {
         ("", _) => return key_of(pod),
         ("ReplicaSet", Some((deployment, _))) => ("Deployment", deployment),
         (kind, _) => (kind, owner),
@@ -201,19 +231,28 @@ fn has_ended(old: &Value, pods: &[Value]) -> bool {
 fn has_outdated_pods(workload: &Value) -> bool {
     let number = |pointer: &str| workload.pointer(pointer).and_then(Value::as_u64).unwrap_or(0);
     let (pods, updated, wanted) = match text(workload, "/kind") {
-        "Deployment" | "StatefulSet" => ("/status/replicas", "/status/updatedReplicas", "/spec/replicas"),
-        "DaemonSet" => ("/status/currentNumberScheduled", "/status/updatedNumberScheduled", "/status/desiredNumberScheduled"),
+        "Deployment" | "StatefulSet" => {
+            ("/status/replicas", "/status/updatedReplicas", "/spec/replicas")
+        }
+        "DaemonSet" => (
+            "/status/currentNumberScheduled",
+            "/status/updatedNumberScheduled",
+            "/status/desiredNumberScheduled",
+        ),
         _ => return false,
     };
     if workload["spec"]["paused"] == true {
         return false;
     }
-    if number("/status/observedGeneration") < number("/metadata/generation") || number(pods) > number(wanted) {
+    if number("/status/observedGeneration") < number("/metadata/generation")
+        || number(pods) > number(wanted)
+    {
         return true;
     }
 
     let is_manual = text(workload, "/spec/updateStrategy/type") == "OnDelete";
-    !is_manual && number(updated) + number("/spec/updateStrategy/rollingUpdate/partition") < number(pods)
+    !is_manual
+        && number(updated) + number("/spec/updateStrategy/rollingUpdate/partition") < number(pods)
 }
 
 #[cfg(test)]
@@ -233,12 +272,18 @@ mod tests {
         #[case] updated: u8,
         #[case] lasts: bool,
     ) {
-        let key = ObjectKey { kind: "RedisFailover".into(), namespace: "shop".into(), name: "redis".into() };
+        let key = ObjectKey {
+            kind: "RedisFailover".into(),
+            namespace: "shop".into(),
+            name: "redis".into(),
+        };
         let changed_at = changed_ago.map(|seconds| Instant::now() - Duration::from_secs(seconds));
         let operator = Some(WatchedResource { key, generation: json!(1), changed_at });
-        let watched = WatchedWorkload { generation: json!(1), operator, ..WatchedWorkload::default() };
+        let watched =
+            WatchedWorkload { generation: json!(1), operator, ..WatchedWorkload::default() };
 
-        let status = json!({"observedGeneration": generation, "replicas": 3, "updatedReplicas": updated});
+        let status =
+            json!({"observedGeneration": generation, "replicas": 3, "updatedReplicas": updated});
         let spec = json!({"replicas": 3, "updateStrategy": {"type": "OnDelete"}});
         let live = json!({"kind": "StatefulSet", "metadata": {"generation": generation}, "spec": spec, "status": status});
         assert_eq!(watched.will_lose_pod(&live), lasts);
@@ -252,7 +297,11 @@ mod tests {
     #[case::done(json!({}), [2, 3, 3], false)]
     #[case::on_delete(json!({"type": "OnDelete"}), [2, 3, 0], false)]
     #[case::at_its_partition(json!({"rollingUpdate": {"partition": 2}}), [2, 3, 1], false)]
-    fn a_rollout_lasts_while_the_controller_has_a_pod_to_delete(#[case] strategy: Value, #[case] counts: [u8; 3], #[case] lasts: bool) {
+    fn a_rollout_lasts_while_the_controller_has_a_pod_to_delete(
+        #[case] strategy: Value,
+        #[case] counts: [u8; 3],
+        #[case] lasts: bool,
+    ) {
         let status = json!({"observedGeneration": counts[0], "replicas": counts[1], "updatedReplicas": counts[2]});
         let spec = json!({"replicas": 3, "updateStrategy": strategy});
         let workload = json!({"kind": "StatefulSet", "metadata": {"generation": 2}, "spec": spec, "status": status});

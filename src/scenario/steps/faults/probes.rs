@@ -21,22 +21,34 @@ const LONGEST: Duration = Duration::from_secs(15 * 60);
 /// Whether the victim's container has been restarted or replaced.
 async fn has_restarted(run: &Run, victim: &Member) -> Step<bool> {
     let view = run.poll().await?;
-    let now = view.members.iter().find(|member| (&member.uid, &member.container) == (&victim.uid, &victim.container));
-    Ok(now.is_none_or(|now| now.restarts > victim.restarts || now.run_id.is_some() && now.run_id != victim.run_id))
+    let now = view
+        .members
+        .iter()
+        .find(|member| (&member.uid, &member.container) == (&victim.uid, &victim.container));
+    Ok(now.is_none_or(|now| {
+        now.restarts > victim.restarts || now.run_id.is_some() && now.run_id != victim.run_id
+    }))
 }
 
 /// Whether this Service has the address among its ready endpoints.
 fn serves(slices: &[Value], service: &str, address: &Value) -> bool {
-    let own = slices.iter().filter(|slice| slice["metadata"]["labels"]["kubernetes.io/service-name"] == service);
+    let own = slices
+        .iter()
+        .filter(|slice| slice["metadata"]["labels"]["kubernetes.io/service-name"] == service);
     let mut endpoints = own.flat_map(|slice| list(slice, "/endpoints"));
-    endpoints.any(|endpoint| list(endpoint, "/addresses").contains(address) && endpoint["conditions"]["ready"] != false)
+    endpoints.any(|endpoint| {
+        list(endpoint, "/addresses").contains(address) && endpoint["conditions"]["ready"] != false
+    })
 }
 
 /// The longest that a probe may take to see a failure: the rest of a period, and then `failureThreshold` periods with the last one's time-out.
 fn probe_limit(world: &World, name: &str) -> Step<Option<Duration>> {
     let (object, redis) = (world.stage.redis_object()?, world.stage.redis()?);
-    let Some(probe) = object.json.pointer(&format!("{}/{name}", redis.container_pointer())) else { return Ok(None) };
-    let field = |field: &str, default: u64| probe.get(field).and_then(Value::as_u64).unwrap_or(default);
+    let Some(probe) = object.json.pointer(&format!("{}/{name}", redis.container_pointer())) else {
+        return Ok(None);
+    };
+    let field =
+        |field: &str, default: u64| probe.get(field).and_then(Value::as_u64).unwrap_or(default);
     let seconds =
         // A probe that hangs for longer than a period puts off the next one.
         field("initialDelaySeconds", 0)
@@ -45,8 +57,13 @@ fn probe_limit(world: &World, name: &str) -> Step<Option<Duration>> {
             + field("timeoutSeconds", 1);
     let limit = Duration::from_secs(seconds);
     if limit > LONGEST {
-        let words = format!("the fields of {name} give it {seconds} s, and no scenario waits longer than {} s", LONGEST.as_secs());
-        return Err(Failure::broken(words).pointing_to(world.stage.place_of_field(&format!("/{name}"))));
+        let words = format!(
+            "the fields of {name} give it {seconds} s, and no scenario waits longer than {} s",
+            LONGEST.as_secs()
+        );
+        return Err(
+            Failure::broken(words).pointing_to(world.stage.place_of_field(&format!("/{name}")))
+        );
     }
     Ok(Some(limit))
 }
@@ -62,15 +79,23 @@ fn with_slack(limit: Duration) -> Duration {
 #[then("the pod leaves the Service within the time that its readiness probe allows")]
 async fn it_leaves_the_service(world: &mut World) -> Step {
     let Some(limit) = probe_limit(world, "readinessProbe")? else {
-        let failure = Failure::violated("there is no readiness probe, so that a frozen Redis is still in the Service");
+        let failure = Failure::violated(
+            "there is no readiness probe, so that a frozen Redis is still in the Service",
+        );
         return Err(failure.pointing_to(world.stage.place_of_field("/readinessProbe")));
     };
     let redis = world.stage.redis()?;
     // A headless Service may publish pods that are not ready.
-    let service = ServicePort::of_clients(&redis.role.server.services).map(|service| &service.key.name);
     let service =
-        service.ok_or_else(|| Failure::violated(format!("no Service leads to {}, so that Redis cannot leave it", redis.workload)))?;
-    let (run, since) = (world.run().await?, world.data.refusing_since.map_or_else(|| fault_began(world), Ok)?);
+        ServicePort::of_clients(&redis.role.server.services).map(|service| &service.key.name);
+    let service = service.ok_or_else(|| {
+        Failure::violated(format!(
+            "no Service leads to {}, so that Redis cannot leave it",
+            redis.workload
+        ))
+    })?;
+    let (run, since) =
+        (world.run().await?, world.data.refusing_since.map_or_else(|| fault_began(world), Ok)?);
     let victim = last_victim(&run)?;
     let address = Value::from(victim.ip.as_str());
     if !run.is_held(&victim) {
@@ -84,29 +109,45 @@ async fn it_leaves_the_service(world: &mut World) -> Step {
             return Ok(Look::NotYet(format!("{address} is still among the ready endpoints")));
         }
         if restarted {
-            return Err(Failure::violated(format!("{address} was still among the ready endpoints when its container was restarted"))
-                .titled("a frozen Redis stayed in its Service until its container was restarted"));
+            return Err(Failure::violated(format!(
+                "{address} was still among the ready endpoints when its container was restarted"
+            ))
+            .titled("a frozen Redis stayed in its Service until its container was restarted"));
         }
         Ok(Look::Ready(()))
     };
-    let left =
-        world.stage.watch(with_slack(limit).saturating_sub(since.elapsed()), format!("{address} to leave the Service {service}"), poll);
+    let left = world.stage.watch(
+        with_slack(limit).saturating_sub(since.elapsed()),
+        format!("{address} to leave the Service {service}"),
+        poll,
+    );
     if let Err(mut failure) = left.await {
         if failure.is_violation() && failure.is_due_to(Circumstance::Timeout) {
             failure = failure.titled("the readiness probe does not take a frozen or isolated Redis out of its Service in time");
         }
         let failure = failure.pointing_to(world.stage.place_of_field("/readinessProbe"));
-        let is_ready = run.view().redis().any(|(member, _)| member.uid == victim.uid && member.ready);
+        let is_ready =
+            run.view().redis().any(|(member, _)| member.uid == victim.uid && member.ready);
         let change = "Let the `readinessProbe` log in and fail on a master that has too few replicas to accept writes.";
-        return Err(if is_ready && world.data.refusing_since.is_some() { failure.fixed_by(change) } else { failure });
+        return Err(if is_ready && world.data.refusing_since.is_some() {
+            failure.fixed_by(change)
+        } else {
+            failure
+        });
     }
-    world.stage.note(format!("the frozen Redis left the Service after {:.1} s", since.elapsed().as_secs_f64()));
+    world.stage.note(format!(
+        "the frozen Redis left the Service after {:.1} s",
+        since.elapsed().as_secs_f64()
+    ));
     Ok(())
 }
 
 /// How long a container has to end that the probe gives up: the probe's own time, or its pod's.
 fn grace_of(world: &World, probe: &str) -> Step<Duration> {
-    let own = format!("{}/{probe}/terminationGracePeriodSeconds", world.stage.redis()?.container_pointer());
+    let own = format!(
+        "{}/{probe}/terminationGracePeriodSeconds",
+        world.stage.redis()?.container_pointer()
+    );
     match world.stage.redis_object()?.at(&own).and_then(Value::as_u64) {
         Some(seconds) => Ok(Duration::from_secs(seconds)),
         None => world.stage.grace(),
@@ -119,19 +160,31 @@ fn grace_of(world: &World, probe: &str) -> Step<Duration> {
 #[then("the container is restarted within the time that its liveness probe and grace period allow")]
 async fn it_is_restarted(world: &mut World) -> Step {
     let Some(limit) = probe_limit(world, "livenessProbe")? else {
-        let failure = Failure::violated("there is no liveness probe, so that nothing restarts a frozen Redis");
+        let failure = Failure::violated(
+            "there is no liveness probe, so that nothing restarts a frozen Redis",
+        );
         return Err(failure.pointing_to(world.stage.place_of_field("/livenessProbe")));
     };
     let limit = limit + grace_of(world, "livenessProbe")?;
     let (run, since) = (world.run().await?, fault_began(world)?);
     let victim = last_victim(&run)?;
     // Any other fault restarts it without the probe.
-    let is_silent = run.is_held(&victim) && !run.has_stopped_pods() || world.data.refusing_since.is_some();
+    let is_silent =
+        run.is_held(&victim) && !run.has_stopped_pods() || world.data.refusing_since.is_some();
     world.premise(Premise::AtLeastOne("frozen or isolated Redis"), is_silent);
-    let poll = || async { Ok(if has_restarted(&run, &victim).await? { Look::Ready(()) } else { Look::NotYet("it was not".into()) }) };
-    let wait = Until::within(with_slack(limit).saturating_sub(since.elapsed())).on(run.target().changes());
-    let restarted = wait.met::<_, Failure, _>(format!("{} to be restarted", victim.pod), poll).await;
-    restarted.map_err(|failure| failure.pointing_to(world.stage.place_of_field("/livenessProbe")))?;
+    let poll = || async {
+        Ok(if has_restarted(&run, &victim).await? {
+            Look::Ready(())
+        } else {
+            Look::NotYet("it was not".into())
+        })
+    };
+    let wait =
+        Until::within(with_slack(limit).saturating_sub(since.elapsed())).on(run.target().changes());
+    let restarted =
+        wait.met::<_, Failure, _>(format!("{} to be restarted", victim.pod), poll).await;
+    restarted
+        .map_err(|failure| failure.pointing_to(world.stage.place_of_field("/livenessProbe")))?;
     world.stage.note(format!("it was restarted after {:.1} s", since.elapsed().as_secs_f64()));
     Ok(())
 }
@@ -142,7 +195,8 @@ async fn redis_was_not_restarted(world: &mut World) -> Step {
     let run = world.run().await?;
     let victim = last_victim(&run)?;
     if has_restarted(&run, &victim).await? {
-        return Err(Failure::violated(format!("{} was restarted", victim.pod)).pointing_to(world.stage.place_of_field("/livenessProbe")));
+        return Err(Failure::violated(format!("{} was restarted", victim.pod))
+            .pointing_to(world.stage.place_of_field("/livenessProbe")));
     }
     Ok(())
 }
@@ -180,7 +234,10 @@ mod tests {
             })
         };
         assert!(serves(&[slice("redis", true)], "redis", &address));
-        assert!(!serves(&[slice("redis", false)], "redis", &address) && !serves(&[slice("other", true)], "redis", &address));
+        assert!(
+            !serves(&[slice("redis", false)], "redis", &address)
+                && !serves(&[slice("other", true)], "redis", &address)
+        );
         assert!(!serves(&[], "redis", &address));
     }
 }

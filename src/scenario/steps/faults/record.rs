@@ -112,17 +112,24 @@ impl Timeline {
     /// When the last fault of this step or a later one took effect. Without one, when the last `When` of them started.
     pub(in crate::scenario::steps) fn last_change_since(&self, step: usize) -> Option<Instant> {
         let records = || self.records.range(step..).rev().map(|(_, record)| record);
-        records().find_map(|record| record.began).or_else(|| records().find_map(|record| record.started))
+        records()
+            .find_map(|record| record.began)
+            .or_else(|| records().find_map(|record| record.started))
     }
 
     /// Whether a `When` or a fault came before this step.
     pub(in crate::scenario::steps) fn has_acted_before(&self, step: usize) -> bool {
-        self.records.range(..step).any(|(_, record)| record.started.is_some() || record.began.is_some())
+        self.records
+            .range(..step)
+            .any(|(_, record)| record.started.is_some() || record.began.is_some())
     }
 
     /// Whether the last `When` before this step failed.
     pub(in crate::scenario::steps) fn has_failed_before(&self, step: usize) -> bool {
-        self.records.range(..step).rfind(|(_, record)| record.started.is_some()).is_some_and(|(_, record)| record.has_failed)
+        self.records
+            .range(..step)
+            .rfind(|(_, record)| record.started.is_some())
+            .is_some_and(|(_, record)| record.has_failed)
     }
 
     /// When a step first did anything that may be a fault.
@@ -150,14 +157,23 @@ impl Timeline {
         let Some(requests) = self.requests.get(workload) else { return false };
         let Some(last_request) = requests.last() else { return false };
         let mut earlier = self.records.range(..last_request);
-        let Some((step, record)) = earlier.rfind(|(_, record)| record.is_operation || record.has_hit_anything()) else { return false };
+        let Some((step, record)) =
+            earlier.rfind(|(_, record)| record.is_operation || record.has_hit_anything())
+        else {
+            return false;
+        };
 
         let previous_request = requests.range(..step).next_back().copied().unwrap_or(0);
-        record.is_operation && record.pods.watches(workload) && !self.has_ended_since(workload, previous_request)
+        record.is_operation
+            && record.pods.watches(workload)
+            && !self.has_ended_since(workload, previous_request)
     }
 
     pub(super) fn has_ended_since(&self, workload: &ObjectKey, step: usize) -> bool {
-        self.records.range(step..).flat_map(|(_, record)| record.pods.ended()).any(|ended| ended == workload)
+        self.records
+            .range(step..)
+            .flat_map(|(_, record)| record.pods.ended())
+            .any(|ended| ended == workload)
     }
 
     pub(super) fn last_of_redis(&mut self) -> Option<&mut FaultRecord> {
@@ -166,9 +182,14 @@ impl Timeline {
 
     /// The fault that a check of recovery is about. One that has been checked does not stand in for a later operation without an effect.
     pub(super) fn awaiting_recovery(&mut self) -> Option<&mut FaultRecord> {
-        let operation = self.records.iter().rfind(|(_, record)| record.is_operation).map(|(step, _)| *step);
+        let operation =
+            self.records.iter().rfind(|(_, record)| record.is_operation).map(|(step, _)| *step);
         let record = self.last_of_redis()?;
-        if record.checked_by.is_some() && record.checked_by < operation { None } else { Some(record) }
+        if record.checked_by.is_some() && record.checked_by < operation {
+            None
+        } else {
+            Some(record)
+        }
     }
 }
 
@@ -183,7 +204,9 @@ impl World {
         let observation = run.observation.borrow();
         let known = std::mem::replace(&mut self.fault.recorded, observation.faults.len());
         let faults = observation.faults.get(known..).unwrap_or_default();
-        let age = |fault: &Fault| Duration::from_millis(run.deployment.now_ms().saturating_sub(fault.at_ms));
+        let age = |fault: &Fault| {
+            Duration::from_millis(run.deployment.now_ms().saturating_sub(fault.at_ms))
+        };
         for fault in faults {
             add_event(self, EventKind::Fault, &fault.what, age(fault));
             self.fault.promoted = None;
@@ -199,10 +222,18 @@ impl World {
             let record = current(self);
             record.began = Some(began);
             record.on_redis = Impact::Hit;
-            let earlier = faults.iter().rev().skip(1).filter_map(|fault| Instant::now().checked_sub(age(fault)));
-            record.earlier.extend(earlier.map(|began| EarlierFault { began, health: Health::default() }));
+            let earlier = faults
+                .iter()
+                .rev()
+                .skip(1)
+                .filter_map(|fault| Instant::now().checked_sub(age(fault)));
+            record
+                .earlier
+                .extend(earlier.map(|began| EarlierFault { began, health: Health::default() }));
         }
-        if let Some((step, effect)) = tracker.watched_fault().filter(|(_, effect)| effect.began.is_some()) {
+        if let Some((step, effect)) =
+            tracker.watched_fault().filter(|(_, effect)| effect.began.is_some())
+        {
             let record = self.fault.records.entry(step).or_default();
             record.began = effect.began;
             record.on_redis = if effect.pods.is_empty() { Impact::Disturbed } else { Impact::Hit };
@@ -278,7 +309,11 @@ pub(crate) fn record_item(world: &mut World, holder: &str, item: &str, name: &st
     let all = &mut world.fault.contents;
     let index = all.iter().position(|contents| contents.holder == holder).unwrap_or(all.len());
     if index == all.len() {
-        all.push(Contents { holder: holder.to_owned(), item: item.to_owned(), ..Contents::default() });
+        all.push(Contents {
+            holder: holder.to_owned(),
+            item: item.to_owned(),
+            ..Contents::default()
+        });
     }
 
     let contents = &mut all[index];
@@ -291,7 +326,11 @@ pub(crate) fn record_item(world: &mut World, holder: &str, item: &str, name: &st
 }
 
 fn add_event(world: &mut World, kind: EventKind, what: &str, ago: Duration) {
-    world.fault.events.push(Event { at: world.stage.evidence().clock().elapsed().saturating_sub(ago), kind, what: what.to_owned() });
+    world.fault.events.push(Event {
+        at: world.stage.evidence().clock().elapsed().saturating_sub(ago),
+        kind,
+        what: what.to_owned(),
+    });
     let kind = match kind {
         EventKind::Fault => "fault",
         EventKind::Healed => "healed",

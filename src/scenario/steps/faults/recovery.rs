@@ -9,7 +9,10 @@ use super::{
 use crate::{
     manifest::ObjectKey,
     plan::spec::declare,
-    scenario::steps::{Circumstance, Failure, Premise, Step, World, faults::recovery_is_due, survival::unless_stalled, words},
+    scenario::steps::{
+        Circumstance, Failure, Premise, Step, World, faults::recovery_is_due,
+        survival::unless_stalled, words,
+    },
     survival::{
         effect::Recovery,
         observation::Settling,
@@ -49,21 +52,38 @@ fn time_taken(recovery: Recovery, began: Instant, limit: Duration, what: &str) -
         return Ok(at_most);
     }
     if at_least > limit || at_most <= at_least + POLL_GAP {
-        return Err(Failure::late(format!("{what} after {:.1} s: it took {:.1} s", limit.as_secs_f64(), at_most.as_secs_f64())));
+        return Err(Failure::late(format!(
+            "{what} after {:.1} s: it took {:.1} s",
+            limit.as_secs_f64(),
+            at_most.as_secs_f64()
+        )));
     }
-    Err(Failure::skipped("the time ran out during an earlier step, which did not watch Redis; put this check right after the fault"))
+    Err(Failure::skipped(
+        "the time ran out during an earlier step, which did not watch Redis; put this check right after the fault",
+    ))
 }
 
 /// Holds each earlier fault of the same step to the limit. The tick names one that may have exceeded it unseen.
-fn time_earlier_faults(world: &mut World, recovery_in: fn(&Health) -> Recovery, limit: Duration, what: &str) -> Step {
+fn time_earlier_faults(
+    world: &mut World,
+    recovery_in: fn(&Health) -> Recovery,
+    limit: Duration,
+    what: &str,
+) -> Step {
     let Some(record) = world.fault.awaiting_recovery() else { return Ok(()) };
     let last = record.clock().unwrap_or_else(Instant::now);
     for EarlierFault { began, health } in record.earlier.clone() {
         let recovery = recovery_in(&health);
         if recovery.held_since.is_some() || recovery.missed_at > Some(began + limit) {
-            time_taken(Recovery { held_since: recovery.held_since.or(recovery.missed_at), ..recovery }, began, limit, what)?;
+            time_taken(
+                Recovery { held_since: recovery.held_since.or(recovery.missed_at), ..recovery },
+                began,
+                limit,
+                what,
+            )?;
         } else if last > began + limit {
-            let reason = "the step injected several faults, and did not wait for this recovery from each";
+            let reason =
+                "the step injected several faults, and did not wait for this recovery from each";
             milder::qualify(world, "timing only the last fault", reason);
         }
     }
@@ -78,13 +98,21 @@ fn is_evident(impact: Impact, recovery: Recovery) -> bool {
 fn qualify_unless_fault_is_evident(world: &mut World, run: &Run) {
     world.record_faults(run);
     let recovered = run.tracker.borrow().health.recovered;
-    if world.fault.awaiting_recovery().is_some_and(|record| !is_evident(record.on_redis, recovered)) {
-        milder::qualify(world, "nothing restarted", "Redis missed a single poll; no process ended, and no master changed");
+    if world.fault.awaiting_recovery().is_some_and(|record| !is_evident(record.on_redis, recovered))
+    {
+        milder::qualify(
+            world,
+            "nothing restarted",
+            "Redis missed a single poll; no process ended, and no master changed",
+        );
     }
 }
 
 /// Fails unless Redis is ready this long after its fault. Without one, the time counts from now.
-pub(in crate::scenario::steps) async fn is_ready_within(world: &mut World, limit: Duration) -> Step {
+pub(in crate::scenario::steps) async fn is_ready_within(
+    world: &mut World,
+    limit: Duration,
+) -> Step {
     is_ready_within_limit_of(world, limit, "the document").await
 }
 
@@ -107,7 +135,8 @@ pub(super) async fn is_ready_within_limit_of(world: &mut World, limit: Duration,
     let ready = run.tracker.borrow().health.ready;
     let what = "Redis was not ready";
     let took = time_taken(ready, began, limit, what).map_err(|late| unless_stalled(&run, late))?;
-    time_earlier_faults(world, |health| health.ready, limit, what).map_err(|late| unless_stalled(&run, late))?;
+    time_earlier_faults(world, |health| health.ready, limit, what)
+        .map_err(|late| unless_stalled(&run, late))?;
 
     qualify_unless_fault_is_evident(world, &run);
     milder::qualify_restart_without_policy(world, &run)?;
@@ -124,8 +153,16 @@ async fn redis_is_ready(world: &mut World, limit: words::Duration) -> Step {
 }
 
 /// A master with `min-replicas-to-write` misses its replicas only after `min-replicas-max-lag`. Lets a lasting fault get that old.
-pub(in crate::scenario::steps) async fn await_delayed_refusal(world: &mut World, run: &Run) -> Step {
-    let Some(began) = world.fault.last_of_redis().and_then(|record| record.began).filter(|_| run.has_lasting_fault()) else {
+pub(in crate::scenario::steps) async fn await_delayed_refusal(
+    world: &mut World,
+    run: &Run,
+) -> Step {
+    let Some(began) = world
+        .fault
+        .last_of_redis()
+        .and_then(|record| record.began)
+        .filter(|_| run.has_lasting_fault())
+    else {
         return Ok(());
     };
     let master = run.master();
@@ -134,7 +171,9 @@ pub(in crate::scenario::steps) async fn await_delayed_refusal(world: &mut World,
     // A fault without victims cuts links between any of the pods.
     let is_free = |replica: &Member| !run.is_held(replica) && !run.held_pods().is_empty();
     let view = run.view();
-    if !run.is_held(&master) && view.replicas_of(&master).filter(|(replica, _)| is_free(replica)).count() < needed {
+    if !run.is_held(&master)
+        && view.replicas_of(&master).filter(|(replica, _)| is_free(replica)).count() < needed
+    {
         run.pass(alone_at_most(run).saturating_sub(began.elapsed())).await?;
     }
     Ok(())
@@ -159,14 +198,22 @@ async fn redis_recovers(world: &mut World, limit: words::Duration) -> Step {
 
     let settling = await_recovery(&run, time_left(recovery_of(&run), began, limit)).await?;
     let what = "Redis has not recovered";
-    if let Err(failure) = world.is_settled(&run, &format!("{what} after {:.1} s", limit.as_secs_f64()), settling).await {
+    if let Err(failure) = world
+        .is_settled(&run, &format!("{what} after {:.1} s", limit.as_secs_f64()), settling)
+        .await
+    {
         let may_be_late = failure.is_violation() && world.stage.case.mutant.is_none();
-        let is_late = may_be_late && await_recovery(&run, OVERTIME).await.is_ok_and(|settling| settling.problems.is_empty());
+        let is_late = may_be_late
+            && await_recovery(&run, OVERTIME)
+                .await
+                .is_ok_and(|settling| settling.problems.is_empty());
         return Err(failure.due_to(is_late.then_some(Circumstance::Late)));
     }
-    let took = time_taken(recovery_of(&run), began, limit, what).map_err(|late| unless_stalled(&run, late))?;
+    let took = time_taken(recovery_of(&run), began, limit, what)
+        .map_err(|late| unless_stalled(&run, late))?;
     if !run.has_lasting_fault() {
-        time_earlier_faults(world, |health| health.recovered, limit, what).map_err(|late| unless_stalled(&run, late))?;
+        time_earlier_faults(world, |health| health.recovered, limit, what)
+            .map_err(|late| unless_stalled(&run, late))?;
         world.service_answers(&run, limit.saturating_sub(began.elapsed())).await?;
     }
 
@@ -203,16 +250,27 @@ pub(in crate::scenario::steps) struct Downtime {
 impl Downtime {
     /// There is none if the fault lasts, or if a step has timed it.
     pub(in crate::scenario::steps) fn of_last_fault(world: &World) -> Self {
-        let is_fault = |record: &FaultRecord| record.is_healing || record.began.is_some() || record.has_hit_anything();
-        let Some((step, record)) = world.fault.records.iter().rfind(|(_, record)| is_fault(record)) else { return Self::default() };
-        let mut downtime = Self { step: *step, of_workloads: record.pods.outages(), ..Self::default() };
+        let is_fault = |record: &FaultRecord| {
+            record.is_healing || record.began.is_some() || record.has_hit_anything()
+        };
+        let Some((step, record)) = world.fault.records.iter().rfind(|(_, record)| is_fault(record))
+        else {
+            return Self::default();
+        };
+        let mut downtime =
+            Self { step: *step, of_workloads: record.pods.outages(), ..Self::default() };
         downtime.of_workloads.retain(|key, _| !world.fault.stopped.contains_key(key));
         let Some(run) = &world.engine.run else { return downtime };
-        downtime.of_workloads.retain(|key, _| run.deployment.servers.iter().all(|server| server.role.id.workload != *key));
+        downtime.of_workloads.retain(|key, _| {
+            run.deployment.servers.iter().all(|server| server.role.id.workload != *key)
+        });
 
         let of_redis = world.fault.records.values().rfind(|record| record.on_redis != Impact::None);
         let is_of_redis = record.on_redis != Impact::None || record.is_healing;
-        if is_of_redis && !run.has_lasting_fault() && of_redis.is_some_and(|record| !record.is_timed) {
+        if is_of_redis
+            && !run.has_lasting_fault()
+            && of_redis.is_some_and(|record| !record.is_timed)
+        {
             let reachable = run.tracker.borrow().health.reachable;
             downtime.of_master = reachable.missed_for;
             downtime.of_master_at_most = reachable.missed_at_most;
@@ -233,8 +291,16 @@ mod tests {
     #[case::one_slow_poll(Impact::Disturbed, 0, false)]
     #[case::a_pause(Impact::Disturbed, 2, true)]
     #[case::a_restart_between_two_polls(Impact::Hit, 0, true)]
-    fn a_single_missed_poll_shows_no_fault(#[case] impact: Impact, #[case] missed_for: u64, #[case] expected: bool) {
-        let recovery = Recovery { missed_at: Some(Instant::now()), missed_for: Duration::from_secs(missed_for), ..Recovery::default() };
+    fn a_single_missed_poll_shows_no_fault(
+        #[case] impact: Impact,
+        #[case] missed_for: u64,
+        #[case] expected: bool,
+    ) {
+        let recovery = Recovery {
+            missed_at: Some(Instant::now()),
+            missed_for: Duration::from_secs(missed_for),
+            ..Recovery::default()
+        };
         assert_eq!(is_evident(impact, recovery), expected);
     }
 
@@ -243,10 +309,15 @@ mod tests {
     #[case::late(11, 12, Some(false))]
     #[case::late_and_then_unwatched(6, 30, Some(false))]
     #[case::unwatched(1, 30, None)]
-    fn a_recovery_is_judged_only_by_what_polls_saw(#[case] missed: u64, #[case] held: u64, #[case] is_in_time: Option<bool>) {
+    fn a_recovery_is_judged_only_by_what_polls_saw(
+        #[case] missed: u64,
+        #[case] held: u64,
+        #[case] is_in_time: Option<bool>,
+    ) {
         let began = Instant::now();
         let at = |seconds| Some(began + Duration::from_secs(seconds));
-        let recovery = Recovery { missed_at: at(missed), held_since: at(held), ..Recovery::default() };
+        let recovery =
+            Recovery { missed_at: at(missed), held_since: at(held), ..Recovery::default() };
         let verdict = match time_taken(recovery, began, Duration::from_secs(5), "late") {
             Ok(_) => Some(true),
             Err(failure) => failure.is_violation().then_some(false),

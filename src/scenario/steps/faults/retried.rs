@@ -29,7 +29,10 @@ pub(super) async fn note_running(world: &mut World) {
     for (_, pod) in &pods {
         let status = ContainerStatus::only(pod);
         if status.is_running() {
-            world.fault.restarts_before.insert(text(pod, "/metadata/uid").to_owned(), status.restarts);
+            world
+                .fault
+                .restarts_before
+                .insert(text(pod, "/metadata/uid").to_owned(), status.restarts);
         }
     }
 }
@@ -39,22 +42,32 @@ pub(super) async fn qualify_pass(world: &mut World) -> Step {
     let pods = pods_without_policy(&world.stage).await?;
     for (service, pod) in pods {
         let status = ContainerStatus::only(&pod);
-        let Some(exit) = status.last_exit.filter(|exit| status.is_running() && is_crash(exit)) else { continue };
+        let Some(exit) = status.last_exit.filter(|exit| status.is_running() && is_crash(exit))
+        else {
+            continue;
+        };
         let before = world.fault.restarts_before.get(text(&pod, "/metadata/uid"));
-        let is_after_fault = world.fault.began().is_some() && before.is_some_and(|restarts| status.restarts > *restarts);
+        let is_after_fault = world.fault.began().is_some()
+            && before.is_some_and(|restarts| status.restarts > *restarts);
         if !is_after_fault && may_start_too_early(&service) {
             continue;
         }
 
         let (key, name) = (service.key(), service.written_name());
-        let is_named = world.applications.started.contains(&key) || world.fault.requests.contains_key(&key);
+        let is_named =
+            world.applications.started.contains(&key) || world.fault.requests.contains_key(&key);
         let effect = if is_after_fault && is_named { Effect::Decides } else { Effect::Helps };
         let when = if is_after_fault { " after the fault" } else { "" };
         let reason = format!(
             "service {name} exited with code {}{when}; the run started it again, and Docker would not; set `restart: unless-stopped`",
             exit.code
         );
-        let record = Assumption::new(Kind::Caveat, effect, format!("with {name} restarted by the test"), reason);
+        let record = Assumption::new(
+            Kind::Caveat,
+            effect,
+            format!("with {name} restarted by the test"),
+            reason,
+        );
         world.stage.assumed.add(record.about(Topic::Applications));
     }
     Ok(())
@@ -67,17 +80,25 @@ fn is_crash(exit: &Exit<'_>) -> bool {
 
 /// Docker waits for a `condition` of `depends_on`, and the first start of a run does not.
 fn may_start_too_early(service: &Object) -> bool {
-    service.life().is_some_and(|life| life.depends_on.values().any(|dependency| dependency.condition != Condition::Started))
+    service.life().is_some_and(|life| {
+        life.depends_on.values().any(|dependency| dependency.condition != Condition::Started)
+    })
 }
 
 /// The pods of the applications that Docker never restarts, each with its service.
 async fn pods_without_policy(stage: &Stage) -> Step<Vec<(Object, Value)>> {
     let mut all = Vec::new();
     let (Some(target), Ok(set)) = (stage.standing(), stage.set()) else { return Ok(all) };
-    for service in set.objects.iter().filter(|object| object.life().is_some_and(|life| life.restart == Restart::Never)) {
+    for service in set
+        .objects
+        .iter()
+        .filter(|object| object.life().is_some_and(|life| life.restart == Restart::Never))
+    {
         let key = service.key();
         if stage.roles()?.servers().all(|server| server.id.workload != key) {
-            all.extend(pods_of(target.as_ref(), &key).await?.into_iter().map(|pod| (service.clone(), pod)));
+            all.extend(
+                pods_of(target.as_ref(), &key).await?.into_iter().map(|pod| (service.clone(), pod)),
+            );
         }
     }
     Ok(all)

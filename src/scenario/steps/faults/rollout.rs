@@ -19,9 +19,11 @@ async fn redis_is_rolled_out(world: &mut World) -> Step {
     let stuck = world.run().await?.observation.borrow().stuck_rollout.clone();
     if let Some(reason) = stuck {
         let strategy = world.stage.redis_object()?.place_of("/spec/strategy");
-        return Err(
-            Failure::violated_at(strategy, format!("the rollout does not finish: {reason}")).titled("the rollout of Redis does not finish")
-        );
+        return Err(Failure::violated_at(
+            strategy,
+            format!("the rollout does not finish: {reason}"),
+        )
+        .titled("the rollout of Redis does not finish"));
     }
     injected?;
     world.redis_becomes_ready(None).await
@@ -38,11 +40,19 @@ async fn never_did_two_redis_serve(world: &mut World) -> Step {
     }
     run.collect_evidence().await?;
     let observation = run.observation.borrow();
-    let polled = observation.views.iter().find(|view| view.redis().count() > 1).map(ToString::to_string);
+    let polled =
+        observation.views.iter().find(|view| view.redis().count() > 1).map(ToString::to_string);
     // Polls miss an overlap that is short, or during which one Redis answers late.
-    let logged = logs::overlap(observation.logs.iter().filter(|log| log.container == run.plan.redis.server.id.name))
-        .map(|[old, new]| format!("their logs show that {} accepted connections before {} stopped", new.pod, old.pod));
+    let logged = logs::overlap(
+        observation.logs.iter().filter(|log| log.container == run.plan.redis.server.id.name),
+    )
+    .map(|[old, new]| {
+        format!("their logs show that {} accepted connections before {} stopped", new.pod, old.pod)
+    });
     let Some(evidence) = polled.or(logged) else { return Ok(()) };
-    Err(Failure::violated_at(world.stage.redis_object()?.place_of("/spec/strategy"), format!("two Redis served at once: {evidence}"))
-        .titled("two Redis served at once during the rollout"))
+    Err(Failure::violated_at(
+        world.stage.redis_object()?.place_of("/spec/strategy"),
+        format!("two Redis served at once: {evidence}"),
+    )
+    .titled("two Redis served at once during the rollout"))
 }

@@ -42,7 +42,10 @@ pub(in crate::scenario::steps) async fn run_step(
 ) -> Step {
     let index = world.step;
     let role = world.stage.case.scenario.steps.with_roles().nth(index).map(|(_, role)| role);
-    if role == Some(StepType::When) && !Property::OnlyWaits.is_of(step) && !Property::KeepsAnswer.is_of(step) {
+    if role == Some(StepType::When)
+        && !Property::OnlyWaits.is_of(step)
+        && !Property::KeepsAnswer.is_of(step)
+    {
         record::current(world).started = Some(Instant::now());
     }
 
@@ -54,10 +57,18 @@ pub(in crate::scenario::steps) async fn run_step(
     result
 }
 
-async fn watch_step(world: &mut World, step: &gherkin::Step, call: impl AsyncFnOnce(&mut World) -> Step) -> Step {
+async fn watch_step(
+    world: &mut World,
+    step: &gherkin::Step,
+    call: impl AsyncFnOnce(&mut World) -> Step,
+) -> Step {
     // The engine itself watches an event of `verify PATH`.
-    let is_watched = world.stage.applied().is_ok() && world.stage.case.tagged_event().is_none() && !world.has_only_files();
-    let Some(target) = world.stage.standing().filter(|_| is_watched).map(Arc::clone) else { return call(world).await };
+    let is_watched = world.stage.applied().is_ok()
+        && world.stage.case.tagged_event().is_none()
+        && !world.has_only_files();
+    let Some(target) = world.stage.standing().filter(|_| is_watched).map(Arc::clone) else {
+        return call(world).await;
+    };
     let index = world.step;
     Box::pin(prepare_step(world, step)).await?;
 
@@ -111,9 +122,15 @@ async fn prepare_step(world: &mut World, step: &gherkin::Step) -> Step {
 }
 
 fn may_end_pods(step: &gherkin::Step) -> bool {
-    use Property::{DisturbsCluster, KeepsAnswer, OnlyWaits, RunsRunbook, SendsHttpRequest, SendsRedisCommand, SendsRequest};
+    use Property::{
+        DisturbsCluster, KeepsAnswer, OnlyWaits, RunsRunbook, SendsHttpRequest, SendsRedisCommand,
+        SendsRequest,
+    };
     // The run sees what a Redis command does. A fault of the cluster may take its API server away.
-    if [KeepsAnswer, OnlyWaits, SendsRedisCommand, SendsHttpRequest, DisturbsCluster].iter().any(|property| property.is_of(step)) {
+    if [KeepsAnswer, OnlyWaits, SendsRedisCommand, SendsHttpRequest, DisturbsCluster]
+        .iter()
+        .any(|property| property.is_of(step))
+    {
         return false;
     }
     step.ty == StepType::When || RunsRunbook.is_of(step) || SendsRequest.is_of(step)
@@ -122,10 +139,17 @@ fn may_end_pods(step: &gherkin::Step) -> bool {
 /// Whether the step may be about a rollout itself: it waits, changes the rollout, or checks something over time.
 fn runs_during_rollout(world: &World, step: &gherkin::Step) -> bool {
     use Property::{AppliesManifests, Heals, OnlyWaits, RunsDocString, RunsRunbook, SendsRequest};
-    if [OnlyWaits, Heals, AppliesManifests, RunsDocString, RunsRunbook].iter().any(|property| property.is_of(step)) {
+    if [OnlyWaits, Heals, AppliesManifests, RunsDocString, RunsRunbook]
+        .iter()
+        .any(|property| property.is_of(step))
+    {
         return true;
     }
-    let check = if SendsRequest.is_of(step) { world.stage.case.scenario.steps.get(world.step + 1) } else { Some(step) };
+    let check = if SendsRequest.is_of(step) {
+        world.stage.case.scenario.steps.get(world.step + 1)
+    } else {
+        Some(step)
+    };
     check.and_then(|check| Check::of_step(&check.value)).is_some_and(|check| check.wait != Wait::No)
 }
 
@@ -143,7 +167,11 @@ fn keep_pods(world: &mut World, step: usize, pods: PodWatch, is_injected: bool) 
     record.pods = pods;
 }
 
-async fn poll_pods(pods: Option<&mut PodWatch>, target: &dyn Target, evidence: &Evidence) -> Infallible {
+async fn poll_pods(
+    pods: Option<&mut PodWatch>,
+    target: &dyn Target,
+    evidence: &Evidence,
+) -> Infallible {
     let Some(pods) = pods else { return std::future::pending().await };
     loop {
         pause(EVERY).await;
@@ -191,10 +219,17 @@ pub(in crate::scenario::steps) fn watch_redis(world: &mut World, what: &str) {
     let Some(run) = world.engine.run.clone() else { return };
 
     let is_operation = record::current(world).is_operation;
-    if is_operation && world.fault.last_of_redis().is_some_and(|record| record.checked_by.is_some()) {
+    if is_operation && world.fault.last_of_redis().is_some_and(|record| record.checked_by.is_some())
+    {
         run.tracker.borrow_mut().forget_action();
     }
-    let is_command = world.stage.case.scenario.steps.get(world.step).is_some_and(|step| Property::SendsRedisCommand.is_of(step));
+    let is_command = world
+        .stage
+        .case
+        .scenario
+        .steps
+        .get(world.step)
+        .is_some_and(|step| Property::SendsRedisCommand.is_of(step));
     tracker::watch_action(&run, world.step, what, is_operation || !is_command);
 }
 
@@ -212,8 +247,12 @@ impl RedisPoller {
     /// One that polls only while the recovery from a fault has not been seen. Its connections would change what other requests count.
     pub(in crate::scenario::steps) fn until_recovery(world: &World) -> Self {
         let mut poller = Self::of(world);
-        let is_operation = world.fault.records.get(&world.step).is_some_and(|record| record.is_operation);
-        let has_recovered = poller.run.as_ref().is_some_and(|run| run.tracker.borrow().health.recovered.held_since.is_some());
+        let is_operation =
+            world.fault.records.get(&world.step).is_some_and(|record| record.is_operation);
+        let has_recovered = poller
+            .run
+            .as_ref()
+            .is_some_and(|run| run.tracker.borrow().health.recovered.held_since.is_some());
         if has_recovered && !is_operation {
             poller.run = None;
         }
@@ -247,7 +286,13 @@ pub(in crate::scenario::steps) async fn updated_run(world: &mut World) -> Step<R
 
 /// Waits until the pods have gone that earlier steps replace. Returns whether any were left.
 pub(in crate::scenario::steps) async fn await_rollouts(world: &mut World) -> Step<bool> {
-    let steps: Vec<usize> = world.fault.records.range(..world.step).filter(|(_, one)| !one.is_rolled_out).map(|(step, _)| *step).collect();
+    let steps: Vec<usize> = world
+        .fault
+        .records
+        .range(..world.step)
+        .filter(|(_, one)| !one.is_rolled_out)
+        .map(|(step, _)| *step)
+        .collect();
     let mut has_waited = false;
     for step in steps {
         let record = world.fault.records.entry(step).or_default();
@@ -278,7 +323,9 @@ async fn await_rollout(world: &mut World, pods: &mut PodWatch) -> Step<bool> {
     let mut progress = (0, 0);
     let mut advanced = Instant::now();
     let waiting = poll(EVERY, async || {
-        let Some(rollout) = pods.rollout(target.as_ref()).await? else { return Step::Ok(Poll::Ready(None)) };
+        let Some(rollout) = pods.rollout(target.as_ref()).await? else {
+            return Step::Ok(Poll::Ready(None));
+        };
         if rollout.progress != progress {
             progress = rollout.progress;
             advanced = Instant::now();
@@ -287,7 +334,10 @@ async fn await_rollout(world: &mut World, pods: &mut PodWatch) -> Step<bool> {
         let left = time_for_a_pod(world, &rollout.workload)?.saturating_sub(advanced.elapsed());
         Ok(match rollout.obstacle {
             Some(obstacle) => Poll::Ready(Some(format!("{what} does not finish: {obstacle}"))),
-            None if left.is_zero() => Poll::Ready(Some(format!("{what} has replaced no pod for {} s", advanced.elapsed().as_secs()))),
+            None if left.is_zero() => Poll::Ready(Some(format!(
+                "{what} has replaced no pod for {} s",
+                advanced.elapsed().as_secs()
+            ))),
             None => Poll::Pending(what, left),
         })
     });
@@ -298,8 +348,11 @@ async fn await_rollout(world: &mut World, pods: &mut PodWatch) -> Step<bool> {
 /// How long the manifests let a pod of this workload take to stop and to start.
 fn time_for_a_pod(world: &World, key: &ObjectKey) -> Step<Duration> {
     let set = world.stage.set()?;
-    let Some(workload) = set.get(key).and_then(Workload::of) else { return Ok(world.stage.default_timeout()) };
-    let grace = workload.object.json.pointer(workload.template).map(grace_period).unwrap_or_default();
+    let Some(workload) = set.get(key).and_then(Workload::of) else {
+        return Ok(world.stage.default_timeout());
+    };
+    let grace =
+        workload.object.json.pointer(workload.template).map(grace_period).unwrap_or_default();
     Ok(world.stage.default_timeout() + start_time(&workload) + grace)
 }
 

@@ -17,7 +17,12 @@ use serde_json::json;
 pub(super) async fn start_stopped_workloads(world: &mut World) -> Step {
     let stopped = std::mem::take(&mut world.fault.stopped);
     for (key, replicas) in &stopped {
-        world.stage.target().await?.patch(key, &json!({ "spec": { "replicas": replicas } })).await?;
+        world
+            .stage
+            .target()
+            .await?
+            .patch(key, &json!({ "spec": { "replicas": replicas } }))
+            .await?;
     }
     for key in stopped.keys() {
         world.stage.ready_pods(key, |_| Ok(true)).await?;
@@ -31,10 +36,16 @@ declare!(the_workload_is_stopped: InjectsFault, NeedsApplications, Names(1, "wor
 async fn the_workload_is_stopped(world: &mut World, name: String) -> Step {
     let key = names::workload(world.stage.set()?.as_ref(), &name)?.0.object.key();
     if world.stage.roles()?.servers().any(|server| server.id.workload == key) {
-        return Err(Failure::broken(format!("{key} runs Redis; name it by its role, such as: When the master is stopped")));
+        return Err(Failure::broken(format!(
+            "{key} runs Redis; name it by its role, such as: When the master is stopped"
+        )));
     }
-    if !matches!(key.kind.as_str(), "Deployment" | "StatefulSet") || world.fault.stopped.contains_key(&key) {
-        return Err(Failure::broken(format!("{key} cannot be stopped: only a running Deployment, StatefulSet or Compose service can")));
+    if !matches!(key.kind.as_str(), "Deployment" | "StatefulSet")
+        || world.fault.stopped.contains_key(&key)
+    {
+        return Err(Failure::broken(format!(
+            "{key} cannot be stopped: only a running Deployment, StatefulSet or Compose service can"
+        )));
     }
     world.stage.has_a_program(&key, &key.name)?;
     let replicas = world.stage.ready_pods(&key, |_| Ok(true)).await?.len() as u64;
@@ -44,7 +55,10 @@ async fn the_workload_is_stopped(world: &mut World, name: String) -> Step {
         let left = pods_of(target, &key).await?.len();
         Ok(if left == 0 { Look::Ready(()) } else { Look::NotYet(format!("{left} are left")) })
     };
-    let gone = world.stage.watch(2 * world.stage.default_timeout(), format!("the pods of {key} to be gone"), poll).await;
+    let gone = world
+        .stage
+        .watch(2 * world.stage.default_timeout(), format!("the pods of {key} to be gone"), poll)
+        .await;
     gone.map_err(|late| late.undecided_if(Some("the fault did not take effect".into())))?;
     world.fault.stopped.insert(key, replicas);
     Ok(())

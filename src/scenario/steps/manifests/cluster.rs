@@ -34,7 +34,9 @@ async fn a_cluster_without_the_class(world: &mut World, class: String) -> Step {
             world.stage.absent_class = Some(class);
             Ok(())
         }
-        Some(_) => Err(Failure::broken(format!("this cluster has the storage class {class}, so that its absence cannot be tested"))),
+        Some(_) => Err(Failure::broken(format!(
+            "this cluster has the storage class {class}, so that its absence cannot be tested"
+        ))),
     }
 }
 
@@ -45,8 +47,16 @@ async fn a_cluster_without_a_default_class(world: &mut World) -> Step {
     let target = world.stage.target().await?;
     target.capability(Capability::StorageClasses).await?;
     let classes = target.list("StorageClass", None).await?;
-    let class = classes.iter().find(|class| class["metadata"]["annotations"][DEFAULT_CLASS] == "true");
-    set_default(world, class.ok_or_else(|| Failure::broken("the cluster has no default storage class to start from"))?, false).await
+    let class =
+        classes.iter().find(|class| class["metadata"]["annotations"][DEFAULT_CLASS] == "true");
+    set_default(
+        world,
+        class.ok_or_else(|| {
+            Failure::broken("the cluster has no default storage class to start from")
+        })?,
+        false,
+    )
+    .await
 }
 
 declare!(a_default_class_is_set: DisturbsCluster);
@@ -54,14 +64,25 @@ declare!(a_default_class_is_set: DisturbsCluster);
 #[when("a default storage class is set")]
 async fn a_default_class_is_set(world: &mut World) -> Step {
     let classes = world.stage.target().await?.list("StorageClass", None).await?;
-    let class = classes.into_iter().next().ok_or_else(|| Failure::broken("the cluster has no storage class at all"))?;
+    let class = classes
+        .into_iter()
+        .next()
+        .ok_or_else(|| Failure::broken("the cluster has no storage class at all"))?;
     set_default(world, &class, true).await
 }
 
 async fn set_default(world: &mut World, class: &Value, default: bool) -> Step {
     let name = class["metadata"]["name"].as_str().unwrap_or_default().to_owned();
     let key = ObjectKey { kind: "StorageClass".into(), namespace: String::new(), name };
-    world.stage.target().await?.patch(&key, &json!({ "metadata": { "annotations": { DEFAULT_CLASS: default.to_string() } } })).await?;
+    world
+        .stage
+        .target()
+        .await?
+        .patch(
+            &key,
+            &json!({ "metadata": { "annotations": { DEFAULT_CLASS: default.to_string() } } }),
+        )
+        .await?;
     Ok(())
 }
 

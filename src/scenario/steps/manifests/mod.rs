@@ -35,38 +35,68 @@ declare!(redis_mounts_the_claim: Names(1, "claim"));
 async fn redis_mounts_the_claim(world: &mut World, claim: String) -> Step {
     let (workload, redis) = redis(world)?;
     if let Some(unknown) = &redis.role.unknown_dir {
-        return Err(Failure::skipped(format!("the manifests do not tell the data directory: {} ({})", unknown.why, unknown.place)));
+        return Err(Failure::skipped(format!(
+            "the manifests do not tell the data directory: {} ({})",
+            unknown.why, unknown.place
+        )));
     }
     let data = &redis.role.data;
     // A mount below takes its part of the data away from the claim: `appendonlydir` on an emptyDir is not kept.
     // What only shows files of a ConfigMap or Secret takes nothing: Redis cannot write there.
-    let takes = |volume: &Volume| !volume.is_read_only() && !matches!(volume, Volume::Claim { name, .. } if *name == claim);
+    let takes = |volume: &Volume| {
+        !volume.is_read_only() && !matches!(volume, Volume::Claim { name, .. } if *name == claim)
+    };
     if let Some((path, volume)) = data.below.iter().find(|(_, volume)| takes(volume)) {
         let place = workload.place_of(&format!("{}/volumeMounts", redis.container_pointer()));
-        return Err(Failure::violated_at(place, format!("{path}, below the data directory {}, is on {}", data.dir, describe(volume)))
-            .titled("another volume hides a part of the data directory")
-            .titled(&format!("a mount of {} hides a part of the data directory", describe_without_path(volume)))
-            .unsafely_fixed_by(format!("Remove the mount at {path}.")));
+        return Err(Failure::violated_at(
+            place,
+            format!("{path}, below the data directory {}, is on {}", data.dir, describe(volume)),
+        )
+        .titled("another volume hides a part of the data directory")
+        .titled(&format!(
+            "a mount of {} hides a part of the data directory",
+            describe_without_path(volume)
+        ))
+        .unsafely_fixed_by(format!("Remove the mount at {path}.")));
     }
     let read_only = format!("{}/readOnly", data.mount);
     if workload.at(&read_only) == Some(&Value::Bool(true)) {
-        return Err(Failure::violated_at(workload.place_of(&read_only), format!("the data directory {} is mounted read-only", data.dir))
-            .titled("the data directory is mounted read-only")
-            .fixed_by("Remove `readOnly` from the mount."));
+        return Err(Failure::violated_at(
+            workload.place_of(&read_only),
+            format!("the data directory {} is mounted read-only", data.dir),
+        )
+        .titled("the data directory is mounted read-only")
+        .fixed_by("Remove `readOnly` from the mount."));
     }
     let set = world.stage.set()?;
-    let is_meant =
-        |name: &str| name == claim || set.of_kind("PersistentVolumeClaim").any(|own| own.name() == name && own.is_called(&claim));
+    let is_meant = |name: &str| {
+        name == claim
+            || set
+                .of_kind("PersistentVolumeClaim")
+                .any(|own| own.name() == name && own.is_called(&claim))
+    };
     match redis.claim() {
         Some(name) if is_meant(name) => Ok(()),
-        None if matches!(&data.volume, Volume::Template { name } if claim_template(&workload, &claim) == Some(name)) => Ok(()),
-        Some(name) => Err(Failure::violated_at(data.place.clone(), format!("the data directory {} is on the claim {name}", data.dir))
-            .titled(&format!("the data directory is on another claim, {name}"))),
+        None if matches!(&data.volume, Volume::Template { name } if claim_template(&workload, &claim) == Some(name)) => {
+            Ok(())
+        }
+        Some(name) => Err(Failure::violated_at(
+            data.place.clone(),
+            format!("the data directory {} is on the claim {name}", data.dir),
+        )
+        .titled(&format!("the data directory is on another claim, {name}"))),
         None => {
-            let place = if data.mount.is_empty() { &data.place } else { &workload.place_of(&data.mount) };
-            Err(Failure::violated_at(place.clone(), format!("the data directory {} is on {}", data.dir, describe(&data.volume)))
-                .titled("the data directory is on no claim")
-                .titled(&format!("no claim holds the data directory, which is on {}", describe(&data.volume))))
+            let place =
+                if data.mount.is_empty() { &data.place } else { &workload.place_of(&data.mount) };
+            Err(Failure::violated_at(
+                place.clone(),
+                format!("the data directory {} is on {}", data.dir, describe(&data.volume)),
+            )
+            .titled("the data directory is on no claim")
+            .titled(&format!(
+                "no claim holds the data directory, which is on {}",
+                describe(&data.volume)
+            )))
         }
     }
 }
@@ -80,7 +110,12 @@ impl World {
         }
 
         let volume = describe_without_path(&role.data.volume);
-        let setting = role.server.config.value("appendonly").map(|value| format!(", with appendonly {value}")).unwrap_or_default();
+        let setting = role
+            .server
+            .config
+            .value("appendonly")
+            .map(|value| format!(", with appendonly {value}"))
+            .unwrap_or_default();
         Some(format!("the data is on {volume}{setting}"))
     }
 }
@@ -94,7 +129,9 @@ fn describe_without_path(volume: &Volume) -> String {
 fn describe(volume: &Volume) -> String {
     match volume {
         Volume::Claim { name, .. } => format!("the claim {name}"),
-        Volume::Template { name } => format!("a claim of its own for each pod, from the template {name}"),
+        Volume::Template { name } => {
+            format!("a claim of its own for each pod, from the template {name}")
+        }
         Volume::EmptyDir { memory: false } => "an emptyDir".into(),
         Volume::EmptyDir { memory: true } => "an emptyDir in memory".into(),
         Volume::HostPath { path } => format!("the node's directory {path}"),
@@ -110,25 +147,35 @@ async fn redis_has_replicas(world: &mut World, replicas: i64, namespace: String)
     let (workload, redis) = redis(world)?;
     let mut failures = Vec::new();
     if redis.workload.namespace != namespace {
-        let failure =
-            Failure::violated_at(workload.place_of("/metadata/namespace"), format!("Redis is in namespace {}", redis.workload.namespace))
-                .titled(&format!("Redis is in namespace {}, expected {namespace}", redis.workload.namespace));
+        let failure = Failure::violated_at(
+            workload.place_of("/metadata/namespace"),
+            format!("Redis is in namespace {}", redis.workload.namespace),
+        )
+        .titled(&format!(
+            "Redis is in namespace {}, expected {namespace}",
+            redis.workload.namespace
+        ));
         failures.push(failure.unsafely_fixed_by(format!("Set `namespace: {namespace}`.")));
     }
     if let Some(scaler) = scaler_of(world.stage.set()?.as_ref(), &redis.workload) {
-        let failure = Failure::violated_at(scaler.place.clone(), format!("{} changes the number of its replicas", scaler.key()))
-            .titled(&format!("{} scales Redis", scaler.key()));
+        let failure = Failure::violated_at(
+            scaler.place.clone(),
+            format!("{} changes the number of its replicas", scaler.key()),
+        )
+        .titled(&format!("{} scales Redis", scaler.key()));
         failures.push(failure.fixed_by(format!("Remove {}.", scaler.key())));
     }
     // An absent field is one replica, as the API server's default has it.
     let found = workload.json.pointer("/spec/replicas").and_then(Value::as_i64).unwrap_or(1);
     if redis.workload.kind == "DaemonSet" {
-        let failure = Failure::violated_at(workload.place.clone(), "a DaemonSet runs one Redis on each node");
+        let failure =
+            Failure::violated_at(workload.place.clone(), "a DaemonSet runs one Redis on each node");
         failures.push(failure.unsafely_fixed_by("Run Redis in a StatefulSet or a Deployment."));
     } else if found != replicas {
         let count = if found == 1 { "1 replica".to_owned() } else { format!("{found} replicas") };
-        let failure = Failure::violated_at(workload.place_of("/spec/replicas"), format!("it has {count}"))
-            .titled(&format!("Redis has {count}, expected {replicas}"));
+        let failure =
+            Failure::violated_at(workload.place_of("/spec/replicas"), format!("it has {count}"))
+                .titled(&format!("Redis has {count}, expected {replicas}"));
         failures.push(failure.unsafely_fixed_by(format!("Set `replicas: {replicas}`.")));
     }
     Failure::all(failures)
@@ -158,38 +205,68 @@ async fn its_image_is(world: &mut World, image: String) -> Step {
     }
     let pointer = format!("{}/image", redis.container_pointer());
     let found = workload.str_at(&pointer).unwrap_or("missing");
-    let failure = Failure::violated_at(workload.place_of(&pointer), format!("its image is {found}"))
-        .titled("Redis has another image than expected")
-        .titled(&format!("the image of Redis is {found}, expected {image}"));
-    let correction = Correction::Field { object: workload.key(), pointer, value: Some(image.into()) };
+    let failure =
+        Failure::violated_at(workload.place_of(&pointer), format!("its image is {found}"))
+            .titled("Redis has another image than expected")
+            .titled(&format!("the image of Redis is {found}, expected {image}"));
+    let correction =
+        Correction::Field { object: workload.key(), pointer, value: Some(image.into()) };
     Err(failure.corrected_by((!redis.of_compose).then_some(correction)))
 }
 
 declare!(the_probe_runs: Implies("the field '/{}Probe' of the Redis container is present"));
 /// The word is `liveness`, `readiness` or `startup`. The numbers are initial delay, period and timeout in seconds.
 /// Fix: Let `{1}Probe` run `{2}` with `initialDelaySeconds: {3}`, `periodSeconds: {4}` and `timeoutSeconds: {5}`.
-#[then(expr = "the {word} probe runs {string} with a delay of {int}, a period of {int} and a timeout of {int} seconds")]
-async fn the_probe_runs(world: &mut World, probe: String, command: String, delay: i64, period: i64, timeout: i64) -> Step {
+#[then(
+    expr = "the {word} probe runs {string} with a delay of {int}, a period of {int} and a timeout of {int} seconds"
+)]
+async fn the_probe_runs(
+    world: &mut World,
+    probe: String,
+    command: String,
+    delay: i64,
+    period: i64,
+    timeout: i64,
+) -> Step {
     let (workload, redis) = redis(world)?;
-    let (pointer, command) = (format!("{}/{probe}Probe", redis.container_pointer()), unescaped(&command));
+    let (pointer, command) =
+        (format!("{}/{probe}Probe", redis.container_pointer()), unescaped(&command));
     let Some(found) = workload.json.pointer(&pointer) else {
-        return Err(Failure::violated_at(workload.place_of(&pointer), format!("there is no {probe} probe")));
+        return Err(Failure::violated_at(
+            workload.place_of(&pointer),
+            format!("there is no {probe} probe"),
+        ));
     };
-    let words: Vec<&str> =
-        found.pointer("/exec/command").and_then(Value::as_array).into_iter().flatten().filter_map(Value::as_str).collect();
+    let words: Vec<&str> = found
+        .pointer("/exec/command")
+        .and_then(Value::as_array)
+        .into_iter()
+        .flatten()
+        .filter_map(Value::as_str)
+        .collect();
     let mut failures = Vec::new();
     if !decides(&words, &command) {
         let runs = if words.is_empty() { "no command".into() } else { words.join(" ") };
-        let failure = Failure::violated_at(workload.place_of(&pointer), format!("the {probe} probe runs {runs} and not {command}"))
-            .titled(&format!("the {probe} probe runs another command than expected"))
-            .titled(&format!("the {probe} probe does not run just `{command}`"));
+        let failure = Failure::violated_at(
+            workload.place_of(&pointer),
+            format!("the {probe} probe runs {runs} and not {command}"),
+        )
+        .titled(&format!("the {probe} probe runs another command than expected"))
+        .titled(&format!("the {probe} probe does not run just `{command}`"));
         failures.push(failure.fixed_by(format!("Let the `{probe}Probe` run `{command}`.")));
     }
-    for (field, expected, default) in [("initialDelaySeconds", delay, 0), ("periodSeconds", period, 10), ("timeoutSeconds", timeout, 1)] {
+    for (field, expected, default) in [
+        ("initialDelaySeconds", delay, 0),
+        ("periodSeconds", period, 10),
+        ("timeoutSeconds", timeout, 1),
+    ] {
         let seconds = found.get(field).and_then(Value::as_i64).unwrap_or(default);
         if seconds != expected {
             let place = workload.place_of(&format!("{pointer}/{field}"));
-            let failure = Failure::violated_at(place, format!("{field} of the {probe} probe is {seconds} and not {expected}"));
+            let failure = Failure::violated_at(
+                place,
+                format!("{field} of the {probe} probe is {seconds} and not {expected}"),
+            );
             failures.push(failure.fixed_by(format!("Set `{field}: {expected}`.")));
         }
     }
@@ -200,7 +277,11 @@ async fn the_probe_runs(world: &mut World, probe: String, command: String, delay
 /// asked; `|| true`, whatever comes after a `;` and a pipe to what never fails (`| cat`) decide in its place.
 fn decides(words: &[&str], command: &str) -> bool {
     let script = match words {
-        [shell, options, script] if shell.ends_with("sh") && options.starts_with('-') && options.ends_with('c') => (*script).to_owned(),
+        [shell, options, script]
+            if shell.ends_with("sh") && options.starts_with('-') && options.ends_with('c') =>
+        {
+            (*script).to_owned()
+        }
         plain => plain.join(" "),
     };
     let script = script.trim();
@@ -212,17 +293,25 @@ fn decides(words: &[&str], command: &str) -> bool {
     if !rest.is_empty() && !rest.starts_with([' ', '|', '>']) {
         return false;
     }
-    let is_alone = !rest.contains("||") && !rest.contains(';') && !rest.contains('\n') && !rest.replace(">&", "").contains('&');
+    let is_alone = !rest.contains("||")
+        && !rest.contains(';')
+        && !rest.contains('\n')
+        && !rest.replace(">&", "").contains('&');
     let mut stages = rest.split('|').map(str::trim);
     // What stands beside the command itself sends its output elsewhere, or asks something else.
     let first = stages.next().unwrap_or_default();
     let mut is_file = false;
-    let is_sent_away = first.split_whitespace().all(|word| std::mem::replace(&mut is_file, word.ends_with('>')) || word.contains('>'));
+    let is_sent_away = first
+        .split_whitespace()
+        .all(|word| std::mem::replace(&mut is_file, word.ends_with('>')) || word.contains('>'));
     // grep fails where what it looks for is not said.
     let judges = stages.all(|stage| {
         let mut words = stage.split_whitespace();
         words.next().is_some_and(|program| matches!(program, "grep" | "egrep" | "fgrep"))
-            && words.all(|word| !(word.starts_with('-') && !word.starts_with("--") && word.contains('v')) && word != "--invert-match")
+            && words.all(|word| {
+                !(word.starts_with('-') && !word.starts_with("--") && word.contains('v'))
+                    && word != "--invert-match"
+            })
     });
     is_alone && is_sent_away && judges
 }
@@ -233,8 +322,13 @@ declare!(redis_must_not_run_as_root: Implies("the Redis container has 'false' at
 async fn redis_must_not_run_as_root(world: &mut World) -> Step {
     let (workload, redis) = redis(world)?;
     for container in Workload::of(&workload).iter().flat_map(Workload::containers) {
-        if container.name() != redis.container && container.json["securityContext"]["privileged"] == true {
-            let why = format!("({}) is in the pod of Redis, and only Redis was checked", workload.place_of(&container.pointer));
+        if container.name() != redis.container
+            && container.json["securityContext"]["privileged"] == true
+        {
+            let why = format!(
+                "({}) is in the pod of Redis, and only Redis was checked",
+                workload.place_of(&container.pointer)
+            );
             world.not_asked(format!("the privileged container {}", container.name()), &why);
         }
     }
@@ -244,11 +338,17 @@ async fn redis_must_not_run_as_root(world: &mut World) -> Step {
     let mut failures = Vec::new();
     if non_root != Some(&Value::Bool(true)) {
         let failure = Failure::violated_at(workload.place_of(&own), "runAsNonRoot is not true");
-        failures.push(failure.fixed_by("Set `runAsNonRoot: true`. The container starts only if its `runAsUser` is not 0."));
+        failures.push(failure.fixed_by(
+            "Set `runAsNonRoot: true`. The container starts only if its `runAsUser` is not 0.",
+        ));
     }
-    let escalation = format!("{}/securityContext/allowPrivilegeEscalation", redis.container_pointer());
+    let escalation =
+        format!("{}/securityContext/allowPrivilegeEscalation", redis.container_pointer());
     if workload.at(&escalation) != Some(&Value::Bool(false)) {
-        let failure = Failure::violated_at(workload.place_of(&escalation), "allowPrivilegeEscalation is not false");
+        let failure = Failure::violated_at(
+            workload.place_of(&escalation),
+            "allowPrivilegeEscalation is not false",
+        );
         failures.push(failure.fixed_by("Set `allowPrivilegeEscalation: false`."));
     }
     Failure::all(failures)
@@ -261,7 +361,10 @@ fn storage_of_others(world: &World, set: &ManifestSet) -> Step<Vec<ObjectKey>> {
         return Ok(Vec::new());
     }
     let (redis, idle) = (world.stage.redis()?.workload, set.idle_claims());
-    let is_for_redis = |key: &ObjectKey| *key == redis || (key.name.contains("redis") && idle.values().any(|claim| claim.key() == *key));
+    let is_for_redis = |key: &ObjectKey| {
+        *key == redis
+            || (key.name.contains("redis") && idle.values().any(|claim| claim.key() == *key))
+    };
     Ok(set.objects.iter().map(Object::key).filter(|key| !is_for_redis(key)).collect())
 }
 
@@ -281,14 +384,21 @@ async fn no_object_persists(world: &mut World) -> Step {
             );
         }
         for (pointer, template) in object.items_at("/spec/volumeClaimTemplates") {
-            failures
-                .push(Failure::violated_at(object.place_of(&pointer), format!("{key} makes the claim {}", template["metadata"]["name"])));
+            failures.push(Failure::violated_at(
+                object.place_of(&pointer),
+                format!("{key} makes the claim {}", template["metadata"]["name"]),
+            ));
         }
-        let volumes = Workload::of(object).map(|workload| object.items_at(&format!("{}/volumes", workload.pod_spec())));
+        let volumes = Workload::of(object)
+            .map(|workload| object.items_at(&format!("{}/volumes", workload.pod_spec())));
         for (pointer, volume) in volumes.into_iter().flatten() {
-            if volume.get("persistentVolumeClaim").is_some() || volume.pointer("/ephemeral/volumeClaimTemplate").is_some() {
-                failures
-                    .push(Failure::violated_at(object.place_of(&pointer), format!("{key} mounts a claim as volume {}", volume["name"])));
+            if volume.get("persistentVolumeClaim").is_some()
+                || volume.pointer("/ephemeral/volumeClaimTemplate").is_some()
+            {
+                failures.push(Failure::violated_at(
+                    object.place_of(&pointer),
+                    format!("{key} mounts a claim as volume {}", volume["name"]),
+                ));
             }
         }
     }
@@ -297,11 +407,19 @@ async fn no_object_persists(world: &mut World) -> Step {
     let (workload, redis) = redis(world)?;
     let data = &redis.role.data;
     let below = data.below.iter().map(|(_, volume)| volume);
-    if let Some(volume) = std::iter::once(&data.volume).chain(below).find(|volume| volume.outlives_the_pod()) {
+    if let Some(volume) =
+        std::iter::once(&data.volume).chain(below).find(|volume| volume.outlives_the_pod())
+    {
         let place = workload.place_of(&data.mount);
-        return Err(Failure::violated_at(place, format!("the data directory {} is on {}", data.dir, describe(volume)))
-            .titled("the data directory is on a volume that outlives its pod")
-            .titled(&format!("the data directory is on {}, which outlives its pod", describe_without_path(volume))));
+        return Err(Failure::violated_at(
+            place,
+            format!("the data directory {} is on {}", data.dir, describe(volume)),
+        )
+        .titled("the data directory is on a volume that outlives its pod")
+        .titled(&format!(
+            "the data directory is on {}, which outlives its pod",
+            describe_without_path(volume)
+        )));
     }
     Ok(())
 }
@@ -339,9 +457,11 @@ mod tests {
                 "apiVersion: autoscaling/v2\nkind: HorizontalPodAutoscaler\nmetadata: {{ name: h, namespace: a }}\nspec: {{ scaleTargetRef: {{ kind: Deployment, name: {name} }} }}\n"
             )
         };
-        let workload = ObjectKey { kind: "Deployment".into(), namespace: "a".into(), name: "redis".into() };
+        let workload =
+            ObjectKey { kind: "Deployment".into(), namespace: "a".into(), name: "redis".into() };
         let scales = |name: &str| {
-            let set = ManifestSet::parse(&text(name), std::path::Path::new("a.yaml")).expect("manifests");
+            let set =
+                ManifestSet::parse(&text(name), std::path::Path::new("a.yaml")).expect("manifests");
             scaler_of(&set, &workload).is_some()
         };
         assert!(scales("redis") && !scales("dispatcher"));

@@ -24,20 +24,23 @@ pub(super) struct Openings {
 
 impl Openings {
     pub(super) fn of(set: &ManifestSet, roles: &Roles, workloads: &[ObjectKey]) -> Self {
-        let servers: Vec<&Server> = roles.servers().filter(|server| workloads.contains(&server.id.workload)).collect();
+        let servers: Vec<&Server> =
+            roles.servers().filter(|server| workloads.contains(&server.id.workload)).collect();
         let listeners = Listener::with_gateways(&Index::of(set), &servers);
 
         let mut found = Self::default();
         for workload in set.workloads() {
             let key = workload.object.key();
             let own = listeners.iter().filter(|listener| listener.id.workload == key);
-            let (tunnels, listeners): (Vec<&Listener>, Vec<&Listener>) = own.partition(|listener| listener.kind == ListenerKind::Tunnel);
+            let (tunnels, listeners): (Vec<&Listener>, Vec<&Listener>) =
+                own.partition(|listener| listener.kind == ListenerKind::Tunnel);
             found.add_tunnels(&workload, &tunnels);
             if listeners.is_empty() {
                 continue;
             }
 
-            let servers = servers.iter().copied().filter(|server| server.id.workload == key).collect();
+            let servers =
+                servers.iter().copied().filter(|server| server.id.workload == key).collect();
             let pod = Pod { workload, roles, servers, listeners };
             for opening in of_host(&pod).into_iter().chain(of_services(set, &pod)) {
                 found.add(pod.behind(opening.port), opening.failure);
@@ -50,13 +53,23 @@ impl Openings {
     fn add_tunnels(&mut self, workload: &Workload<'_>, known: &[&Listener]) {
         for container in workload.containers().filter(is_tunnel) {
             let name = container.name();
-            let Some(tunnel) = known.iter().find(|tunnel| tunnel.id.pointer == container.pointer) else {
+            let Some(tunnel) = known.iter().find(|tunnel| tunnel.id.pointer == container.pointer)
+            else {
                 push_new(&mut self.sidecars, format!("container {name}"));
                 continue;
             };
-            let seen = format!("{} opens a tunnel from the outside to Redis", workload.object.subject());
-            let failure = Failure::violated_at(tunnel.id.place.clone(), seen).fixed_by("Remove the route to Redis from the tunnel.");
-            self.add(if tunnel.is_certain { Behind::Redis } else { Behind::PossibleProxy(name.to_owned()) }, failure);
+            let seen =
+                format!("{} opens a tunnel from the outside to Redis", workload.object.subject());
+            let failure = Failure::violated_at(tunnel.id.place.clone(), seen)
+                .fixed_by("Remove the route to Redis from the tunnel.");
+            self.add(
+                if tunnel.is_certain {
+                    Behind::Redis
+                } else {
+                    Behind::PossibleProxy(name.to_owned())
+                },
+                failure,
+            );
         }
     }
 
@@ -64,7 +77,9 @@ impl Openings {
         match behind {
             Behind::Redis => self.failures.push(failure),
             Behind::PossibleProxy(name) => {
-                let doubt = format!("the manifests do not show whether container {name} forwards this port to Redis");
+                let doubt = format!(
+                    "the manifests do not show whether container {name} forwards this port to Redis"
+                );
                 self.failures.push(failure.unless(Some(doubt)));
             }
             Behind::Sidecar(name) => push_new(&mut self.sidecars, format!("container {name}")),
@@ -100,11 +115,17 @@ struct Pod<'a> {
 impl Pod<'_> {
     /// What it is if it has no server.
     fn noun(&self) -> &'static str {
-        if self.listeners.iter().all(|listener| listener.kind == ListenerKind::Console) { "web console" } else { "proxy" }
+        if self.listeners.iter().all(|listener| listener.kind == ListenerKind::Console) {
+            "web console"
+        } else {
+            "proxy"
+        }
     }
 
     fn behind(&self, port: Option<u16>) -> Behind {
-        let is_on_loopback = |listener: &Listener| self.servers.iter().any(|one| one.id == listener.id && loopback_bind(one).is_some());
+        let is_on_loopback = |listener: &Listener| {
+            self.servers.iter().any(|one| one.id == listener.id && loopback_bind(one).is_some())
+        };
         let reachable = self.listeners.iter().filter(|listener| !is_on_loopback(listener));
         let matching = reachable.filter(|listener| port.is_none_or(|port| listener.may_have(port)));
         let listener = matching.max_by_key(|listener| listener.is_certain);
@@ -113,7 +134,12 @@ impl Pod<'_> {
         }
 
         let key = self.workload.object.key();
-        if self.roles.exporters.iter().any(|exporter| exporter.id.workload == key && Some(exporter.port) == port) {
+        if self
+            .roles
+            .exporters
+            .iter()
+            .any(|exporter| exporter.id.workload == key && Some(exporter.port) == port)
+        {
             return Behind::Nothing;
         }
         if let Some(listener) = listener {
@@ -123,9 +149,17 @@ impl Pod<'_> {
             return Behind::Nothing;
         }
 
-        let is_server = |container: &Container<'_>| self.servers.iter().any(|server| server.id.pointer == container.pointer);
-        let sidecars: Vec<_> = self.workload.containers().filter(|container| !container.init && !is_server(container)).collect();
-        let owner = sidecars.iter().find(|container| port.is_some_and(|port| container.ports().contains(&port)));
+        let is_server = |container: &Container<'_>| {
+            self.servers.iter().any(|server| server.id.pointer == container.pointer)
+        };
+        let sidecars: Vec<_> = self
+            .workload
+            .containers()
+            .filter(|container| !container.init && !is_server(container))
+            .collect();
+        let owner = sidecars
+            .iter()
+            .find(|container| port.is_some_and(|port| container.ports().contains(&port)));
         let is_private = self.servers.iter().all(|server| loopback_bind(server).is_some());
         // A server has more ports than the manifests may show, such as the bus of a Cluster.
         if owner.is_none() && !is_private {
@@ -135,8 +169,13 @@ impl Pod<'_> {
         let Some(sidecar) = owner.or(sidecars.first()) else { return Behind::Nothing };
         let name = sidecar.name().to_owned();
         let names = format!("{name} {}", sidecar.image().base());
-        let is_like_a_proxy = ["proxy", "redis", "tls", "tunnel", "webdis"].iter().any(|word| names.contains(word));
-        if is_private && !is_like_a_proxy { Behind::Sidecar(name) } else { Behind::PossibleProxy(name) }
+        let is_like_a_proxy =
+            ["proxy", "redis", "tls", "tunnel", "webdis"].iter().any(|word| names.contains(word));
+        if is_private && !is_like_a_proxy {
+            Behind::Sidecar(name)
+        } else {
+            Behind::PossibleProxy(name)
+        }
     }
 
     /// Whether a Service for a port of Redis selects no workload, and would select this one with more labels, such as `role: master`.
@@ -147,10 +186,18 @@ impl Pod<'_> {
         }
 
         let pods = self.workload.pod_labels();
-        let fits = pods.iter().any(|labels| wanted.iter().all(|(key, value)| labels.get(key).is_none_or(|own| own == value)));
-        let mut ports = json::list(&service.json, "/spec/ports").iter().filter_map(|entry| target(service, entry, &self.workload));
-        let has_port = ports.any(|port| self.listeners.iter().any(|listener| listener.ports.contains(&port)));
-        fits && has_port && !set.workloads().any(|workload| services(set, &workload).any(|other| other.key() == service.key()))
+        let fits = pods.iter().any(|labels| {
+            wanted.iter().all(|(key, value)| labels.get(key).is_none_or(|own| own == value))
+        });
+        let mut ports = json::list(&service.json, "/spec/ports")
+            .iter()
+            .filter_map(|entry| target(service, entry, &self.workload));
+        let has_port =
+            ports.any(|port| self.listeners.iter().any(|listener| listener.ports.contains(&port)));
+        fits && has_port
+            && !set
+                .workloads()
+                .any(|workload| services(set, &workload).any(|other| other.key() == service.key()))
     }
 }
 
@@ -161,21 +208,40 @@ fn of_host(pod: &Pod<'_>) -> Vec<Opening> {
     let mut all = Vec::new();
     let of_listeners = object.open_listeners().map(|(port, place)| (Some(port), place.clone()));
     for (port, place) in of_listeners.chain(object.open_port().map(|place| (None, place))) {
-        let failure = Failure::violated_at(place, format!("{} publishes its port to other machines", object.subject()));
-        all.push(Opening { port, failure: failure.fixed_by("Publish the port on `127.0.0.1` only, or remove it.") });
+        let failure = Failure::violated_at(
+            place,
+            format!("{} publishes its port to other machines", object.subject()),
+        );
+        all.push(Opening {
+            port,
+            failure: failure.fixed_by("Publish the port on `127.0.0.1` only, or remove it."),
+        });
     }
     if let Some(place) = object.host_network() {
-        let failure = Failure::violated_at(place, format!("{} uses the network of its host", object.subject()));
+        let failure = Failure::violated_at(
+            place,
+            format!("{} uses the network of its host", object.subject()),
+        );
         all.push(Opening { port: None, failure });
     }
 
     let pointer = format!("{}/hostNetwork", workload.pod_spec());
     if object.at(&pointer) == Some(&Value::Bool(true)) {
-        all.push(Opening { port: None, failure: violation(pod, &Exposure { object, pointer, how: "uses the host's network".into() }) });
+        all.push(Opening {
+            port: None,
+            failure: violation(
+                pod,
+                &Exposure { object, pointer, how: "uses the host's network".into() },
+            ),
+        });
     }
     for (pointer, entry) in workload.containers().flat_map(|container| container.items("ports")) {
         if entry["hostPort"].as_u64() > Some(0) {
-            let exposure = Exposure { object, pointer: format!("{pointer}/hostPort"), how: "has a port of the host".into() };
+            let exposure = Exposure {
+                object,
+                pointer: format!("{pointer}/hostPort"),
+                how: "has a port of the host".into(),
+            };
             let port = entry["containerPort"].as_u64().and_then(|port| port.try_into().ok());
             all.push(Opening { port, failure: violation(pod, &exposure) });
         }
@@ -189,18 +255,29 @@ fn of_services(set: &ManifestSet, pod: &Pod<'_>) -> Vec<Opening> {
         all.extend(of_service(set, service, pod));
     }
     for service in set.of_kind("Service").filter(|service| pod.may_be_labelled_for(set, service)) {
-        let doubt = format!("{} selects by labels that a pod of {} may get while it runs", service.key(), pod.workload.object.key());
+        let doubt = format!(
+            "{} selects by labels that a pod of {} may get while it runs",
+            service.key(),
+            pod.workload.object.key()
+        );
         for Opening { port, failure } in of_service(set, service, pod) {
             all.push(Opening { port, failure: failure.unless(Some(doubt.clone())) });
         }
     }
 
-    let ports: Vec<u16> = pod.listeners.iter().flat_map(|listener| listener.ports.clone()).collect();
+    let ports: Vec<u16> =
+        pod.listeners.iter().flat_map(|listener| listener.ports.clone()).collect();
     for service in set.of_kind("Service") {
-        let Some(Selection { port, doubt }) = endpoints::selection(set, service, &pod.workload, &ports) else { continue };
+        let Some(Selection { port, doubt }) =
+            endpoints::selection(set, service, &pod.workload, &ports)
+        else {
+            continue;
+        };
         // A proxy or console has a port such as 80, which says nothing about an unknown address.
         if doubt.is_none() || !pod.servers.is_empty() {
-            let failures = of_service(set, service, pod).into_iter().map(|opening| opening.failure.unless(doubt.clone()));
+            let failures = of_service(set, service, pod)
+                .into_iter()
+                .map(|opening| opening.failure.unless(doubt.clone()));
             all.extend(failures.take(1).map(|failure| Opening { port: Some(port), failure }));
         }
     }
@@ -213,21 +290,27 @@ fn of_service(set: &ManifestSet, service: &Object, pod: &Pod<'_>) -> Vec<Opening
         _ => Exposure::routes_to(set, service).collect(),
     };
     let full_name = format!(".{}.{}.svc", service.name(), service.namespace());
-    for alias in set.of_kind("Service").filter(|alias| format!(".{}", json::text(&alias.json, "/spec/externalName")).contains(&full_name)) {
+    for alias in set.of_kind("Service").filter(|alias| {
+        format!(".{}", json::text(&alias.json, "/spec/externalName")).contains(&full_name)
+    }) {
         exposures.extend(Exposure::routes_to(set, alias));
     }
 
     let mut all = Vec::new();
     for mut exposure in exposures {
         if pod.servers.is_empty() {
-            exposure.how += &format!(", in front of the {} {}", pod.noun(), pod.workload.object.key());
+            exposure.how +=
+                &format!(", in front of the {} {}", pod.noun(), pod.workload.object.key());
         }
         let entries = opened_ports(service, exposure.object);
         if entries.is_empty() {
             all.push(Opening { port: None, failure: violation(pod, &exposure) });
         }
         for entry in entries {
-            all.push(Opening { port: target(service, entry, &pod.workload), failure: violation(pod, &exposure) });
+            all.push(Opening {
+                port: target(service, entry, &pod.workload),
+                failure: violation(pod, &exposure),
+            });
         }
     }
     all
@@ -237,7 +320,9 @@ fn of_service(set: &ManifestSet, service: &Object, pod: &Pod<'_>) -> Vec<Opening
 fn opened_ports<'s>(service: &'s Object, by: &Object) -> Vec<&'s Value> {
     let all = json::list(&service.json, "/spec/ports");
     let text = format!("{} {}", by.json["spec"], by.json["data"]);
-    let is_named = |entry: &&Value| has_words(&text, &entry["port"].to_string()) || has_words(&text, json::text(entry, "/name"));
+    let is_named = |entry: &&Value| {
+        has_words(&text, &entry["port"].to_string()) || has_words(&text, json::text(entry, "/name"))
+    };
     let named: Vec<&Value> = all.iter().filter(is_named).collect();
     if named.is_empty() { all.iter().collect() } else { named }
 }
@@ -252,8 +337,10 @@ fn violation(pod: &Pod<'_>, Exposure { object, pointer, how }: &Exposure<'_>) ->
         .titled(&format!("{} {how}", object.key()));
     // A proxy may serve more than Redis.
     if pod.servers.is_empty() {
-        return failure
-            .fixed_by(format!("Offer the {}'s port for Redis only inside the cluster, through a Service of its own.", pod.noun()));
+        return failure.fixed_by(format!(
+            "Offer the {}'s port for Redis only inside the cluster, through a Service of its own.",
+            pod.noun()
+        ));
     }
 
     let change = match pointer.rsplit('/').next().unwrap_or_default() {

@@ -9,14 +9,18 @@ use crate::{
     },
     scenario::{
         protocol::{ParsedStep, Refusal},
-        steps::{BoundStep, Failure, Step, World, inspect, nearest, recommendations, stage::assumed, with_fix},
+        steps::{
+            BoundStep, Failure, Step, World, inspect, nearest, recommendations, stage::assumed,
+            with_fix,
+        },
     },
     verdicts::{Qualifier, finding::Finding},
 };
 use cucumber::gherkin::{self, Feature, GherkinEnv};
 use std::{collections::BTreeSet, sync::Arc};
 
-pub(crate) const STEP_FORM: &str = "begin it with Given, When or Then, and give each step a line of its own";
+pub(crate) const STEP_FORM: &str =
+    "begin it with Given, When or Then, and give each step a line of its own";
 
 /// The steps in some lines of Gherkin, each with the text or table below it.
 ///
@@ -25,15 +29,29 @@ pub(crate) const STEP_FORM: &str = "begin it with Given, When or Then, and give 
 pub(crate) fn parse_steps(text: &str) -> Result<Vec<gherkin::Step>, String> {
     let text = text.trim();
     let has_keyword = ["Given ", "When ", "Then "].iter().any(|keyword| text.starts_with(keyword));
-    let feature = Feature::parse(format!("Feature: own\nScenario: own\n{text}\n"), GherkinEnv::default()).ok();
-    match feature.as_ref().filter(|feature| has_keyword && feature.rules.is_empty()).map(|feature| &feature.scenarios[..]) {
-        Some([only]) if only.examples.is_empty() && only.description.is_none() && !only.steps.is_empty() => Ok(only.steps.clone()),
+    let feature =
+        Feature::parse(format!("Feature: own\nScenario: own\n{text}\n"), GherkinEnv::default())
+            .ok();
+    match feature
+        .as_ref()
+        .filter(|feature| has_keyword && feature.rules.is_empty())
+        .map(|feature| &feature.scenarios[..])
+    {
+        Some([only])
+            if only.examples.is_empty() && only.description.is_none() && !only.steps.is_empty() =>
+        {
+            Ok(only.steps.clone())
+        }
         _ => Err(format!("{text:?} is no step; {STEP_FORM}")),
     }
 }
 
 /// A step of the team's own Cucumber, followed by the later ones.
-pub(super) fn restore_steps(world: &World, step: ParsedStep, later: Vec<Option<ParsedStep>>) -> Step<Vec<gherkin::Step>> {
+pub(super) fn restore_steps(
+    world: &World,
+    step: ParsedStep,
+    later: Vec<Option<ParsedStep>>,
+) -> Step<Vec<gherkin::Step>> {
     let mut steps = Vec::new();
     for parsed in [Some(step)].into_iter().chain(later) {
         let mut step = match parsed {
@@ -47,12 +65,18 @@ pub(super) fn restore_steps(world: &World, step: ParsedStep, later: Vec<Option<P
     Ok(steps)
 }
 
-fn restore_step(world: &World, ParsedStep { line, doc_string, table }: ParsedStep) -> Step<gherkin::Step> {
+fn restore_step(
+    world: &World,
+    ParsedStep { line, doc_string, table }: ParsedStep,
+) -> Step<gherkin::Step> {
     for text in [&line].into_iter().chain(&doc_string) {
         world.evidence().redactor().learn_from_output(text.as_bytes());
     }
     for row in table.iter().flatten() {
-        world.evidence().redactor().learn_from_output(format!("| {} |", row.join(" | ")).as_bytes());
+        world
+            .evidence()
+            .redactor()
+            .learn_from_output(format!("| {} |", row.join(" | ")).as_bytes());
     }
     let step = parse_steps(&line).map_err(Failure::broken)?.remove(0);
     let table = table.map(|rows| gherkin::Table { rows, span: step.span, position: step.position });
@@ -60,13 +84,20 @@ fn restore_step(world: &World, ParsedStep { line, doc_string, table }: ParsedSte
 }
 
 /// Runs the `due` steps. The `later` ones are in the scenario meanwhile, so that a step can prepare for them.
-pub(super) async fn run_steps(world: &mut World, due: &[gherkin::Step], later: &[gherkin::Step]) -> Step {
-    let own =
-        definitions::of(&world.stage.case.subject.system.documents, Root::CURRENT).map_err(|error| Failure::broken(error.to_string()))?;
+pub(super) async fn run_steps(
+    world: &mut World,
+    due: &[gherkin::Step],
+    later: &[gherkin::Step],
+) -> Step {
+    let own = definitions::of(&world.stage.case.subject.system.documents, Root::CURRENT)
+        .map_err(|error| Failure::broken(error.to_string()))?;
     let steps = expand(due.iter().chain(later), &Arc::new("your code".into()), &own);
     let steps = steps.map_err(|error| Failure::broken(error.to_string()))?;
-    let bind = |step: &gherkin::Step| bind_step(world, step, &own).map_err(|why| Failure::broken(why).within(&written(step)));
-    let is_due = |step: &&gherkin::Step| due.iter().any(|written| written.position == step.position);
+    let bind = |step: &gherkin::Step| {
+        bind_step(world, step, &own).map_err(|why| Failure::broken(why).within(&written(step)))
+    };
+    let is_due =
+        |step: &&gherkin::Step| due.iter().any(|written| written.position == step.position);
     let bound: Vec<_> = steps.iter().take_while(is_due).map(bind).collect::<Step<_>>()?;
 
     let (mut case, first) = (world.stage.case.clone(), world.step + 1);
@@ -74,7 +105,9 @@ pub(super) async fn run_steps(world: &mut World, due: &[gherkin::Step], later: &
     if case.manner() != world.stage.case.manner() {
         let text = due.iter().chain(later).map(written).collect::<Vec<_>>().join("\n");
         let remedy = "tag the scenario @disruptive; a fixture can do it only on the targets local and docker";
-        return Err(Failure::broken(format!("{text:?} disturbs everything on the cluster; {remedy}")));
+        return Err(Failure::broken(format!(
+            "{text:?} disturbs everything on the cluster; {remedy}"
+        )));
     }
     world.stage.case = case;
     let mut result = Ok(());
@@ -91,9 +124,14 @@ pub(super) async fn run_steps(world: &mut World, due: &[gherkin::Step], later: &
 
 fn bind_step(world: &World, step: &gherkin::Step, own: &[Definition]) -> Result<BoundStep, String> {
     match BoundStep::of(step) {
-        _ if RustStep::of(step).is_some() => Err("this step is written in Rust; call its function".into()),
+        _ if RustStep::of(step).is_some() => {
+            Err("this step is written in Rust; call its function".into())
+        }
         Ok(Some(function)) => inspect(step).map(|_| function),
-        Ok(None) => Err(format!("this step is undefined; did you mean `{}`?", nearest(step, world.stage.built_ins(), own))),
+        Ok(None) => Err(format!(
+            "this step is undefined; did you mean `{}`?",
+            nearest(step, world.stage.built_ins(), own)
+        )),
         Err(ambiguous) => Err(format!("this step is ambiguous: {ambiguous}")),
     }
 }
@@ -128,9 +166,12 @@ pub(super) fn new_notes(world: &mut World) -> Vec<String> {
         Qualifier::NotAsked { reason, .. } => format!("holds in part: {reason}"),
         change => format!("holds, {}", change.summary()),
     });
-    let explained = |warning: Finding| Refusal::explained(&format!("warning: {}", warning.text), &[warning], false).text;
+    let explained = |warning: Finding| {
+        Refusal::explained(&format!("warning: {}", warning.text), &[warning], false).text
+    };
     let warnings = recommendations::warnings(world).into_iter().map(explained);
-    let mut all: Vec<String> = notes.chain(warnings).map(|note| world.evidence().redactor().text(&note)).collect();
+    let mut all: Vec<String> =
+        notes.chain(warnings).map(|note| world.evidence().redactor().text(&note)).collect();
     let ShownNotes(shown) = world.state.get_mut();
     all.retain(|note| shown.insert(note.clone()));
     all

@@ -74,14 +74,24 @@ impl Master {
     pub(super) fn url(&self) -> String {
         // `redis-cli` takes an empty user for a name.
         let user = encoded(self.login.username.as_deref().unwrap_or("default"));
-        let login = self.login.password.as_ref().map(|password| format!("{user}:{}@", encoded(password.expose())));
+        let login = self
+            .login
+            .password
+            .as_ref()
+            .map(|password| format!("{user}:{}@", encoded(password.expose())));
         format!("redis://{}{}/{}", login.unwrap_or_default(), self.address, self.login.db)
     }
 }
 
 fn encoded(text: &str) -> String {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-._~".contains(&byte);
-    text.bytes().map(|byte| if is_plain(byte) { char::from(byte).to_string() } else { format!("%{byte:02X}") }).collect()
+    text.bytes()
+        .map(
+            |byte| {
+                if is_plain(byte) { char::from(byte).to_string() } else { format!("%{byte:02X}") }
+            },
+        )
+        .collect()
 }
 
 pub(super) async fn port_of_service(world: &mut World, name: &str) -> Step<SocketAddr> {
@@ -95,12 +105,20 @@ pub(super) async fn port_of_service(world: &mut World, name: &str) -> Step<Socke
     port_of(world, &set, service, port).await
 }
 
-pub(super) async fn port_of(world: &mut World, set: &ManifestSet, service: &Object, port: u64) -> Step<SocketAddr> {
+pub(super) async fn port_of(
+    world: &mut World,
+    set: &ManifestSet,
+    service: &Object,
+    port: u64,
+) -> Step<SocketAddr> {
     let key = service.key();
     // The name of a headless Service leads straight to the pods.
-    let behind = set.workloads().find(|workload| services(set, workload).any(|other| other.key() == key));
+    let behind =
+        set.workloads().find(|workload| services(set, workload).any(|other| other.key() == key));
     let behind = behind.filter(|_| service.json["spec"]["clusterIP"] == "None");
-    let port = behind.and_then(|workload| targets(&[service], &workload, port).first().copied()).unwrap_or(port);
+    let port = behind
+        .and_then(|workload| targets(&[service], &workload, port).first().copied())
+        .unwrap_or(port);
     let port = u16::try_from(port).map_err(|_| Failure::broken(format!("{port} is no port")))?;
     let endpoint = Endpoint::new(format!("{}.{}.svc.cluster.local", key.name, key.namespace), port);
     listen(world, endpoint.to_string(), key.namespace, endpoint).await
@@ -108,30 +126,47 @@ pub(super) async fn port_of(world: &mut World, set: &ManifestSet, service: &Obje
 
 pub(super) async fn port_of_master(world: &mut World) -> Step<Master> {
     if world.run().await?.observation.borrow().topology == Topology::Cluster {
-        let remedy = "send it commands with steps, or test it through the Service of an application";
-        return Err(Failure::skipped(format!("a Redis Cluster redirects clients to pods that this machine cannot reach; {remedy}")));
+        let remedy =
+            "send it commands with steps, or test it through the Service of an application";
+        return Err(Failure::skipped(format!(
+            "a Redis Cluster redirects clients to pods that this machine cannot reach; {remedy}"
+        )));
     }
     let master = world.first_master().await?;
     if let Some(password) = &master.endpoint.password {
         world.evidence().secret(password.expose());
         world.evidence().secret(&encoded(password.expose()));
     }
-    let address = listen(world, MASTER.into(), master.container.namespace, master.endpoint.clone()).await?;
+    let address =
+        listen(world, MASTER.into(), master.container.namespace, master.endpoint.clone()).await?;
     point_ports(world).await?;
     Ok(Master { address, login: master.endpoint })
 }
 
-async fn listen(world: &mut World, key: String, namespace: String, endpoint: Endpoint) -> Step<SocketAddr> {
+async fn listen(
+    world: &mut World,
+    key: String,
+    namespace: String,
+    endpoint: Endpoint,
+) -> Step<SocketAddr> {
     if let Some(known) = world.state.get::<Ports>().all.get(&key) {
         return Ok(known.address);
     }
     let client = client_in(world, &namespace).await?;
-    let broken = |error: std::io::Error| Failure::broken(format!("no port on loopback can be opened: {error}"));
+    let broken = |error: std::io::Error| {
+        Failure::broken(format!("no port on loopback can be opened: {error}"))
+    };
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.map_err(broken)?;
     let address = listener.local_addr().map_err(broken)?;
     world.evidence().timeline("port", json!({ "address": address, "to": key }));
-    let (way, ways) = watch::channel(Way { client, endpoint, master: None, deposed: broadcast::Sender::new(64) });
-    let accepting = accept(listener, ways, Arc::clone(world.grounds.reached.get_or_insert_default()), world.evidence().clone());
+    let (way, ways) =
+        watch::channel(Way { client, endpoint, master: None, deposed: broadcast::Sender::new(64) });
+    let accepting = accept(
+        listener,
+        ways,
+        Arc::clone(world.grounds.reached.get_or_insert_default()),
+        world.evidence().clone(),
+    );
     let ports = world.state.get_mut::<Ports>();
     ports.listeners.spawn(accepting);
     ports.all.insert(key, Port { address, namespace, way });
@@ -140,12 +175,17 @@ async fn listen(world: &mut World, key: String, namespace: String, endpoint: End
 
 /// Follows what steps have changed: another master, or a client pod that has ended.
 pub(super) async fn point_ports(world: &mut World) -> Step {
-    let ended = world.state.get::<Ports>().all.values().filter(|port| port.way.borrow().client.has_ended());
-    for (namespace, way) in ended.map(|port| (port.namespace.clone(), port.way.clone())).collect::<Vec<_>>() {
+    let ended =
+        world.state.get::<Ports>().all.values().filter(|port| port.way.borrow().client.has_ended());
+    for (namespace, way) in
+        ended.map(|port| (port.namespace.clone(), port.way.clone())).collect::<Vec<_>>()
+    {
         let client = client_in(world, &namespace).await?;
         way.send_modify(|way| way.client = client);
     }
-    let Some(way) = world.state.get::<Ports>().all.get(MASTER).map(|port| port.way.clone()) else { return Ok(()) };
+    let Some(way) = world.state.get::<Ports>().all.get(MASTER).map(|port| port.way.clone()) else {
+        return Ok(());
+    };
     let run = world.run().await?;
     point(&run, &way).await
 }
@@ -160,7 +200,9 @@ pub(in crate::scenario::steps) async fn point_ports_again(world: &mut World) -> 
 
 /// After a fault, keeps polling while the team's code runs. So its connections and the scenario's clients follow the master.
 pub(super) async fn follow_master(world: &World) -> Infallible {
-    let Some(run) = world.engine.run.as_ref().filter(|run| run.has_faults()) else { return std::future::pending().await };
+    let Some(run) = world.engine.run.as_ref().filter(|run| run.has_faults()) else {
+        return std::future::pending().await;
+    };
     let poll = async || -> Step {
         run.poll().await?;
         match world.state.get::<Ports>().all.get(MASTER) {
@@ -178,7 +220,8 @@ pub(super) async fn follow_master(world: &World) -> Infallible {
 
 /// Why connections may have failed although the deployment was right.
 pub(super) fn broken_port(world: &World) -> Option<String> {
-    let has_ended = world.state.get::<Ports>().all.values().any(|port| port.way.borrow().client.has_ended());
+    let has_ended =
+        world.state.get::<Ports>().all.values().any(|port| port.way.borrow().client.has_ended());
     has_ended.then(|| "the client pod that relays the connections has ended".to_owned())
 }
 
@@ -196,7 +239,8 @@ async fn point(run: &Run, way: &watch::Sender<Way>) -> Step {
     };
     way.send_modify(|way| {
         way.endpoint = endpoint;
-        if let Some(former) = std::mem::replace(&mut way.master, master).filter(|former| Some(*former) != master)
+        if let Some(former) =
+            std::mem::replace(&mut way.master, master).filter(|former| Some(*former) != master)
             && way.deposed.send(former).is_err()
         {
             tracing::debug!("the former master has no connection");
@@ -211,12 +255,19 @@ fn through_sentinels(run: &Run, login: &Endpoint) -> Option<Endpoint> {
     let first = before.master(None).filter(|_| run.shard_masters().len() == 1)?;
     let (_, monitor) = before.monitors().find(|(_, monitor)| monitor.names(first))?;
     let free = now.sentinels().filter(|(member, _)| !run.is_held(member));
-    let sentinels: Vec<Endpoint> = free.filter_map(|(member, _)| run.deployment.endpoint(member).ok()).collect();
-    let addresses = sentinels.iter().map(|sentinel| (sentinel.host.clone(), sentinel.port)).collect();
+    let sentinels: Vec<Endpoint> =
+        free.filter_map(|(member, _)| run.deployment.endpoint(member).ok()).collect();
+    let addresses =
+        sentinels.iter().map(|sentinel| (sentinel.host.clone(), sentinel.port)).collect();
     Some(login.via_sentinels(&monitor.name, sentinels.first()?, addresses))
 }
 
-async fn accept(listener: TcpListener, ways: watch::Receiver<Way>, reached: Arc<AtomicBool>, evidence: Evidence) {
+async fn accept(
+    listener: TcpListener,
+    ways: watch::Receiver<Way>,
+    reached: Arc<AtomicBool>,
+    evidence: Evidence,
+) {
     let mut connections = JoinSet::new();
     loop {
         let socket = match listener.accept().await {
@@ -229,7 +280,8 @@ async fn accept(listener: TcpListener, ways: watch::Receiver<Way>, reached: Arc<
         };
         reached.store(true, Ordering::Relaxed);
         while connections.try_join_next().is_some() {}
-        let (Way { client, endpoint, deposed, .. }, evidence) = (ways.borrow().clone(), evidence.clone());
+        let (Way { client, endpoint, deposed, .. }, evidence) =
+            (ways.borrow().clone(), evidence.clone());
         connections.spawn(async move {
             if let Err(error) = socket.set_nodelay(true) {
                 tracing::debug!(%error, "replies may be delayed");

@@ -31,7 +31,11 @@ pub(crate) trait Function: Send + Sync {
     fn parameters(&self) -> usize;
 
     /// `kept` is what the earlier steps of the scenario have left there.
-    fn invoke<'a>(&'a self, kept: &'a mut Option<Box<dyn Any>>, invocation: Invocation) -> LocalBoxFuture<'a, Step>;
+    fn invoke<'a>(
+        &'a self,
+        kept: &'a mut Option<Box<dyn Any>>,
+        invocation: Invocation,
+    ) -> LocalBoxFuture<'a, Step>;
 }
 
 pub(crate) struct RustStep {
@@ -59,7 +63,13 @@ pub(super) fn timeout() -> Duration {
 impl RustStep {
     #[track_caller]
     pub(crate) fn new(keyword: StepType, expression: &str, function: Box<dyn Function>) -> Self {
-        Self { keyword, expression: expression.to_owned(), location: Location::caller(), function, pattern: OnceLock::new() }
+        Self {
+            keyword,
+            expression: expression.to_owned(),
+            location: Location::caller(),
+            function,
+            pattern: OnceLock::new(),
+        }
     }
 
     pub(in crate::scenario::steps) fn of(step: &gherkin::Step) -> Option<&'static Self> {
@@ -90,20 +100,34 @@ impl RustStep {
     fn mistake(&self, replaced: &[String]) -> Option<String> {
         let pattern = match self.pattern() {
             Ok(pattern) => pattern,
-            Err(error) => return Some(format!("is no Cucumber expression: {error}; use {{string}}, {{word}}, {{int}}, {{float}} or {{}}")),
+            Err(error) => {
+                return Some(format!(
+                    "is no Cucumber expression: {error}; use {{string}}, {{word}}, {{int}}, {{float}} or {{}}"
+                ));
+            }
         };
         // A string has a second group for the other kind of quotes.
-        let written = pattern.capture_names().skip(1).filter(|name| !name.is_some_and(|name| name.ends_with("_1"))).count();
+        let written = pattern
+            .capture_names()
+            .skip(1)
+            .filter(|name| !name.is_some_and(|name| name.ends_with("_1")))
+            .count();
         let taken = self.function.parameters();
         if written != taken {
-            return Some(format!("has {written} parameters, and its function takes {taken} after the scenario; make them the same"));
+            return Some(format!(
+                "has {written} parameters, and its function takes {taken} after the scenario; make them the same"
+            ));
         }
-        replaced.iter().find(|text| self.matches(text)).map(|text| format!("has the text of the built-in step `{text}`; rename it"))
+        replaced
+            .iter()
+            .find(|text| self.matches(text))
+            .map(|text| format!("has the text of the built-in step `{text}`; rename it"))
     }
 }
 
 fn compile(expression: &str) -> Result<Regex, String> {
-    cucumber_rs::codegen::Expression::regex(expression).map_err(|error| error.to_string().replace('\n', " "))
+    cucumber_rs::codegen::Expression::regex(expression)
+        .map_err(|error| error.to_string().replace('\n', " "))
 }
 
 /// The value of each parameter. A string is without its quotes, and `\"` in it is a quote.
@@ -123,19 +147,24 @@ fn arguments(pattern: &Regex, text: &str) -> Vec<String> {
 /// An error for each step in Rust that cannot run in this system, at the line that registers it.
 pub(crate) fn mistakes(system: &System) -> Vec<SpecError> {
     let mut replaced = Vec::new();
-    let guarantees = system.documents.iter().filter(|_| !rust_steps().is_empty()).flat_map(|document| &document.guarantees);
+    let guarantees = system
+        .documents
+        .iter()
+        .filter(|_| !rust_steps().is_empty())
+        .flat_map(|document| &document.guarantees);
     for scenario in guarantees.flat_map(|guarantee| &guarantee.scenarios) {
-        let texts = scenario
-            .steps
-            .iter()
-            .enumerate()
-            .filter_map(|(index, step)| scenario.lines(index).pop().filter(|line| line.text != step.value));
+        let texts = scenario.steps.iter().enumerate().filter_map(|(index, step)| {
+            scenario.lines(index).pop().filter(|line| line.text != step.value)
+        });
         replaced.extend(texts.map(|line| line.text));
     }
     let error = |step: &RustStep| {
         let problem = format!("the step `{}` {}", step.expression, step.mistake(&replaced)?);
         let (line, column) = (step.location.line().into(), step.location.column().into());
-        Some(SpecError::Form { place: Place { line, column, ..Place::of_file(step.location.file()) }, problem })
+        Some(SpecError::Form {
+            place: Place { line, column, ..Place::of_file(step.location.file()) },
+            problem,
+        })
     };
     rust_steps().iter().filter_map(error).collect()
 }

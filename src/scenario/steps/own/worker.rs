@@ -50,25 +50,42 @@ pub(super) struct Worker {
 
 impl Worker {
     pub(super) fn start() -> Step<Self> {
-        let ((jobs, waiting), (asks, questions), (alive, ended)) = (unbounded_channel(), unbounded_channel(), oneshot::channel::<()>());
+        let ((jobs, waiting), (asks, questions), (alive, ended)) =
+            (unbounded_channel(), unbounded_channel(), oneshot::channel::<()>());
         let (sender, panics) = unbounded_channel::<String>();
         let collect_panics = move || PANICS.set(Some(sender.clone()));
-        let thread = thread::Builder::new().name(THREAD.into()).stack_size(STACK).spawn(move || {
-            collect_panics();
-            match Builder::new_current_thread().enable_all().thread_name(THREAD).on_thread_start(collect_panics).build() {
-                Ok(runtime) => runtime.block_on(work(waiting)),
-                Err(error) => tracing::warn!(%error, "the runtime for steps in Rust does not start"),
-            }
-            drop(alive);
-        });
-        thread.map_err(|error| Failure::broken(format!("the thread for steps in Rust does not start: {error}")))?;
+        let thread =
+            thread::Builder::new().name(THREAD.into()).stack_size(STACK).spawn(move || {
+                collect_panics();
+                match Builder::new_current_thread()
+                    .enable_all()
+                    .thread_name(THREAD)
+                    .on_thread_start(collect_panics)
+                    .build()
+                {
+                    Ok(runtime) => runtime.block_on(work(waiting)),
+                    Err(error) => {
+                        tracing::warn!(%error, "the runtime for steps in Rust does not start")
+                    }
+                }
+                drop(alive);
+            });
+        thread.map_err(|error| {
+            Failure::broken(format!("the thread for steps in Rust does not start: {error}"))
+        })?;
         Ok(Self { jobs, asks, questions, panics, ended })
     }
 
     /// Calls the function. Dropping the receiver ends it at its next `await`.
-    pub(super) fn call(&self, own: &'static RustStep, step: &gherkin::Step) -> oneshot::Receiver<Step> {
+    pub(super) fn call(
+        &self,
+        own: &'static RustStep,
+        step: &gherkin::Step,
+    ) -> oneshot::Receiver<Step> {
         // The parser keeps the rest of the opening line, such as the `json` of `"""json`.
-        let below = |text: &str| text.split_once('\n').map_or(text, |(_, below)| below).trim_end().to_owned();
+        let below = |text: &str| {
+            text.split_once('\n').map_or(text, |(_, below)| below).trim_end().to_owned()
+        };
         let invocation = Invocation {
             asks: self.asks.clone(),
             arguments: own.arguments(&step.value),
@@ -84,7 +101,9 @@ impl Worker {
 
     /// The first panic of a function or a task since the last call of this.
     pub(super) fn take_panic(&mut self) -> Option<Failure> {
-        iter::from_fn(|| self.panics.try_recv().ok()).reduce(|first, _| first).map(Failure::violated)
+        iter::from_fn(|| self.panics.try_recv().ok())
+            .reduce(|first, _| first)
+            .map(Failure::violated)
     }
 
     /// A thread that is blocked is left behind, and ends with the run.
@@ -103,7 +122,10 @@ async fn work(mut jobs: UnboundedReceiver<Job>) {
         };
         // A task that the function has just spawned gets its turn within the step.
         yield_now().await;
-        if done.send(returned.unwrap_or_else(|_| Err(Failure::violated("the step panicked")))).is_err() {
+        if done
+            .send(returned.unwrap_or_else(|_| Err(Failure::violated("the step panicked"))))
+            .is_err()
+        {
             return;
         }
     }

@@ -14,7 +14,8 @@ use cucumber::gherkin::Step;
 /// The kind and the name of each object that a form of a parameter names, such as the addressee of a request.
 fn named_in_forms(step: &Step) -> Result<Vec<(&'static str, String)>, String> {
     let function = Function::with_attributes().find(|function| function.matches(step));
-    let expression = function.map(|function| readable(function.pattern.as_str())).unwrap_or_default();
+    let expression =
+        function.map(|function| readable(function.pattern.as_str())).unwrap_or_default();
     let strings = GRAMMAR.strings_in_forms(&expression, &step.value)?;
     Ok(strings.into_iter().filter_map(|(kind, name)| Some((kind?, name))).collect())
 }
@@ -22,7 +23,12 @@ fn named_in_forms(step: &Step) -> Result<Vec<(&'static str, String)>, String> {
 /// The files that a built-in step reads, or expects to be absent.
 pub(crate) fn files_read_by(step: &Step) -> Vec<String> {
     // A step with a wrong parameter never runs.
-    named_in_forms(step).unwrap_or_default().into_iter().filter(|(kind, _)| *kind == "file").map(|(_, name)| name).collect()
+    named_in_forms(step)
+        .unwrap_or_default()
+        .into_iter()
+        .filter(|(kind, _)| *kind == "file")
+        .map(|(_, name)| name)
+        .collect()
 }
 
 /// The kind and the name of each thing that the step names, even if its comparison is wrong.
@@ -48,17 +54,24 @@ pub(crate) fn inspect(step: &Step) -> Result<Vec<(&'static str, String)>, String
         if kind != "rule" {
             named.push((kind, unescaped(name)));
         } else if !rules::ids().contains(&name) {
-            return Err(format!("there is no rule {name}; `redis-conformance explain` lists all rules"));
+            return Err(format!(
+                "there is no rule {name}; `redis-conformance explain` lists all rules"
+            ));
         }
     }
-    named.extend(in_forms.into_iter().filter(|(kind, _)| !(may_be_absent && ["object", "file"].contains(kind))));
+    named.extend(
+        in_forms
+            .into_iter()
+            .filter(|(kind, _)| !(may_be_absent && ["object", "file"].contains(kind))),
+    );
     Ok(named)
 }
 
 /// Whether the step uses an application, by itself or through its addressee.
 pub(crate) fn needs_applications(step: &Step) -> bool {
     // A step with a wrong parameter never runs.
-    let kinds: Vec<&str> = inspect(step).unwrap_or_default().into_iter().map(|(kind, _)| kind).collect();
+    let kinds: Vec<&str> =
+        inspect(step).unwrap_or_default().into_iter().map(|(kind, _)| kind).collect();
     let sends_to_a_service = Property::SendsRedisCommand.is_of(step) && kinds.contains(&"Service");
     Property::NeedsApplications.is_of(step) || kinds.contains(&"workload") || sends_to_a_service
 }
@@ -69,9 +82,17 @@ mod tests {
     use cucumber::gherkin::StepType::{self, Given, Then, When};
 
     #[rstest::rstest]
-    #[case(When, r#""PING" is sent to the Service "writes" 3 times"#, r#"Ok([("Service", "writes")])"#)]
+    #[case(
+        When,
+        r#""PING" is sent to the Service "writes" 3 times"#,
+        r#"Ok([("Service", "writes")])"#
+    )]
     #[case(Given, r#"Redis "cache" runs"#, r#"Ok([("Redis", "cache")])"#)]
-    #[case(Then, r#"the log of the workload "shop" contains "the Service \"a\"""#, r#"Ok([("workload", "shop")])"#)]
+    #[case(
+        Then,
+        r#"the log of the workload "shop" contains "the Service \"a\"""#,
+        r#"Ok([("workload", "shop")])"#
+    )]
     #[case(Then, r#"the field "/a" of the object "b" is absent"#, r#"Ok([("object", "b")])"#)]
     #[case(Then, r#"the object "b" is absent"#, "Ok([])")]
     #[case(When, r#"the CronJob "a" is run 1000000 times"#, "out of range")]
@@ -80,13 +101,23 @@ mod tests {
     #[case(Then, r#"the object "a" is a success"#, "only an answer has a status")]
     #[case(Then, "Redis recovers within 99999999 seconds", "at most a day")]
     #[case(Then, r#"there is no finding "nothing""#, "there is no rule nothing")]
-    fn a_step_names_its_objects_or_its_mistake(#[case] ty: StepType, #[case] text: &str, #[case] expected: &str) {
-        let found = format!("{:?}", inspect(&Step::builder().keyword(String::new()).ty(ty).value(text.into()).build()));
+    fn a_step_names_its_objects_or_its_mistake(
+        #[case] ty: StepType,
+        #[case] text: &str,
+        #[case] expected: &str,
+    ) {
+        let found = format!(
+            "{:?}",
+            inspect(&Step::builder().keyword(String::new()).ty(ty).value(text.into()).build())
+        );
         assert!(found.contains(expected), "{found}");
     }
 
     #[test]
     fn the_check_is_worded_as_it_is_read() {
-        assert!(Function::with_attributes().any(|function| readable(function.pattern.as_str()) == Check::EXPRESSION));
+        assert!(
+            Function::with_attributes()
+                .any(|function| readable(function.pattern.as_str()) == Check::EXPRESSION)
+        );
     }
 }

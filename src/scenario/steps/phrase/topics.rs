@@ -85,16 +85,31 @@ static GENERAL: &[Topic] = &[
     ),
     ("More about data", &["data.rs"]),
     ("Events as `verify PATH` judges them", &["survival/"]),
-    ("Rollouts, nodes and evictions", &["faults/rollout.rs", "faults/node.rs", "faults/eviction.rs", "faults/placement.rs"]),
+    (
+        "Rollouts, nodes and evictions",
+        &["faults/rollout.rs", "faults/node.rs", "faults/eviction.rs", "faults/placement.rs"],
+    ),
     (
         "Probes and outages",
-        &["Redis is scaled to zero", "Redis is scaled up again", "Redis takes no more writes", "faults/probes.rs", "every Redis is frozen"],
+        &[
+            "Redis is scaled to zero",
+            "Redis is scaled up again",
+            "Redis takes no more writes",
+            "faults/probes.rs",
+            "every Redis is frozen",
+        ],
     ),
     ("Master, replicas and Sentinels", &["redis/sentinels.rs"]),
     ("Failover", &["faults/failover.rs"]),
     ("Network faults between Redis and Sentinels", &["faults/partition.rs"]),
-    ("The running Redis: settings, files and process", &["runAsUser is enforced", "checks.rs", "redis/mod.rs"]),
-    ("Memory and configuration", &["memory limits are enforced", "redis/memory.rs", "redis/settings.rs"]),
+    (
+        "The running Redis: settings, files and process",
+        &["runAsUser is enforced", "checks.rs", "redis/mod.rs"],
+    ),
+    (
+        "Memory and configuration",
+        &["memory limits are enforced", "redis/memory.rs", "redis/settings.rs"],
+    ),
     (
         "Volume claims and storage classes",
         &[
@@ -107,9 +122,18 @@ static GENERAL: &[Topic] = &[
     ),
     (
         "Contents of the manifests",
-        &["manifests/mod.rs", "manifests/pods.rs", "manifests/exposure.rs", "manifests/secrets.rs", "manifests/kustomization.rs"],
+        &[
+            "manifests/mod.rs",
+            "manifests/pods.rs",
+            "manifests/exposure.rs",
+            "manifests/secrets.rs",
+            "manifests/kustomization.rs",
+        ],
     ),
-    ("Passwords, TLS and network policies", &["access/passwords.rs", "access/tls.rs", "access/visitors.rs", "access/peers.rs"]),
+    (
+        "Passwords, TLS and network policies",
+        &["access/passwords.rs", "access/tls.rs", "access/visitors.rs", "access/peers.rs"],
+    ),
     ("Runbooks and documented commands", &["runbook/mod.rs", "runbook/"]),
     ("Metrics, alerts and dashboards", &["monitoring.rs"]),
 ];
@@ -118,7 +142,11 @@ pub(super) const ALIASES: Topic = ("Aliases", &["aliases.rs"]);
 
 /// The general topics, those of the built-in systems, and the aliases.
 pub(super) fn all(built_ins: BuiltIns) -> impl Iterator<Item = Topic> {
-    GENERAL.iter().chain(built_ins.systems().flat_map(|system| system.topics)).copied().chain([ALIASES])
+    GENERAL
+        .iter()
+        .chain(built_ins.systems().flat_map(|system| system.topics))
+        .copied()
+        .chain([ALIASES])
 }
 
 /// The first topics are the vocabulary.
@@ -127,9 +155,13 @@ pub(super) const VOCABULARY: usize = 8;
 /// Which topic a phrase has, and which of the topic's parts it belongs to; the number of topics where it has none.
 pub(super) fn position(built_ins: BuiltIns, expression: &str, file: &Path) -> (usize, usize) {
     let file = file.to_string_lossy();
-    let names = ["/steps/", "/systems/"].map(|folder| file.rsplit_once(folder).map_or("", |(_, name)| name));
-    let parts =
-        || all(built_ins).enumerate().flat_map(|(topic, (_, parts))| parts.iter().enumerate().map(move |(at, part)| (topic, at, *part)));
+    let names = ["/steps/", "/systems/"]
+        .map(|folder| file.rsplit_once(folder).map_or("", |(_, name)| name));
+    let parts = || {
+        all(built_ins).enumerate().flat_map(|(topic, (_, parts))| {
+            parts.iter().enumerate().map(move |(at, part)| (topic, at, *part))
+        })
+    };
     let named = parts().find(|(.., part)| *part == expression);
     named
         .or_else(|| parts().find(|(.., part)| names.iter().any(|name| name.starts_with(part))))

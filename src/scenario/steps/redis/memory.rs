@@ -66,15 +66,23 @@ impl Death {
 pub(crate) async fn figure(world: &mut World, endpoint: &Endpoint, name: &str) -> Step<u64> {
     let info = world.command(endpoint, &["INFO", "all"]).await?;
     let value = replies::field(info.as_str().unwrap_or_default(), name);
-    value.and_then(|value| value.parse().ok()).ok_or_else(|| Failure::broken(format!("INFO has no {name}")))
+    value
+        .and_then(|value| value.parse().ok())
+        .ok_or_else(|| Failure::broken(format!("INFO has no {name}")))
 }
 
 /// The bytes that bound the store.
 async fn bound(world: &mut World) -> Step<u64> {
-    let most: u64 = world.setting("maxmemory").await?.parse().map_err(|_| Failure::broken("maxmemory is no number"))?;
+    let most: u64 = world
+        .setting("maxmemory")
+        .await?
+        .parse()
+        .map_err(|_| Failure::broken("maxmemory is no number"))?;
     if most == 0 {
-        let failure = Failure::violated("maxmemory is 0: nothing bounds the store, so that nothing is ever evicted")
-            .titled("maxmemory is 0, so Redis never evicts a key");
+        let failure = Failure::violated(
+            "maxmemory is 0: nothing bounds the store, so that nothing is ever evicted",
+        )
+        .titled("maxmemory is 0, so Redis never evicts a key");
         return Err(failure.pointing_to(world.stage.place_of_setting(&["maxmemory"])));
     }
     Ok(most)
@@ -97,7 +105,9 @@ async fn gone(client: &Client, endpoint: &Endpoint, key: &str, range: Range<u64>
 }
 
 /// Fills Redis up to `maxmemory` and keeps writing, so that it has to choose which keys to evict.
-#[when(expr = "keys are written until more than {int} have been evicted, while half of the keys are read again and again")]
+#[when(
+    expr = "keys are written until more than {int} have been evicted, while half of the keys are read again and again"
+)]
 async fn keys_are_written_under_pressure(world: &mut World, evictions: u64) -> Step {
     let endpoint = world.endpoint(0).await?;
     let client = world.client().await?;
@@ -134,7 +144,13 @@ async fn keys_are_written_under_pressure(world: &mut World, evictions: u64) -> S
     while evicted <= evictions && written < most && all.refusals() == 0 {
         client.load(&endpoint, Load::command(&["EXISTS", "busy:{}"], 0..half)).await?;
         client.load(&endpoint, Load::command(&["GETRANGE", "busy:{}", "0", "0"], 0..half)).await?;
-        load(&client, &endpoint, Load::set("fresh:{}", written..written + half / 20, VALUE), &mut all).await?;
+        load(
+            &client,
+            &endpoint,
+            Load::set("fresh:{}", written..written + half / 20, VALUE),
+            &mut all,
+        )
+        .await?;
         written += half / 20;
         evicted = figure(world, &endpoint, "evicted_keys").await?;
     }
@@ -156,12 +172,19 @@ impl Pressure {
         if self.evicted > self.wanted {
             return Ok(());
         }
-        Err(Failure::violated(format!("only {} keys were evicted, and more than {} were to be", self.evicted, self.wanted)))
+        Err(Failure::violated(format!(
+            "only {} keys were evicted, and more than {} were to be",
+            self.evicted, self.wanted
+        )))
     }
 }
 
 fn pressure(world: &World) -> Step<&Pressure> {
-    world.data.pressure.as_ref().ok_or_else(|| Failure::broken("no earlier step put the store under pressure"))
+    world
+        .data
+        .pressure
+        .as_ref()
+        .ok_or_else(|| Failure::broken("no earlier step put the store under pressure"))
 }
 
 /// Redis must have accepted every write of the earlier step that filled its memory.
@@ -169,7 +192,9 @@ fn pressure(world: &World) -> Step<&Pressure> {
 async fn no_write_was_refused(world: &mut World) -> Step {
     let pressure = pressure(world)?;
     let is_full = pressure.refused.refused.keys().any(|reason| reason.starts_with("OOM"));
-    refused_none(pressure).map_err(|failure| blame_policy(world, failure, |policy| is_full && !policy.starts_with("allkeys-")))
+    refused_none(pressure).map_err(|failure| {
+        blame_policy(world, failure, |policy| is_full && !policy.starts_with("allkeys-"))
+    })
 }
 
 /// Points at the eviction policy, and asks for `allkeys-lru` if the written one explains the failure.
@@ -177,7 +202,9 @@ fn blame_policy(world: &World, failure: Failure, explains: impl Fn(&str) -> bool
     let Ok(redis) = world.stage.redis() else { return failure };
     let server = &redis.role.server;
     if explains(server.config.value("maxmemory-policy").unwrap_or("noeviction")) {
-        failure.pointing_to(Some(server.place_of_setting("maxmemory-policy"))).needing_setting("maxmemory-policy", "allkeys-lru")
+        failure
+            .pointing_to(Some(server.place_of_setting("maxmemory-policy")))
+            .needing_setting("maxmemory-policy", "allkeys-lru")
     } else {
         failure.pointing_to(world.stage.place_of_setting(&POLICY))
     }
@@ -190,9 +217,13 @@ fn refused_none(pressure: &Pressure) -> Step {
         return Err(Failure::broken("no write was acknowledged at all"));
     }
     match tally.refused.iter().next() {
-        Some((reason, count)) => Err(Failure::violated(format!("{count} writes were refused: {reason}"))
-            .titled(&format!("Redis refused {count} writes when its memory was full"))),
-        None if tally.unknown > 0 => Err(Failure::violated(format!("{} writes got no answer", tally.unknown))),
+        Some((reason, count)) => {
+            Err(Failure::violated(format!("{count} writes were refused: {reason}"))
+                .titled(&format!("Redis refused {count} writes when its memory was full")))
+        }
+        None if tally.unknown > 0 => {
+            Err(Failure::violated(format!("{} writes got no answer", tally.unknown)))
+        }
         None => Ok(()),
     }
 }
@@ -203,13 +234,19 @@ async fn evicted_keys_had_been_idle(world: &mut World, percent: u64) -> Step {
     let pressure = pressure(world)?;
     let all = pressure.idle_gone + pressure.busy_gone + pressure.fresh_gone;
     if all == 0 {
-        return Err(Failure::violated("no key was evicted").pointing_to(world.stage.place_of_setting(&POLICY)));
+        return Err(Failure::violated("no key was evicted")
+            .pointing_to(world.stage.place_of_setting(&POLICY)));
     }
     pressure.suffices()?;
     let share = pressure.idle_gone * 100 / all;
-    let text = format!("{share} percent of {all} evicted keys had been idle ({} busy, {} fresh)", pressure.busy_gone, pressure.fresh_gone);
+    let text = format!(
+        "{share} percent of {all} evicted keys had been idle ({} busy, {} fresh)",
+        pressure.busy_gone, pressure.fresh_gone
+    );
     if share < percent {
-        return Err(blame_policy(world, Failure::violated(text), |policy| policy == "allkeys-random"));
+        return Err(blame_policy(world, Failure::violated(text), |policy| {
+            policy == "allkeys-random"
+        }));
     }
     world.stage.note(text);
     Ok(())
@@ -223,7 +260,9 @@ async fn evicted_keys_were_in_use(world: &mut World, percent: u64) -> Step {
     let all = pressure.idle_gone + pressure.busy_gone + pressure.fresh_gone;
     let text = format!("{} of {all} evicted keys were in frequent use", pressure.busy_gone);
     if pressure.busy_gone * 100 > all * percent {
-        return Err(blame_policy(world, Failure::violated(text), |policy| policy == "allkeys-random"));
+        return Err(blame_policy(world, Failure::violated(text), |policy| {
+            policy == "allkeys-random"
+        }));
     }
     world.premise(Premise::AtLeastOne("evicted key"), all > 0);
     world.stage.note(text);
@@ -242,7 +281,9 @@ async fn used_memory_stays_within_maxmemory(world: &mut World) -> Step {
     let write = VALUE as u64 + 4096;
     let counted = used.saturating_sub(not_counted);
     if counted > most + write {
-        let failure = Failure::violated(format!("{counted} bytes count, over maxmemory {most} and one write of {write}"));
+        let failure = Failure::violated(format!(
+            "{counted} bytes count, over maxmemory {most} and one write of {write}"
+        ));
         return Err(failure.pointing_to(world.stage.place_of_setting(&["maxmemory"])));
     }
     world.stage.note(format!("{counted} bytes of at most {most} are used"));
@@ -257,23 +298,43 @@ async fn streams_are_written_under_pressure(world: &mut World, evictions: u64) -
     let per_stream = VALUE / 8;
     let batch = bound(world).await? / (per_stream as u64 * ENTRIES) / 5;
     // One command a stream: a stream that is evicted between two of its entries would begin anew with the later ones.
-    let script = format!("for i=1,{ENTRIES} do redis.call('XADD', KEYS[1], '*', 'value', ARGV[1]) end return 1");
+    let script = format!(
+        "for i=1,{ENTRIES} do redis.call('XADD', KEYS[1], '*', 'value', ARGV[1]) end return 1"
+    );
     let mut all = Tally::default();
     let (mut written, mut evicted) = (0, 0);
     while evicted <= evictions && written < batch * 40 && all.refusals() == 0 {
-        let write = Load::command(&["EVAL", &script, "1", "stream:{}", "{value}"], written..written + batch).value(per_stream);
+        let write = Load::command(
+            &["EVAL", &script, "1", "stream:{}", "{value}"],
+            written..written + batch,
+        )
+        .value(per_stream);
         load(&client, &endpoint, write, &mut all).await?;
         written += batch;
         evicted = figure(world, &endpoint, "evicted_keys").await?;
     }
-    let count = format!("local n = redis.call('XLEN', KEYS[1]) if n == 0 or n == {ENTRIES} then return 0 end return n");
-    let torn = client.load(&endpoint, Load::command(&["EVAL", &count, "1", "stream:{}"], 0..written)).await?;
+    let count = format!(
+        "local n = redis.call('XLEN', KEYS[1]) if n == 0 or n == {ENTRIES} then return 0 end return n"
+    );
+    let torn = client
+        .load(&endpoint, Load::command(&["EVAL", &count, "1", "stream:{}"], 0..written))
+        .await?;
     if torn.unknown > 0 || torn.refusals() > 0 {
-        let why = torn.refused.keys().next().or(torn.first_unknown.as_ref()).cloned().unwrap_or_default();
-        return Err(Failure::broken(format!("{} streams could not be looked at: {why}", torn.unknown + torn.refusals())));
+        let why =
+            torn.refused.keys().next().or(torn.first_unknown.as_ref()).cloned().unwrap_or_default();
+        return Err(Failure::broken(format!(
+            "{} streams could not be looked at: {why}",
+            torn.unknown + torn.refusals()
+        )));
     }
-    world.data.pressure =
-        Some(Pressure { streams: written, torn: torn.hit_count(), evicted, wanted: evictions, refused: all, ..Pressure::default() });
+    world.data.pressure = Some(Pressure {
+        streams: written,
+        torn: torn.hit_count(),
+        evicted,
+        wanted: evictions,
+        refused: all,
+        ..Pressure::default()
+    });
     Ok(())
 }
 
@@ -283,19 +344,27 @@ async fn each_stream_is_whole_or_gone(world: &mut World) -> Step {
     let pressure = pressure(world)?;
     let policy = || world.stage.place_of_setting(&POLICY);
     if let Some((reason, count)) = pressure.refused.refused.iter().next() {
-        let why =
-            format!("{count} writes were refused ({reason}), so a short stream proves nothing; check that with: Then no write was refused");
+        let why = format!(
+            "{count} writes were refused ({reason}), so a short stream proves nothing; check that with: Then no write was refused"
+        );
         return Err(Failure::skipped(why));
     }
     refused_none(pressure).map_err(|failure| failure.pointing_to(policy()))?;
     pressure.suffices().map_err(|failure| failure.pointing_to(policy()))?;
     if pressure.torn > 0 {
-        return Err(Failure::violated(format!("{} streams have lost some of their entries", pressure.torn)));
+        return Err(Failure::violated(format!(
+            "{} streams have lost some of their entries",
+            pressure.torn
+        )));
     }
-    let (note, has_streams) = (format!("{} whole streams were evicted", pressure.evicted), pressure.streams > 0);
+    let (note, has_streams) =
+        (format!("{} whole streams were evicted", pressure.evicted), pressure.streams > 0);
     world.premise(Premise::AtLeastOne("stream"), has_streams);
     world.stage.note(note);
-    world.stage.note(format!("{}Redis evicts whole streams, never their old entries", crate::verdicts::REFUTED));
+    world.stage.note(format!(
+        "{}Redis evicts whole streams, never their old entries",
+        crate::verdicts::REFUTED
+    ));
     Ok(())
 }
 
@@ -322,10 +391,16 @@ async fn the_store_is_filled(world: &mut World) -> Step {
     if death.is_none() {
         let used = figure(world, &endpoint, "used_memory").await?;
         if used < most / 10 * 9 {
-            return Err(Failure::broken(format!("the store holds {used} bytes of {most}, and was to be full")));
+            return Err(Failure::broken(format!(
+                "the store holds {used} bytes of {most}, and was to be full"
+            )));
         }
         let resident = figure(world, &endpoint, "used_memory_rss").await?;
-        world.stage.note(format!("the full store of {} MB takes {} MB of memory", used >> 20, resident >> 20));
+        world.stage.note(format!(
+            "the full store of {} MB takes {} MB of memory",
+            used >> 20,
+            resident >> 20
+        ));
     }
     let mut held = Vec::new();
     let mut bytes = 0;
@@ -340,23 +415,31 @@ async fn the_store_is_filled(world: &mut World) -> Step {
     for holding in held {
         holding.release().await?;
     }
-    world.data.pressure = Some(Pressure { is_watched: true, death, refused: all, ..Pressure::default() });
+    world.data.pressure =
+        Some(Pressure { is_watched: true, death, refused: all, ..Pressure::default() });
     Ok(())
 }
 
 /// Waits until the same process answers, or its container has restarted.
 async fn death_of(run: &Run, before: &Member, unread: u64) -> Step<Option<Death>> {
-    let poll = || async {
-        let view = run.poll().await?;
-        Ok(match view.members.iter().find(|member| (&member.uid, &member.container) == (&before.uid, &before.container)) {
-            Some(Member { restarts, last_exit, .. }) if *restarts > before.restarts => {
-                let reason = last_exit.as_ref().map_or("the kubelet reports no reason", |(reason, _)| reason);
-                Look::Ready(Some(Death { unread, reason: reason.into() }))
-            }
-            Some(now) if now.answers() && now.run_id == before.run_id => Look::Ready(None),
-            _ => Look::NotYet(view.to_string()),
-        })
-    };
+    let poll =
+        || async {
+            let view = run.poll().await?;
+            Ok(
+                match view.members.iter().find(|member| {
+                    (&member.uid, &member.container) == (&before.uid, &before.container)
+                }) {
+                    Some(Member { restarts, last_exit, .. }) if *restarts > before.restarts => {
+                        let reason = last_exit
+                            .as_ref()
+                            .map_or("the kubelet reports no reason", |(reason, _)| reason);
+                        Look::Ready(Some(Death { unread, reason: reason.into() }))
+                    }
+                    Some(now) if now.answers() && now.run_id == before.run_id => Look::Ready(None),
+                    _ => Look::NotYet(view.to_string()),
+                },
+            )
+        };
     Until::within(Duration::from_secs(70)).met("Redis to answer or to restart", poll).await
 }
 
@@ -366,18 +449,27 @@ async fn death_of(run: &Run, before: &Member, unread: u64) -> Step<Option<Death>
 #[then("Redis was not OOM-killed")]
 async fn redis_was_not_killed_for_memory(world: &mut World) -> Step {
     let limit = format!("{}/resources/limits/memory", world.stage.redis()?.container_pointer());
-    world.premise(Premise::AtLeastOne("memory limit"), world.stage.redis_object()?.at(&limit).is_some());
-    world.premise(Premise::AtLeastOne("full store with unread replies"), pressure(world)?.is_watched);
+    world.premise(
+        Premise::AtLeastOne("memory limit"),
+        world.stage.redis_object()?.at(&limit).is_some(),
+    );
+    world.premise(
+        Premise::AtLeastOne("full store with unread replies"),
+        pressure(world)?.is_watched,
+    );
     match &pressure(world)?.death {
         // Beyond that nothing is promised: a shell around a killed Redis ends by itself, for a reason of its own.
         Some(death) if death.unread > 64 << 20 => Ok(()),
-        Some(death) if death.reason != "OOMKilled" => {
-            Err(Failure::broken(format!("{}, Redis ended for another reason than memory: {}", death.when(), death.reason)))
-        }
+        Some(death) if death.reason != "OOMKilled" => Err(Failure::broken(format!(
+            "{}, Redis ended for another reason than memory: {}",
+            death.when(),
+            death.reason
+        ))),
         Some(death) => {
-            let failure = Failure::violated(format!("{} Redis ended: {}", death.when(), death.reason))
-                .titled("Redis was ended while its memory filled")
-                .titled(&format!("Redis ended while its memory filled: {}", death.reason));
+            let failure =
+                Failure::violated(format!("{} Redis ended: {}", death.when(), death.reason))
+                    .titled("Redis was ended while its memory filled")
+                    .titled(&format!("Redis ended while its memory filled: {}", death.reason));
             Err(failure.pointing_to(world.stage.place_of_field("/resources/limits/memory")))
         }
         None => Ok(()),
@@ -388,9 +480,16 @@ async fn redis_was_not_killed_for_memory(world: &mut World) -> Step {
 #[then("the report shows how many MB of unread replies get Redis OOM-killed")]
 async fn it_is_told_when_redis_dies(world: &mut World) -> Step {
     let note = match &pressure(world)?.death {
-        Some(death) if death.reason == "OOMKilled" => format!("killed for memory {} over a full, fragmented store", death.when()),
-        Some(death) => format!("ended ({}) {} over a full, fragmented store", death.reason, death.when()),
-        None => format!("not killed for memory with {} MB of unread replies over a full, fragmented store", MOST >> 20),
+        Some(death) if death.reason == "OOMKilled" => {
+            format!("killed for memory {} over a full, fragmented store", death.when())
+        }
+        Some(death) => {
+            format!("ended ({}) {} over a full, fragmented store", death.reason, death.when())
+        }
+        None => format!(
+            "not killed for memory with {} MB of unread replies over a full, fragmented store",
+            MOST >> 20
+        ),
     };
     world.stage.note(note);
     Ok(())

@@ -6,7 +6,10 @@ use crate::{
         wait::{Look, Until},
     },
     plan::spec::declare,
-    scenario::steps::{Failure, Premise, Step, World, later_loss, stage::obstacles::missing_image, survival::diagnose},
+    scenario::steps::{
+        Failure, Premise, Step, World, later_loss, stage::obstacles::missing_image,
+        survival::diagnose,
+    },
     survival::{
         replies,
         run::{Goal, Run},
@@ -36,9 +39,9 @@ pub(in crate::scenario::steps) async fn monitor(world: &mut World) -> Step<Monit
     let monitor = before.view.monitors().next().map(|(_, monitor)| monitor.clone());
     match monitor {
         Some(monitor) => Ok(monitor),
-        None => {
-            Err(diagnose::unhealthy(world, &run, "no Sentinel monitors a master", before).await.pointing_to(Some(sentinel.place.clone())))
-        }
+        None => Err(diagnose::unhealthy(world, &run, "no Sentinel monitors a master", before)
+            .await
+            .pointing_to(Some(sentinel.place.clone()))),
     }
 }
 
@@ -78,44 +81,68 @@ async fn all_agree(world: &mut World) -> Step<Rc<Run>> {
     let others = |are_sentinels| (run.expected_pods(are_sentinels) as u64).saturating_sub(1);
     let poll = || async {
         let view = run.poll().await?;
-        let wrong = view.monitors().find(|(_, monitor)| (monitor.replicas, monitor.other_sentinels) != (others(false), others(true)));
+        let wrong = view.monitors().find(|(_, monitor)| {
+            (monitor.replicas, monitor.other_sentinels) != (others(false), others(true))
+        });
         Ok(wrong.map_or(Look::Ready(()), |(member, Monitor { replicas, other_sentinels, .. })| {
             Look::NotYet(format!("the Sentinel of {} counts {replicas} replicas and {other_sentinels} other Sentinels", member.pod))
         }))
     };
     let wait = Until::within(world.stage.default_timeout()).every(Duration::from_millis(250));
-    let counted = wait.met::<_, Failure, _>("each Sentinel to count the members that there are", poll).await;
+    let counted =
+        wait.met::<_, Failure, _>("each Sentinel to count the members that there are", poll).await;
     let Err(late) = counted else { return Ok(run) };
-    let failure = late.titled("a Sentinel counts other replicas or Sentinels than there are").standing_at(world.stage.place_of_monitor());
+    let failure = late
+        .titled("a Sentinel counts other replicas or Sentinels than there are")
+        .standing_at(world.stage.place_of_monitor());
     Err(diagnose::miscounted(world, &run, failure).await)
 }
 
 /// Compares the ledger with each Redis, once the replicas have caught up. One that was cut off counts as linked before that.
-pub(in crate::scenario::steps) async fn each_has(world: &mut World, run: &Run, ledger: &Ledger) -> Step {
+pub(in crate::scenario::steps) async fn each_has(
+    world: &mut World,
+    run: &Run,
+    ledger: &Ledger,
+) -> Step {
     let written = run.poll().await?.masters().map(|(_, master)| master.offset).max().unwrap_or(0);
     let poll = || async {
         let view = run.poll().await?;
         let caught_up = view.redis().filter(|(_, redis)| redis.offset >= written).count();
-        Ok(if caught_up >= run.expected_pods(false) { Look::Ready(()) } else { Look::NotYet(view.to_string()) })
+        Ok(if caught_up >= run.expected_pods(false) {
+            Look::Ready(())
+        } else {
+            Look::NotYet(view.to_string())
+        })
     };
     let wait = Until::within(world.stage.default_timeout()).every(Duration::from_millis(100));
-    if let Err(late) = wait.met::<_, Failure, _>(format!("the replicas to reach offset {written}"), poll).await {
+    if let Err(late) =
+        wait.met::<_, Failure, _>(format!("the replicas to reach offset {written}"), poll).await
+    {
         return Err(diagnose::not_in_sync(world, run, late).await);
     }
     let all = world.every_redis().await?;
     let mut failures = Vec::new();
     for redis in &all {
-        let comparison = world.engine.compared.insert(run.deployment.client.compare(ledger, &redis.endpoint).await?);
+        let comparison = world
+            .engine
+            .compared
+            .insert(run.deployment.client.compare(ledger, &redis.endpoint).await?);
         if !comparison.is_whole() {
-            failures.push(Failure::violated(format!("{} does not have what clients wrote: {comparison}", redis.name)).titled(&format!(
-                "on {}, {}",
-                redis.name,
-                comparison.summary()
-            )));
+            failures.push(
+                Failure::violated(format!(
+                    "{} does not have what clients wrote: {comparison}",
+                    redis.name
+                ))
+                .titled(&format!("on {}, {}", redis.name, comparison.summary())),
+            );
         }
     }
     Failure::all(failures)?;
-    world.stage.note(format!("each of {} Redis has all {} acknowledged writes", all.len(), ledger.acknowledged()));
+    world.stage.note(format!(
+        "each of {} Redis has all {} acknowledged writes",
+        all.len(),
+        ledger.acknowledged()
+    ));
     Box::pin(later_loss::qualify_deletions(world)).await
 }
 
@@ -127,8 +154,11 @@ async fn one_is_master(world: &mut World, replicas: u64) -> Step {
     let is_watched = is_watched(world)?;
     let down_after = if is_watched { down_after_time(world).await? } else { Duration::ZERO };
     if world.run().await?.view().topology() == Topology::Cluster {
-        let instead = "send \"INFO replication\" to each master and check the field \"connected_slaves\"";
-        return Err(Failure::skipped(format!("a Redis Cluster has a master for each shard; {instead}")));
+        let instead =
+            "send \"INFO replication\" to each master and check the field \"connected_slaves\"";
+        return Err(Failure::skipped(format!(
+            "a Redis Cluster has a master for each shard; {instead}"
+        )));
     }
     let asked = world.run().await?.expected_pods(false) as u64;
     if asked != replicas + 1 {
@@ -141,13 +171,19 @@ async fn one_is_master(world: &mut World, replicas: u64) -> Step {
     // Without Sentinels, masters that do not know each other are no fault by themselves.
     let poll = || async {
         let view = run.poll().await?;
-        let followers: Vec<u64> = view.masters().map(|(master, _)| view.replicas_of(master).count() as u64).collect();
+        let followers: Vec<u64> =
+            view.masters().map(|(master, _)| view.replicas_of(master).count() as u64).collect();
         Ok(if followers == [replicas] { Look::Ready(view) } else { Look::NotYet(view.to_string()) })
     };
     let wait = Until::within(SEARCH).every(Duration::from_millis(250));
-    let counted =
-        if is_watched { Ok(run.view()) } else { wait.met::<_, Failure, _>(format!("one master with {replicas} replicas"), poll).await };
-    let seen = counted.map_err(|late| late.pointing_to(world.stage.place_of_setting(&["replicaof", "slaveof"])))?;
+    let counted = if is_watched {
+        Ok(run.view())
+    } else {
+        wait.met::<_, Failure, _>(format!("one master with {replicas} replicas"), poll).await
+    };
+    let seen = counted.map_err(|late| {
+        late.pointing_to(world.stage.place_of_setting(&["replicaof", "slaveof"]))
+    })?;
     world.stage.note(seen.to_string());
     Ok(())
 }
@@ -165,7 +201,9 @@ declare!(master_and_replicas_have_every_write: ChecksWrites);
 async fn master_and_replicas_have_every_write(world: &mut World) -> Step {
     let ledger = world.ledger().await?;
     if world.run().await?.view().topology() == Topology::Cluster {
-        return Err(Failure::skipped("each master of a Redis Cluster has only its own keys; write: no acknowledged writes are lost"));
+        return Err(Failure::skipped(
+            "each master of a Redis Cluster has only its own keys; write: no acknowledged writes are lost",
+        ));
     }
 
     let settling = settled(world).await.map(drop);
@@ -183,14 +221,18 @@ async fn master_and_replicas_have_every_write(world: &mut World) -> Step {
 
 fn all_follow_one_master(run: &Run) -> bool {
     let view = run.view();
-    view.masters().any(|(master, _)| view.replicas_of(master).count() + 1 == run.expected_pods(false))
+    view.masters()
+        .any(|(master, _)| view.replicas_of(master).count() + 1 == run.expected_pods(false))
 }
 
 /// Slows down the master's snapshots with `rdb-key-save-delay`. The master must hold data already.
 #[given(expr = "a snapshot of the master takes {int} seconds, as that of a large cache does")]
 async fn a_snapshot_takes_seconds(world: &mut World, seconds: u64) -> Step {
     let keys = world.in_database(0, &["DBSIZE"]).await?;
-    let keys = keys.as_u64().filter(|keys| *keys > 0).ok_or_else(|| Failure::broken(format!("its cache has {keys} keys")))?;
+    let keys = keys
+        .as_u64()
+        .filter(|keys| *keys > 0)
+        .ok_or_else(|| Failure::broken(format!("its cache has {keys} keys")))?;
     let delay = (seconds * 1_000_000 / keys).to_string();
     // In microseconds for each key.
     world.in_database(0, &["CONFIG", "SET", "rdb-key-save-delay", &delay]).await.map(drop)
@@ -205,9 +247,15 @@ async fn their_quorum_is_a_majority(world: &mut World) -> Step {
         // The built-in documents name the smallest majority.
         let most = if world.stage.case.is_built_in() { all / 2 + 1 } else { all };
         if quorum <= all / 2 || quorum > most {
-            let seen = format!("the Sentinel of {name} wants {quorum} of {all} to agree, and the majority is {}", all / 2 + 1);
+            let seen = format!(
+                "the Sentinel of {name} wants {quorum} of {all} to agree, and the majority is {}",
+                all / 2 + 1
+            );
             let failure = Failure::violated(seen)
-                .titled(&format!("the quorum is {quorum} of {all} Sentinels, and the majority is {}", all / 2 + 1))
+                .titled(&format!(
+                    "the quorum is {quorum} of {all} Sentinels, and the majority is {}",
+                    all / 2 + 1
+                ))
                 .pointing_to(world.stage.place_of_monitor());
             failures.push(failure.needing_setting("quorum", &(all / 2 + 1).to_string()));
         }
@@ -227,7 +275,11 @@ async fn an_odd_number_watches(world: &mut World) -> Step {
     if !all.is_multiple_of(2) {
         return Ok(());
     }
-    let place = world.stage.set()?.get(&sentinels[0].server.id.workload).map(|workload| workload.place_of("/spec/replicas"));
+    let place = world
+        .stage
+        .set()?
+        .get(&sentinels[0].server.id.workload)
+        .map(|workload| workload.place_of("/spec/replicas"));
     Err(Failure::violated(format!("{all} Sentinels bear the loss of no more than one fewer would"))
         .titled(&format!("there are {all} Sentinels, expected an odd number"))
         .pointing_to(place))
@@ -238,12 +290,18 @@ async fn an_odd_number_watches(world: &mut World) -> Step {
 #[then(expr = "every Redis has version {string} or later")]
 async fn every_redis_has_version(world: &mut World, wanted: String) -> Step {
     let id = world.stage.redis()?.role.server.id;
-    let image = world.stage.redis_object()?.str_at(&format!("{}/image", id.pointer)).unwrap_or_default().to_owned();
+    let image = world
+        .stage
+        .redis_object()?
+        .str_at(&format!("{}/image", id.pointer))
+        .unwrap_or_default()
+        .to_owned();
     // A program of this machine may run in place of the image, with another version. One that the user chose is judged as it is.
     let is_chosen = Programs::is_configured(&world.stage.case.subject.config.images, &image);
     let applied = world.stage.applied()?;
     let is_redis = id.image.base() == "redis";
-    let stands_in = !is_chosen && (applied.stand_ins.contains(&image) || is_redis && !applied.pulled.contains(&image));
+    let stands_in = !is_chosen
+        && (applied.stand_ins.contains(&image) || is_redis && !applied.pulled.contains(&image));
     let tag = id.image.tag.as_deref().filter(|_| is_redis).unwrap_or_default();
     if stands_in && is_before(tag, &wanted) {
         return Err(Failure::violated(format!("the image is Redis {tag}"))
@@ -254,13 +312,18 @@ async fn every_redis_has_version(world: &mut World, wanted: String) -> Step {
     let record = stands_in.then(|| Assumption::hindering(Kind::OtherVersion, &image, text));
     let is_shown_by_tag = numbers(tag.split('-').next().unwrap_or_default()) >= numbers(&wanted);
     if !is_shown_by_tag && applied.may_run_later_version(&image) {
-        world.stage.assumed.extend(record.clone().map(|record| Assumption { effect: Effect::Decides, ..record }));
+        world
+            .stage
+            .assumed
+            .extend(record.clone().map(|record| Assumption { effect: Effect::Decides, ..record }));
     }
     let mut failures = Vec::new();
     for member in world.every_redis().await? {
         let info = world.command(&member.endpoint, &["INFO", "server"]).await?;
         let version = info.as_str().and_then(|info| replies::field(info, "redis_version"));
-        let version = version.ok_or_else(|| Failure::broken(format!("{} does not report its version", member.name)))?.to_owned();
+        let version = version
+            .ok_or_else(|| Failure::broken(format!("{} does not report its version", member.name)))?
+            .to_owned();
         if numbers(&version) < numbers(&wanted) {
             let place = world.stage.place_of_field("/image");
             failures.push(
@@ -291,7 +354,11 @@ mod tests {
 
     #[test]
     fn a_tag_is_too_old_only_if_all_its_versions_are() {
-        assert!(["6", "6.2-alpine", "7.0-alpine3.20", "7.0.15"].iter().all(|tag| is_before(tag, "7.2")));
-        assert!(!["7-alpine", "7.2", "7.2.4", "8", "alpine"].iter().any(|tag| is_before(tag, "7.2")));
+        assert!(
+            ["6", "6.2-alpine", "7.0-alpine3.20", "7.0.15"].iter().all(|tag| is_before(tag, "7.2"))
+        );
+        assert!(
+            !["7-alpine", "7.2", "7.2.4", "8", "alpine"].iter().any(|tag| is_before(tag, "7.2"))
+        );
     }
 }

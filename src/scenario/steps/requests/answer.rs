@@ -84,16 +84,24 @@ impl ErrorOrigin {
     pub(super) fn of(error: &str, command: Option<&Command>) -> Self {
         let error = error.to_lowercase();
         let begins_with = |starts: &[&str]| starts.iter().any(|start| error.starts_with(start));
-        let is_made_up = command.is_some_and(|command| !command.is_of_module() && !Command::is_name(&command.name()));
+        let is_made_up = command
+            .is_some_and(|command| !command.is_of_module() && !Command::is_name(&command.name()));
         if begins_with(&["wrongpass", "noauth", "err invalid password"]) {
             Self::Login
         } else if begins_with(&["denied", "err max number of clients"]) {
             Self::Connection
-        } else if begins_with(&["err wrong number of arguments", "err syntax error", "err unknown subcommand", "err unknown option"]) {
+        } else if begins_with(&[
+            "err wrong number of arguments",
+            "err syntax error",
+            "err unknown subcommand",
+            "err unknown option",
+        ]) {
             Self::Syntax
         } else if begins_with(&["err unknown command"]) && is_made_up {
             Self::Name
-        } else if begins_with(&REFUSALS) || WORDS_OF_REFUSAL.iter().any(|words| error.contains(words)) {
+        } else if begins_with(&REFUSALS)
+            || WORDS_OF_REFUSAL.iter().any(|words| error.contains(words))
+        {
             Self::Request
         } else {
             Self::Execution
@@ -129,12 +137,18 @@ impl Status {
         let (Self::Error(origin) | Self::PrintedError(origin)) = self else { return None };
         match origin {
             ErrorOrigin::Request => None,
-            ErrorOrigin::Connection => {
-                Some("the connection was refused, so the command was not tried; if that is meant, write: is the error \"…\"")
+            ErrorOrigin::Connection => Some(
+                "the connection was refused, so the command was not tried; if that is meant, write: is the error \"…\"",
+            ),
+            ErrorOrigin::Login => Some(
+                "the login failed, so the command was not tried; correct it, or write: is the error \"WRONGPASS\"",
+            ),
+            ErrorOrigin::Syntax => {
+                Some("Redis refuses these arguments, not the command; correct them")
             }
-            ErrorOrigin::Login => Some("the login failed, so the command was not tried; correct it, or write: is the error \"WRONGPASS\""),
-            ErrorOrigin::Syntax => Some("Redis refuses these arguments, not the command; correct them"),
-            ErrorOrigin::Execution => Some("Redis accepted the command, and then it failed; if that is meant, write: is the error \"…\""),
+            ErrorOrigin::Execution => Some(
+                "Redis accepted the command, and then it failed; if that is meant, write: is the error \"…\"",
+            ),
             ErrorOrigin::Name => Some("no Redis has a command of this name; correct it"),
         }
     }
@@ -190,15 +204,22 @@ impl Kind {
     pub(super) fn meaning(&self) -> Meaning {
         match self {
             Self::Setting(name) => Meaning::of_setting(name),
-            _ => self.command().map_or_else(|| self.meaning_of_output(), |command| command.meaning()),
+            _ => {
+                self.command().map_or_else(|| self.meaning_of_output(), |command| command.meaning())
+            }
         }
     }
 
     /// A script that only prints a variable has the unit of its name.
     fn meaning_of_output(&self) -> Meaning {
         let Self::Script(script) = self else { return Meaning::UNKNOWN };
-        let ["printenv" | "echo", word] = script.split_whitespace().collect::<Vec<_>>()[..] else { return Meaning::UNKNOWN };
-        Meaning { unit: Meaning::of_field(word.trim_matches(['"', '$', '{', '}'])).unit, ..Meaning::UNKNOWN }
+        let ["printenv" | "echo", word] = script.split_whitespace().collect::<Vec<_>>()[..] else {
+            return Meaning::UNKNOWN;
+        };
+        Meaning {
+            unit: Meaning::of_field(word.trim_matches(['"', '$', '{', '}'])).unit,
+            ..Meaning::UNKNOWN
+        }
     }
 
     pub(super) fn units(&self) -> Units {
@@ -255,11 +276,17 @@ impl Origin {
 
     /// The answer to a Redis command. That to `CONFIG GET` is the value, and that to `SCAN` the items.
     pub(super) fn reply(&self, command: &Command, tree: &Tree) -> Answer {
-        let page = if let (Tree::List(parts), Some(_)) = (tree, command.cursor()) { &parts[..] } else { &[] };
+        let page = if let (Tree::List(parts), Some(_)) = (tree, command.cursor()) {
+            &parts[..]
+        } else {
+            &[]
+        };
         let whole = Typed::of_reply(tree, command.layout().filter(|_| page.is_empty()));
         let mut answer = match (page, &whole.shape) {
             ([cursor, items], _) => self.page(command, cursor, items),
-            (_, Shape::Map(fields)) if command.setting().is_some() => self.setting(fields.first().map(|(_, value)| value.text.as_str())),
+            (_, Shape::Map(fields)) if command.setting().is_some() => {
+                self.setting(fields.first().map(|(_, value)| value.text.as_str()))
+            }
             _ => self.typed(whole.clone()),
         };
         // It sends a denial as a text, which a step may also compare.
@@ -269,7 +296,8 @@ impl Origin {
         }
         let has_default_count = command.is("ACL|LOG SLOWLOG|GET") && command.bytes().len() == 2;
         if has_default_count && whole.items().is_some_and(|entries| entries.len() == 10) {
-            answer.gap = Some(format!("these are only the last 10 entries; send \"{command} 1000\""));
+            answer.gap =
+                Some(format!("these are only the last 10 entries; send \"{command} 1000\""));
         }
         answer.value.alias = Some(whole.text.clone()).filter(|text| *text != answer.text);
         Answer { text: whole.text.clone(), reply: Some((whole, tree.flat().to_json())), ..answer }
@@ -284,7 +312,8 @@ impl Origin {
             Shape::Map(fields) => fields.retain(|(name, _)| seen.insert(name.clone())),
             _ => {}
         }
-        let is_whole = command.begins_at_first_page() && cursor.flat().text().as_deref() == Some("0");
+        let is_whole =
+            command.begins_at_first_page() && cursor.flat().text().as_deref() == Some("0");
         let gap = "this is only a part of the scan; begin at the cursor 0, and narrow it with MATCH or raise its COUNT";
         Answer { gap: (!is_whole).then(|| gap.into()), ..self.typed(value) }
     }
@@ -294,10 +323,18 @@ impl Origin {
         let script = if let Kind::Script(script) = &self.kind { script.as_str() } else { "" };
         // With `2>&1`, the warning about `-a` stands before the reply.
         let first_line = output.split_once('\n').filter(|_| self.kind.command().is_some());
-        let (warning, output) = first_line.filter(|(line, _)| line.starts_with("Warning: Using a password")).unwrap_or(("", output));
-        let answer = self.printed(code, output, &(shell::without_reports(standard_error) + warning));
-        let gap = gap_in_output(script, output).filter(|_| answer.status.is_success()).map(Into::into);
-        Answer { hidden_error: shell::hidden_error(script, code, output, standard_error), gap, ..answer }
+        let (warning, output) = first_line
+            .filter(|(line, _)| line.starts_with("Warning: Using a password"))
+            .unwrap_or(("", output));
+        let answer =
+            self.printed(code, output, &(shell::without_reports(standard_error) + warning));
+        let gap =
+            gap_in_output(script, output).filter(|_| answer.status.is_success()).map(Into::into);
+        Answer {
+            hidden_error: shell::hidden_error(script, code, output, standard_error),
+            gap,
+            ..answer
+        }
     }
 
     fn printed(&self, code: i32, output: &str, standard_error: &str) -> Answer {
@@ -305,16 +342,26 @@ impl Origin {
             return self.answer(Status::Exit(code), &[output, standard_error].concat());
         }
         let has_cli = self.kind.has_cli();
-        let error = output.lines().map(|line| line.trim_start_matches("(error) ")).find(|line| has_cli && is_error_of_redis(line));
-        let status = error.map_or(Status::Exit(0), |error| Status::PrintedError(ErrorOrigin::of(error, None)));
-        let mut answer = Answer { standard_error: standard_error.into(), ..self.answer(status, output) };
+        let error = output
+            .lines()
+            .map(|line| line.trim_start_matches("(error) "))
+            .find(|line| has_cli && is_error_of_redis(line));
+        let status = error
+            .map_or(Status::Exit(0), |error| Status::PrintedError(ErrorOrigin::of(error, None)));
+        let mut answer =
+            Answer { standard_error: standard_error.into(), ..self.answer(status, output) };
         if self.kind.setting().is_some() && answer.text.is_empty() {
             answer.value = self.setting(None).value;
         }
         if let Some(value) = self.kind.setting().and_then(|name| answer.text.strip_prefix(&name)) {
-            answer.value = Typed { alias: Some(answer.text.clone()), ..self.setting(Some(value.trim())).value };
+            answer.value = Typed {
+                alias: Some(answer.text.clone()),
+                ..self.setting(Some(value.trim())).value
+            };
         }
-        if let Some(command) = self.kind.command().filter(|command| status.is_success() && command.has_flat_list()) {
+        if let Some(command) =
+            self.kind.command().filter(|command| status.is_success() && command.has_flat_list())
+        {
             answer.value.shape = Typed::of_reply(&printed_list(output), command.layout()).shape;
         }
         answer
@@ -324,10 +371,12 @@ impl Origin {
 /// Why the output of a script is not the whole answer, and the remedy.
 fn gap_in_output(script: &str, output: &str) -> Option<&'static str> {
     match Command::last_of_script(script) {
-        _ if output.contains(LEFT_OUT) => Some("the middle of this long output was not kept; narrow it, for example with grep"),
-        Some(command) if command.scope() == Some(Scope::LastWrite) => {
-            Some("each redis-cli has a new connection, so it waits for no write; send both commands with: is sent to Redis")
+        _ if output.contains(LEFT_OUT) => {
+            Some("the middle of this long output was not kept; narrow it, for example with grep")
         }
+        Some(command) if command.scope() == Some(Scope::LastWrite) => Some(
+            "each redis-cli has a new connection, so it waits for no write; send both commands with: is sent to Redis",
+        ),
         Some(command) if command.cursor().is_some() && !output.starts_with("0\n") => {
             Some("this is only a part of the scan; send the command with: is sent to Redis")
         }
@@ -337,7 +386,13 @@ fn gap_in_output(script: &str, output: &str) -> Option<&'static str> {
 
 /// `redis-cli` prints each item on a line. An empty line is nil, and a single one is an empty list.
 fn printed_list(output: &str) -> Tree {
-    let item = |line: &str| Tree::Leaf(if line.is_empty() { traffic::Value::Nil } else { traffic::Value::Status(line.into()) });
+    let item = |line: &str| {
+        Tree::Leaf(if line.is_empty() {
+            traffic::Value::Nil
+        } else {
+            traffic::Value::Status(line.into())
+        })
+    };
     Tree::List(output.lines().filter(|_| output != "\n").map(item).collect())
 }
 
@@ -379,7 +434,9 @@ impl Answer {
             Status::NoAnswer | Status::NotSent => "no answer".into(),
         };
         match &self.origin.kind {
-            Kind::Command(command) => format!("`{command}` at {} returned {status}", self.origin.title),
+            Kind::Command(command) => {
+                format!("`{command}` at {} returned {status}", self.origin.title)
+            }
             _ => format!("{} returned {status}", self.origin.title),
         }
     }
@@ -390,7 +447,11 @@ impl Answer {
 
     /// The value of each line with this header.
     pub(super) fn header(&self, name: &str) -> Vec<&str> {
-        self.headers.iter().filter(|(own, _)| own.eq_ignore_ascii_case(name)).map(|(_, value)| value.as_str()).collect()
+        self.headers
+            .iter()
+            .filter(|(own, _)| own.eq_ignore_ascii_case(name))
+            .map(|(_, value)| value.as_str())
+            .collect()
     }
 }
 

@@ -15,12 +15,17 @@ pub(super) fn answer(origin: &Origin, http: HttpAnswer) -> Answer {
     match codings.rsplit(',').map(str::trim).try_fold(http.body, decoded) {
         Ok(body) => {
             let text = String::from_utf8_lossy(&body);
-            let gap = text.contains('\0').then(|| "the body is no text; check its status or a header".into());
+            let gap = text
+                .contains('\0')
+                .then(|| "the body is no text; check its status or a header".into());
             Answer { gap, headers: head.headers, ..origin.answer(head.status, &text) }
         }
-        Err(error) => {
-            Answer { gap: Some(format!("the body cannot be decoded: {error}; send the header Accept-Encoding: identity")), ..head }
-        }
+        Err(error) => Answer {
+            gap: Some(format!(
+                "the body cannot be decoded: {error}; send the header Accept-Encoding: identity"
+            )),
+            ..head
+        },
     }
 }
 

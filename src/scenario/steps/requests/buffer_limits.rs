@@ -24,7 +24,9 @@ pub(super) fn in_bytes(comparison: &Comparison, seen: &Seen) -> Option<(Comparis
             Comparison::Is(Value { text, is_number: wanted.is_number })
         }
         Comparison::Contains(text) if text != NAME => Comparison::Contains(spelled(text)),
-        Comparison::Matches(pattern) => Comparison::Matches(pattern.split('*').map(spelled).collect::<Vec<_>>().join("*")),
+        Comparison::Matches(pattern) => {
+            Comparison::Matches(pattern.split('*').map(spelled).collect::<Vec<_>>().join("*"))
+        }
         _ => return None,
     };
     Some((comparison, Seen { value: Typed::text(limits), name: seen.name.clone(), ..*seen }))
@@ -32,8 +34,11 @@ pub(super) fn in_bytes(comparison: &Comparison, seen: &Seen) -> Option<(Comparis
 
 fn spelled(text: &str) -> String {
     let words = text.split(' ').filter(|word| *word != NAME);
-    let words: Vec<String> =
-        words.map(|word| bytes(word).map_or_else(|| word.replace("slave", "replica"), |size| size.to_string())).collect();
+    let words: Vec<String> = words
+        .map(|word| {
+            bytes(word).map_or_else(|| word.replace("slave", "replica"), |size| size.to_string())
+        })
+        .collect();
     words.join(" ")
 }
 

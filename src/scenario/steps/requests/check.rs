@@ -31,7 +31,13 @@ declare!(check: Lasts);
 /// Checks the answers to the last request, or a setting, a log, an object or a file. An error fits only if a step expects it.
 #[given(expr = "{part}{subject} {comparison}{wait}")]
 #[then(expr = "{part}{subject} {comparison}{wait}")]
-async fn check(world: &mut World, part: Part, subject: Subject, comparison: Comparison, wait: Wait) -> Step {
+async fn check(
+    world: &mut World,
+    part: Part,
+    subject: Subject,
+    comparison: Comparison,
+    wait: Wait,
+) -> Step {
     let mut check = Check::new(part, subject, comparison, wait);
     check.validate().map_err(Failure::broken)?;
     if check.subject == Subject::Reading(Reading::Container) {
@@ -42,10 +48,16 @@ async fn check(world: &mut World, part: Part, subject: Subject, comparison: Comp
     let mut exchange = match &check.subject {
         Subject::Answers(which) => last(world, *which)?,
         Subject::Reading(reading) => {
-            let action = Action::Reading { reading: reading.clone(), check: Box::new(check.clone()) };
+            let action =
+                Action::Reading { reading: reading.clone(), check: Box::new(check.clone()) };
             let request = Request { action, repetition: Repetition::Times(1) };
             let patience = patience(world, Some(&check));
-            Exchange { answers: Box::pin(request.send(world, patience)).await?, request, step: world.step, was_sent_alone: false }
+            Exchange {
+                answers: Box::pin(request.send(world, patience)).await?,
+                request,
+                step: world.step,
+                was_sent_alone: false,
+            }
         }
     };
     if exchange.was_sent_alone && patience(world, Some(&check)).is_zero() {
@@ -62,7 +74,9 @@ async fn check(world: &mut World, part: Part, subject: Subject, comparison: Comp
     }
     super::unused_status::record(world, &exchange.answers, &check);
     let judged = match check.subject {
-        Subject::Answers(_) | Subject::Reading(Reading::Log(_)) => judged.map_err(|failure| cookies::explain(world, failure)),
+        Subject::Answers(_) | Subject::Reading(Reading::Log(_)) => {
+            judged.map_err(|failure| cookies::explain(world, failure))
+        }
         Subject::Reading(_) => judged,
     };
     let is_timed = wait != Wait::No || check.part == Part::Duration;
@@ -81,7 +95,9 @@ async fn check(world: &mut World, part: Part, subject: Subject, comparison: Comp
 /// The exchange of the last `Given` or `When`. An answer from before a restart says nothing about the time after it.
 pub(super) fn last(world: &World, which: Which) -> Step<Exchange> {
     let steps = &world.stage.case.scenario.steps;
-    let is_current = |exchange: &Exchange| steps.iter().take(world.step).skip(exchange.step + 1).all(|step| step.ty == StepType::Then);
+    let is_current = |exchange: &Exchange| {
+        steps.iter().take(world.step).skip(exchange.step + 1).all(|step| step.ty == StepType::Then)
+    };
     let exchange = world.state.get::<Requests>().last.clone().filter(is_current);
     let action = steps.iter().take(world.step).rfind(|step| step.ty != StepType::Then);
     let exchange = exchange.ok_or_else(|| no_answer(action))?;
@@ -93,8 +109,12 @@ pub(super) fn last(world: &World, which: Which) -> Step<Exchange> {
 fn works_towards(check: &Check, answer: &Answer) -> bool {
     const COUNTING: &str = "APPEND HINCRBY INCR INCRBY LPUSH RPUSH ZINCRBY";
     let commands = match &check.comparison {
-        Comparison::Absent => "BLPOP BRPOP GETDEL LMOVE LPOP RPOP RPOPLPUSH SET SPOP XREADGROUP ZPOPMAX ZPOPMIN",
-        Comparison::Is(wanted) if wanted.text == "0" => "DECR DEL HDEL LREM SADD SETNX SREM UNLINK XACK ZREM",
+        Comparison::Absent => {
+            "BLPOP BRPOP GETDEL LMOVE LPOP RPOP RPOPLPUSH SET SPOP XREADGROUP ZPOPMAX ZPOPMIN"
+        }
+        Comparison::Is(wanted) if wanted.text == "0" => {
+            "DECR DEL HDEL LREM SADD SETNX SREM UNLINK XACK ZREM"
+        }
         // Only its expiry takes a counter back to 1.
         Comparison::Is(wanted) if wanted.text != "1" => COUNTING,
         Comparison::Range(Some(_), None) => COUNTING,
@@ -112,7 +132,12 @@ impl Exchange {
     }
 
     /// The limit covers the outage of the fault before the request. After a rollout, the new pods must give the answer too.
-    async fn holds_within(&mut self, check: &Check, limit: Duration, world: &mut World) -> Step<String> {
+    async fn holds_within(
+        &mut self,
+        check: &Check,
+        limit: Duration,
+        world: &mut World,
+    ) -> Step<String> {
         let downtime = Downtime::of_last_fault(world);
         let began = Instant::now();
         let seen = self.repeat_until(check, limit, world).await?;
@@ -134,8 +159,16 @@ impl Exchange {
     }
 
     /// Sends the request again until the check holds. An answer that comes after the limit does not count.
-    async fn repeat_until(&mut self, check: &Check, limit: Duration, world: &mut World) -> Step<String> {
-        let (began, slowest) = (Instant::now(), self.answers.iter().map(|answer| answer.took).max().unwrap_or_default());
+    async fn repeat_until(
+        &mut self,
+        check: &Check,
+        limit: Duration,
+        world: &mut World,
+    ) -> Step<String> {
+        let (began, slowest) = (
+            Instant::now(),
+            self.answers.iter().map(|answer| answer.took).max().unwrap_or_default(),
+        );
         self.answers.iter_mut().for_each(|answer| answer.is_expected_error = false);
         let (spent, mut first) = (|| began.elapsed() + slowest, None);
         let mut has_helped = false;
@@ -148,7 +181,11 @@ impl Exchange {
                 Ok(_) if has_helped => return Err(Failure::broken(SELF_FULFILLING)),
                 Ok(seen) if spent() <= limit => return Ok(Poll::Ready(seen)),
                 Ok(_) => {
-                    return Err(Failure::violated(format!("the check held only after {:.1} s", spent().as_secs_f64())).titled(&format!(
+                    return Err(Failure::violated(format!(
+                        "the check held only after {:.1} s",
+                        spent().as_secs_f64()
+                    ))
+                    .titled(&format!(
                         "the expected answer came after {:.1} s, expected within {:.1} s",
                         spent().as_secs_f64(),
                         limit.as_secs_f64()
@@ -162,20 +199,35 @@ impl Exchange {
         })
         .await?;
         if let Some(first) = first {
-            world.stage.note(format!("the request was repeated for {:.1} s; at first {first}", spent().as_secs_f64()));
+            world.stage.note(format!(
+                "the request was repeated for {:.1} s; at first {first}",
+                spent().as_secs_f64()
+            ));
         }
         Ok(seen)
     }
 
     /// Sends the request again and again. The check must hold each time.
-    async fn repeat_for(&mut self, check: &Check, time: Duration, world: &mut World) -> Step<String> {
+    async fn repeat_for(
+        &mut self,
+        check: &Check,
+        time: Duration,
+        world: &mut World,
+    ) -> Step<String> {
         let (began, mut rounds) = (Instant::now(), 0);
-        let expected: Vec<_> = self.answers.iter().filter(|answer| answer.is_expected_error).map(|answer| answer.status).collect();
+        let expected: Vec<_> = self
+            .answers
+            .iter()
+            .filter(|answer| answer.is_expected_error)
+            .map(|answer| answer.status)
+            .collect();
         let seen = poll(EVERY, async || {
             let is_last = began.elapsed() >= time;
             if rounds > 0 {
                 self.answers = self.request.send(world, Duration::ZERO).await?;
-                self.answers.iter_mut().for_each(|answer| answer.is_expected_error = expected.contains(&answer.status));
+                self.answers.iter_mut().for_each(|answer| {
+                    answer.is_expected_error = expected.contains(&answer.status)
+                });
             }
             rounds += 1;
             let seen = self.fits(check, world).map_err(|failure| failure.after(began.elapsed()))?;
@@ -186,7 +238,10 @@ impl Exchange {
             })
         })
         .await?;
-        world.stage.note(format!("the check held {rounds} times in {:.1} s", began.elapsed().as_secs_f64()));
+        world.stage.note(format!(
+            "the check held {rounds} times in {:.1} s",
+            began.elapsed().as_secs_f64()
+        ));
         Ok(seen)
     }
 }

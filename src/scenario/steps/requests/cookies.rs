@@ -18,7 +18,8 @@ use std::{
 };
 
 const KEEP_COOKIES: &str = "add: Given the client keeps cookies";
-const SAME_HOST: &str = "if both Services are behind one host name, give both requests the same Host header";
+const SAME_HOST: &str =
+    "if both Services are behind one host name, give both requests the same Host header";
 
 declare!(the_client_keeps_cookies: OnlyReads);
 /// HTTP requests send the cookies of earlier answers, as a browser does. A `Cookie` header in a table replaces them.
@@ -54,14 +55,20 @@ impl Cookies {
 pub(super) fn qualify_pass(world: &mut World) {
     let answer = Cookies::of(world).jar().doubtful.clone();
     if let Some(answer) = answer {
-        caveat::add(world, format!("although a cookie was not sent ({})", answer.cookie.remedy), answer.text());
+        caveat::add(
+            world,
+            format!("although a cookie was not sent ({})", answer.cookie.remedy),
+            answer.text(),
+        );
     }
 }
 
 /// After a refusal or a redirect without a cookie, a wrong answer is no violation.
 pub(super) fn explain(world: &World, failure: Failure) -> Failure {
     let refusal = Cookies::of(world).jar().refusal.clone();
-    failure.held_against(refusal.map(|refusal| Assumption::hindering(Kind::Ignored, "cookies", refusal.text())))
+    failure.held_against(
+        refusal.map(|refusal| Assumption::hindering(Kind::Ignored, "cookies", refusal.text())),
+    )
 }
 
 /// A request as it is sent.
@@ -113,7 +120,8 @@ impl CookieJar {
         }
 
         let address = Address::of(&request);
-        let mut for_path: Vec<&StoredCookie> = self.stored.iter().filter(|cookie| cookie.is_for(&address.path, now)).collect();
+        let mut for_path: Vec<&StoredCookie> =
+            self.stored.iter().filter(|cookie| cookie.is_for(&address.path, now)).collect();
         for_path.sort_by_key(|cookie| Reverse(cookie.path.len()));
 
         let mut pairs = Vec::new();
@@ -138,7 +146,8 @@ impl CookieJar {
 
     fn store(&mut self, sent: OutgoingRequest, answer: &HttpAnswer, now: Timestamp) {
         let may_ask_for_login = matches!(answer.status, 301..=303 | 307 | 308 | 401 | 403);
-        if let Some(cookie) = sent.withheld.filter(|cookie| may_ask_for_login || cookie.is_of_host) {
+        if let Some(cookie) = sent.withheld.filter(|cookie| may_ask_for_login || cookie.is_of_host)
+        {
             let without_cookie = AnswerWithoutCookie { status: answer.status, cookie };
             if may_ask_for_login && self.refusal.is_none() {
                 self.refusal = Some(without_cookie.clone());
@@ -147,9 +156,12 @@ impl CookieJar {
         }
 
         let address = Address::of(&sent.request);
-        let lines = answer.headers.iter().filter(|(name, _)| name.eq_ignore_ascii_case("set-cookie"));
+        let lines =
+            answer.headers.iter().filter(|(name, _)| name.eq_ignore_ascii_case("set-cookie"));
         for cookie in lines.filter_map(|(_, line)| StoredCookie::parse(line, &address, now)) {
-            self.stored.retain(|old| (&old.name, &old.host, &old.path) != (&cookie.name, &cookie.host, &cookie.path));
+            self.stored.retain(|old| {
+                (&old.name, &old.host, &old.path) != (&cookie.name, &cookie.host, &cookie.path)
+            });
             self.stored.push(cookie);
         }
     }
@@ -198,11 +210,16 @@ impl StoredCookie {
 
         // The parser refuses a whole line for one wrong attribute, which a browser only skips.
         let attributes: Vec<String> = parts.map(|attribute| format!("a=b;{attribute}")).collect();
-        let attributes: Vec<Cookie<'_>> = attributes.iter().rev().filter_map(|line| Cookie::parse(line.as_str()).ok()).collect();
+        let attributes: Vec<Cookie<'_>> =
+            attributes.iter().rev().filter_map(|line| Cookie::parse(line.as_str()).ok()).collect();
 
-        let has_domain = attributes.iter().filter_map(Cookie::domain).any(|domain| !domain.is_empty());
+        let has_domain =
+            attributes.iter().filter_map(Cookie::domain).any(|domain| !domain.is_empty());
         let path = attributes.iter().find_map(Cookie::path).filter(|path| path.starts_with('/'));
-        let lifetime = attributes.iter().find_map(Cookie::max_age).map(|age| i64::try_from(age.as_millis()).unwrap_or(i64::MAX));
+        let lifetime = attributes
+            .iter()
+            .find_map(Cookie::max_age)
+            .map(|age| i64::try_from(age.as_millis()).unwrap_or(i64::MAX));
         let expires = match lifetime {
             Some(lifetime) => Some(now.as_millisecond().saturating_add(lifetime)),
             None => attributes.iter().filter_map(Cookie::expires).find_map(parse_date),
@@ -248,12 +265,20 @@ mod tests {
     }
 
     fn answer(status: u16, cookies: &[&str]) -> HttpAnswer {
-        HttpAnswer { status, headers: cookies.iter().map(|line| ("set-cookie".into(), (*line).into())).collect(), body: Vec::new() }
+        HttpAnswer {
+            status,
+            headers: cookies.iter().map(|line| ("set-cookie".into(), (*line).into())).collect(),
+            body: Vec::new(),
+        }
     }
 
     fn after_login(sends_cookies: bool, cookies: &[&str]) -> CookieJar {
         let mut jar = CookieJar { sends_cookies, ..CookieJar::default() };
-        jar.store(jar.outgoing(&request("shop:80/account/login"), at(0)), &answer(200, cookies), at(0));
+        jar.store(
+            jar.outgoing(&request("shop:80/account/login"), at(0)),
+            &answer(200, cookies),
+            at(0),
+        );
         jar
     }
 
@@ -270,7 +295,11 @@ mod tests {
     #[case::deleted(&["id=1; Path=/", "id=; Path=/; Expires=Thu, 01 Jan 1970 00:00:00 GMT"], "shop:80/", None)]
     #[case::deleted_by_php(&["id=1; Path=/; expires=Thu, 01-Jan-1970 00:00:01 GMT"], "shop:80/", None)]
     #[case::wrong_attributes(&["id=1; SameSite=; Max-Age=soon; Expires=never; Path=/"], "shop:80/", Some("id=1"))]
-    fn a_request_gets_the_cookies_of_its_host_and_path(#[case] cookies: &[&str], #[case] url: &str, #[case] expected: Option<&str>) {
+    fn a_request_gets_the_cookies_of_its_host_and_path(
+        #[case] cookies: &[&str],
+        #[case] url: &str,
+        #[case] expected: Option<&str>,
+    ) {
         let outgoing = after_login(true, cookies).outgoing(&request(url), at(10));
         assert_eq!(header(&outgoing.request.headers, "cookie"), expected);
     }
@@ -296,7 +325,11 @@ mod tests {
     #[case::dropped(false, "shop:80/cart", true)]
     #[case::sent(true, "shop:80/cart", false)]
     #[case::of_another_host(false, "admin:80/cart", false)]
-    fn a_success_without_the_cookie_limits_only_the_tick(#[case] sends_cookies: bool, #[case] url: &str, #[case] is_doubtful: bool) {
+    fn a_success_without_the_cookie_limits_only_the_tick(
+        #[case] sends_cookies: bool,
+        #[case] url: &str,
+        #[case] is_doubtful: bool,
+    ) {
         let mut jar = after_login(sends_cookies, &["id=1; Path=/"]);
         jar.store(jar.outgoing(&request(url), at(1)), &answer(200, &[]), at(1));
         assert_eq!((jar.doubtful.is_some(), jar.refusal.is_some()), (is_doubtful, false));

@@ -14,15 +14,24 @@ use std::{cmp::Ordering, num::NonZeroU32};
 pub(super) fn of(check: &Check, kind: &Kind, seen: Option<&Seen>) -> Option<Correction> {
     match (kind, check.looks_at()) {
         // The fields of a Compose service have other names in its file.
-        (Kind::Object(object), Part::Field(pointer)) if object.kind() != "Secret" && !object.is_of_compose() => {
+        (Kind::Object(object), Part::Field(pointer))
+            if object.kind() != "Secret" && !object.is_of_compose() =>
+        {
             let value = match &check.comparison {
                 Comparison::Absent => None,
                 comparison => Some(field_value(object, &pointer, wanted(comparison, seen)?)?),
             };
-            pointer.starts_with('/').then(|| Correction::Field { object: object.key(), pointer, value })
+            pointer.starts_with('/').then(|| Correction::Field {
+                object: object.key(),
+                pointer,
+                value,
+            })
         }
         (_, Part::Whole) => {
-            let name = kind.setting().filter(|name| !mentions(name, CREDENTIALS))?.replace("slave", "replica");
+            let name = kind
+                .setting()
+                .filter(|name| !mentions(name, CREDENTIALS))?
+                .replace("slave", "replica");
             let value = setting_value(&name, &seen?.value.text, wanted(&check.comparison, seen)?)?;
             Some(Correction::Setting { name, value })
         }
@@ -32,8 +41,11 @@ pub(super) fn of(check: &Check, kind: &Kind, seen: Option<&Seen>) -> Option<Corr
 
 /// Of a range, the end that is nearest to what was seen.
 fn wanted<'c>(comparison: &'c Comparison, seen: Option<&Seen>) -> Option<&'c Value> {
-    let is_below =
-        |low: &Value| seen.is_some_and(|seen| low.compare(&seen.value.text, seen.meaning.unit, seen.units) == Ok(Ordering::Less));
+    let is_below = |low: &Value| {
+        seen.is_some_and(|seen| {
+            low.compare(&seen.value.text, seen.meaning.unit, seen.units) == Ok(Ordering::Less)
+        })
+    };
     match comparison {
         Comparison::Is(value) | Comparison::HasAt(value, _) => Some(value),
         Comparison::Range(Some(low), _) if is_below(low) => Some(low),
@@ -52,8 +64,13 @@ fn setting_value(name: &str, seen: &str, wanted: &Value) -> Option<String> {
     }
     let text = &wanted.text;
     let is_valid = match name {
-        "save" => text.split(' ').count().is_multiple_of(2) && text.split(' ').all(|number| number.parse::<NonZeroU32>().is_ok()),
-        "notify-keyspace-events" => !text.is_empty() && text.chars().all(|class| "AKEg$lshzxetmdn".contains(class)),
+        "save" => {
+            text.split(' ').count().is_multiple_of(2)
+                && text.split(' ').all(|number| number.parse::<NonZeroU32>().is_ok())
+        }
+        "notify-keyspace-events" => {
+            !text.is_empty() && text.chars().all(|class| "AKEg$lshzxetmdn".contains(class))
+        }
         _ => meaning.is_choice(seen) && meaning.is_choice(text),
     };
     is_valid.then(|| text.clone())
@@ -62,11 +79,20 @@ fn setting_value(name: &str, seen: &str, wanted: &Value) -> Option<String> {
 fn field_value(object: &Object, pointer: &str, wanted: &Value) -> Option<Json> {
     let unit = Meaning::of_resource(pointer.rsplit('/').next()?).unit;
     let is_amount = wanted.is_number || matches!(unit, Unit::Size(_));
-    let text = if is_amount && wanted.has_unit() { wanted.spelled(unit, Units::Kubernetes)? } else { wanted.text.clone() };
-    let takes_text = pointer.ends_with("/value") || ["/data/", "abels/", "/annotations/"].iter().any(|map| pointer.contains(map));
+    let text = if is_amount && wanted.has_unit() {
+        wanted.spelled(unit, Units::Kubernetes)?
+    } else {
+        wanted.text.clone()
+    };
+    let takes_text = pointer.ends_with("/value")
+        || ["/data/", "abels/", "/annotations/"].iter().any(|map| pointer.contains(map));
     let parsed = serde_json::from_str::<Json>(&text).ok().filter(|_| !takes_text);
     match object.at(pointer) {
-        Some(Json::Array(items)) if parsed.is_none() && items.len() == 1 && !text.contains([' ', ',']) => Some(vec![text].into()),
+        Some(Json::Array(items))
+            if parsed.is_none() && items.len() == 1 && !text.contains([' ', ',']) =>
+        {
+            Some(vec![text].into())
+        }
         Some(Json::Array(_)) => parsed.filter(Json::is_array),
         Some(Json::Object(_)) => parsed.filter(Json::is_object),
         Some(Json::Bool(_)) => parsed.filter(Json::is_boolean),
@@ -96,7 +122,12 @@ mod tests {
     #[case("save", "", "'60 5'", Some("60 5"))]
     #[case("save", "", "'every minute'", None)]
     #[case("notify-keyspace-events", "", "'xE'", Some("xE"))]
-    fn a_setting_is_spelled_as_redis_takes_it(#[case] name: &str, #[case] seen: &str, #[case] step: &str, #[case] expected: Option<&str>) {
+    fn a_setting_is_spelled_as_redis_takes_it(
+        #[case] name: &str,
+        #[case] seen: &str,
+        #[case] step: &str,
+        #[case] expected: Option<&str>,
+    ) {
         assert_eq!(setting_value(name, seen, &step.parse().expect("a value")).as_deref(), expected);
     }
 }

@@ -13,7 +13,9 @@ use crate::{
         mutants::{change::configure, sentinels::configure_sentinels},
         spec::Property,
     },
-    scenario::steps::words::{Addressee, Check, Command, Comparison, Part, Reading, Subject, unescaped},
+    scenario::steps::words::{
+        Addressee, Check, Command, Comparison, Part, Reading, Subject, unescaped,
+    },
 };
 use cucumber::gherkin::Step;
 
@@ -39,12 +41,18 @@ enum Change {
 impl Counterexample {
     /// `request` is the last step before it that sent one. `None` if the step checks no setting and no field.
     pub(crate) fn of(step: &Step, request: Option<&Step>) -> Option<Self> {
-        let mut check = Check::of_step(&Property::implied_by(step).unwrap_or_else(|| step.value.clone()))?;
-        if matches!(check.subject, Subject::Answers(_)) && !check.comparison.is_about_status() && check.part == Part::Whole {
+        let mut check =
+            Check::of_step(&Property::implied_by(step).unwrap_or_else(|| step.value.clone()))?;
+        if matches!(check.subject, Subject::Answers(_))
+            && !check.comparison.is_about_status()
+            && check.part == Part::Whole
+        {
             check.subject = Subject::Reading(setting_asked_by(request?)?);
         }
         let object = match &check.subject {
-            Subject::Reading(Reading::Setting(name, of)) => return Self::of_setting(name.to_lowercase(), of, &check),
+            Subject::Reading(Reading::Setting(name, of)) => {
+                return Self::of_setting(name.to_lowercase(), of, &check);
+            }
             Subject::Reading(Reading::Object(name)) => Some(name.clone()),
             Subject::Reading(Reading::Container) => None,
             _ => return None,
@@ -60,7 +68,8 @@ impl Counterexample {
     fn of_setting(name: String, of: &Addressee, check: &Check) -> Option<Self> {
         let origin = Origin { title: name.clone(), place: None, kind: Kind::Setting(name.clone()) };
         let mut values = wrong_values::of_setting(&name, &check.comparison).into_iter();
-        let value = values.find(|value| holds(check, origin.setting(Some(value.as_str()))) == Some(false))?;
+        let value = values
+            .find(|value| holds(check, origin.setting(Some(value.as_str()))) == Some(false))?;
         Some(Self(Change::Setting { name, value, is_of_sentinel: *of == Addressee::EachSentinel }))
     }
 
@@ -79,7 +88,9 @@ impl Counterexample {
         match &self.0 {
             Change::Setting { name, .. } => name,
             Change::Field { object: Some(name), pointer, .. } if pointer.is_empty() => name,
-            Change::Field { pointer, .. } => pointer.rsplit('/').find(|part| part.parse::<usize>().is_err()).unwrap_or_default(),
+            Change::Field { pointer, .. } => {
+                pointer.rsplit('/').find(|part| part.parse::<usize>().is_err()).unwrap_or_default()
+            }
         }
     }
 
@@ -87,9 +98,14 @@ impl Counterexample {
     pub(crate) fn describe(&self) -> String {
         match &self.0 {
             Change::Setting { name, .. } => format!("the setting {name} has another value"),
-            Change::Field { object: Some(name), pointer, .. } if pointer.is_empty() => format!("{name} is changed or deleted"),
+            Change::Field { object: Some(name), pointer, .. } if pointer.is_empty() => {
+                format!("{name} is changed or deleted")
+            }
             Change::Field { object, pointer, .. } => {
-                format!("{pointer} of {} is changed or removed", object.as_deref().unwrap_or("the Redis container"))
+                format!(
+                    "{pointer} of {} is changed or removed",
+                    object.as_deref().unwrap_or("the Redis container")
+                )
             }
         }
     }
@@ -98,14 +114,20 @@ impl Counterexample {
     pub(crate) fn apply(&self, set: &mut ManifestSet) -> bool {
         let mut is_changed = false;
         match &self.0 {
-            Change::Setting { name, value, is_of_sentinel: true } => is_changed = configure_sentinels(set, name, value),
+            Change::Setting { name, value, is_of_sentinel: true } => {
+                is_changed = configure_sentinels(set, name, value)
+            }
             Change::Setting { name, value, .. } => {
                 for redis in Roles::of(set).redis {
-                    is_changed |= configure(set, &redis.server.id, &[(name.as_str(), value.as_str())]);
+                    is_changed |=
+                        configure(set, &redis.server.id, &[(name.as_str(), value.as_str())]);
                 }
             }
             Change::Field { object: Some(name), pointer, check } => {
-                let Some(index) = set.objects.iter().position(|object| object.is_called(name)) else { return false };
+                let Some(index) = set.objects.iter().position(|object| object.is_called(name))
+                else {
+                    return false;
+                };
                 if pointer.is_empty() && check.comparison == Comparison::Present {
                     set.objects.remove(index);
                     return true;
@@ -114,10 +136,15 @@ impl Counterexample {
             }
             Change::Field { object: None, pointer, check } => {
                 for id in Roles::of(set).redis.iter().map(|redis| &redis.server.id) {
-                    let Some(workload) = set.objects.iter_mut().find(|object| object.key() == id.workload) else { continue };
+                    let Some(workload) =
+                        set.objects.iter_mut().find(|object| object.key() == id.workload)
+                    else {
+                        continue;
+                    };
                     let mut check = check.as_ref().clone();
                     check.look_below(&id.pointer);
-                    is_changed |= change_field(workload, &format!("{}{pointer}", id.pointer), &check);
+                    is_changed |=
+                        change_field(workload, &format!("{}{pointer}", id.pointer), &check);
                 }
             }
         }
@@ -127,7 +154,8 @@ impl Counterexample {
 
 /// The setting of a `CONFIG GET`.
 fn setting_asked_by(request: &Step) -> Option<Reading> {
-    let command: Command = unescaped(Property::SendsRedisCommand.first_argument(request)?).parse().ok()?;
+    let command: Command =
+        unescaped(Property::SendsRedisCommand.first_argument(request)?).parse().ok()?;
     Some(Reading::Setting(command.setting()?, Addressee::EachRedis))
 }
 
@@ -137,13 +165,17 @@ fn change_field(object: &mut Object, field: &str, check: &Check) -> bool {
         return false;
     }
     let name = field.rsplit('/').next().unwrap_or_default();
-    for value in wrong_values::of_field(name, pointer::get(&object.json, field), &check.comparison) {
+    for value in wrong_values::of_field(name, pointer::get(&object.json, field), &check.comparison)
+    {
         let mut changed = object.clone();
         let is_changed = match value {
             Some(value) => pointer::set(&mut changed.json, field, value),
             None => pointer::remove(&mut changed.json, field).is_some(),
         };
-        if is_changed && can_replace(&changed, object) && holds(check, of_object(&changed)) == Some(false) {
+        if is_changed
+            && can_replace(&changed, object)
+            && holds(check, of_object(&changed)) == Some(false)
+        {
             *object = changed;
             return true;
         }
@@ -153,7 +185,8 @@ fn change_field(object: &mut Object, field: &str, check: &Check) -> bool {
 
 /// Whether it is still the same object, with fields of the right types.
 fn can_replace(changed: &Object, original: &Object) -> bool {
-    let fits_schema = |object: &Object| schema::check(object.api_version(), object.kind(), &object.json).is_ok();
+    let fits_schema =
+        |object: &Object| schema::check(object.api_version(), object.kind(), &object.json).is_ok();
     let is_same = changed.kind() == original.kind() && changed.name() == original.name();
     is_same && (fits_schema(changed) || !fits_schema(original))
 }
@@ -184,7 +217,8 @@ mod tests {
     fn container(text: &str) -> Option<Value> {
         let request = step(StepType::When, "\"CONFIG GET hz\" is sent to the master");
         let mut set = ManifestSet::parse(POD, "a.yaml").expect("manifests");
-        let is_changed = Counterexample::of(&step(StepType::Then, text), Some(&request))?.apply(&mut set);
+        let is_changed =
+            Counterexample::of(&step(StepType::Then, text), Some(&request))?.apply(&mut set);
         is_changed.then(|| set.objects[0].json["spec"]["containers"][0].clone())
     }
 
@@ -197,21 +231,37 @@ mod tests {
     #[case("lazyfree-lazy-eviction", "is not 'no'", "no")]
     #[case("maxmemory-policy", "contains 'allkeys'", "noeviction")]
     #[case("save", "is ''", "3600 1")]
-    fn a_setting_gets_a_value_that_redis_takes(#[case] name: &str, #[case] comparison: &str, #[case] value: &str) {
-        let changed = container(&format!("the setting '{name}' of each Redis {comparison}")).expect("a change");
+    fn a_setting_gets_a_value_that_redis_takes(
+        #[case] name: &str,
+        #[case] comparison: &str,
+        #[case] value: &str,
+    ) {
+        let changed = container(&format!("the setting '{name}' of each Redis {comparison}"))
+            .expect("a change");
         assert_eq!(changed["args"], json!(["--appendonly", "yes", format!("--{name}"), value]));
     }
 
     #[rstest]
     #[case("the field '/resources/limits/memory' of the Redis container is at most 1Gi", "/resources/limits/memory", json!("2000000000"))]
-    #[case("the field '/readinessProbe' of the Redis container is present", "/readinessProbe", Value::Null)]
+    #[case(
+        "the field '/readinessProbe' of the Redis container is present",
+        "/readinessProbe",
+        Value::Null
+    )]
     #[case("the field '/readinessProbe/periodSeconds' of the Redis container is at most 10", "/readinessProbe/periodSeconds", json!(20))]
     #[case("the field '/securityContext/privileged' of the Redis container is absent", "/securityContext/privileged", json!(true))]
     #[case("the field '/spec/containers/0/image' of the object 'Pod/kv' does not contain 'latest'", "/image", json!("redis:7-latest"))]
     #[case("its image is \"redis:7\"", "/image", json!("redis:7-other"))]
     #[case("the answer is 10", "/args/3", json!("9"))]
-    fn the_checked_field_is_changed(#[case] text: &str, #[case] field: &str, #[case] expected: Value) {
-        assert_eq!(container(text).expect("a change").pointer(field).unwrap_or(&Value::Null), &expected);
+    fn the_checked_field_is_changed(
+        #[case] text: &str,
+        #[case] field: &str,
+        #[case] expected: Value,
+    ) {
+        assert_eq!(
+            container(text).expect("a change").pointer(field).unwrap_or(&Value::Null),
+            &expected
+        );
     }
 
     #[rstest]

@@ -24,17 +24,29 @@ pub(crate) fn validate(steps: &[gherkin::Step], index: usize) -> Step {
     }
     placeholders::validate(steps, index)?;
     if let Some(which) = checked_answers(step) {
-        let action = earlier.iter().rfind(|step| step.ty != StepType::Then && checked_answers(step).is_none());
-        let request = action.filter(|step| Property::SendsRequest.is_of(step)).ok_or_else(|| no_answer(action))?;
+        let action = earlier
+            .iter()
+            .rfind(|step| step.ty != StepType::Then && checked_answers(step).is_none());
+        let request = action
+            .filter(|step| Property::SendsRequest.is_of(step))
+            .ok_or_else(|| no_answer(action))?;
         return require_order(which, &repetition(request)?);
     }
     if let Some(line) = Property::SendsRedisCommand.first_argument(step) {
         let command: Command = unescaped(line).parse().map_err(Failure::broken)?;
-        let next = steps.get(index + 1).filter(|next| checked_answers(next).is_some()).and_then(|next| Check::of_step(&next.value));
+        let next = steps
+            .get(index + 1)
+            .filter(|next| checked_answers(next).is_some())
+            .and_then(|next| Check::of_step(&next.value));
         let may_have_written = earlier.iter().any(|step| Property::SendsRedisCommand.is_of(step));
         return match command.scope() {
-            Some(Scope::Connection) if next.is_none() => Err(Failure::broken(command.does_not_last())),
-            Some(Scope::LastWrite) if !may_have_written && !next.is_some_and(|check| check.comparison.is_about_status()) => {
+            Some(Scope::Connection) if next.is_none() => {
+                Err(Failure::broken(command.does_not_last()))
+            }
+            Some(Scope::LastWrite)
+                if !may_have_written
+                    && !next.is_some_and(|check| check.comparison.is_about_status()) =>
+            {
                 Err(no_write_before(&command))
             }
             _ => require_key(&command, &repetition(step)?),
@@ -54,16 +66,26 @@ fn checked_answers(step: &gherkin::Step) -> Option<Which> {
     if Property::KeepsAnswer.is_of(step) {
         return Some(Which::Each);
     }
-    if let Subject::Answers(which) = Check::of_step(&step.value)?.subject { Some(which) } else { None }
+    if let Subject::Answers(which) = Check::of_step(&step.value)?.subject {
+        Some(which)
+    } else {
+        None
+    }
 }
 
 fn repetition(request: &gherkin::Step) -> Step<Repetition> {
-    Property::SendsRequest.last_argument(request).unwrap_or_default().parse().map_err(Failure::broken)
+    Property::SendsRequest
+        .last_argument(request)
+        .unwrap_or_default()
+        .parse()
+        .map_err(Failure::broken)
 }
 
 /// `action` is the last `Given` or `When` before the check.
 pub(super) fn no_answer(action: Option<&gherkin::Step>) -> Failure {
-    if action.is_some_and(|step| Property::RunsDocString.is_of(step) || Property::RunsRunbook.is_of(step)) {
+    if action.is_some_and(|step| {
+        Property::RunsDocString.is_of(step) || Property::RunsRunbook.is_of(step)
+    }) {
         return Failure::broken(
             "there is no answer to check after a block of commands; to check the output of `kubectl exec` or `docker exec`, \
              write its command like: When the command \"redis-cli ping\" is run in the master",
@@ -82,28 +104,36 @@ pub(super) fn no_write_before(command: &Command) -> Failure {
 
 pub(super) fn require_order(which: Which, repetition: &Repetition) -> Step {
     if matches!(which, Which::First | Which::Last) && !matches!(repetition, Repetition::Times(_)) {
-        return Err(Failure::broken("these answers have no order; check each answer, or a number of the answers"));
+        return Err(Failure::broken(
+            "these answers have no order; check each answer, or a number of the answers",
+        ));
     }
     Ok(())
 }
 
 pub(super) fn require_key(command: &Command, repetition: &Repetition) -> Step {
     if matches!(repetition, Repetition::EachKey(_)) != command.to_string().contains(KEY) {
-        return Err(Failure::broken(format!("{KEY} and `for each key that matches` need each other, as in \"TTL {KEY}\"")));
+        return Err(Failure::broken(format!(
+            "{KEY} and `for each key that matches` need each other, as in \"TTL {KEY}\""
+        )));
     }
     Ok(())
 }
 
 pub(super) fn require_method(method: &str) -> Step {
     if !method.bytes().all(|letter| letter.is_ascii_uppercase()) {
-        return Err(Failure::broken(format!("{method} is not an HTTP method; write it in capitals, such as GET")));
+        return Err(Failure::broken(format!(
+            "{method} is not an HTTP method; write it in capitals, such as GET"
+        )));
     }
     Ok(())
 }
 
 pub(super) fn require_path(path: &str) -> Step {
     if !path.starts_with('/') || path.contains(char::is_whitespace) {
-        return Err(Failure::broken(format!("{path:?} is not a path: begin with / and write a space as %20")));
+        return Err(Failure::broken(format!(
+            "{path:?} is not a path: begin with / and write a space as %20"
+        )));
     }
     Ok(())
 }

@@ -18,20 +18,36 @@ pub(super) fn records(check: &Check, answers: &[Answer]) -> Vec<Assumption> {
 }
 
 fn of_answer(check: &Check, answer: &Answer) -> Option<Assumption> {
-    if matches!(&check.comparison, Comparison::Error(text) if text.is_empty()) && is_about_content(answer) {
-        return Some(record("that any error counts", "Redis allows the command, which failed on its key; write: is the error \"…\""));
+    if matches!(&check.comparison, Comparison::Error(text) if text.is_empty())
+        && is_about_content(answer)
+    {
+        return Some(record(
+            "that any error counts",
+            "Redis allows the command, which failed on its key; write: is the error \"…\"",
+        ));
     }
 
     let comparison = check.comparison.denied().unwrap_or_else(|| check.comparison.clone());
     match &comparison {
         _ if check.part == Part::Length && counts_name_and_value(answer, &comparison) => {
-            Some(record("that name and value are counted", "CONFIG GET returns 2 items whatever the value is; compare the value"))
+            Some(record(
+                "that name and value are counted",
+                "CONFIG GET returns 2 items whatever the value is; compare the value",
+            ))
         }
-        Comparison::Is(_) if answer.is_of_removed_key && matches!(check.comparison, Comparison::IsNot(_)) => {
-            Some(record("that the key may be gone", "`is not` held because the key has no value; if that is meant, write: is absent"))
+        Comparison::Is(_)
+            if answer.is_of_removed_key && matches!(check.comparison, Comparison::IsNot(_)) =>
+        {
+            Some(record(
+                "that the key may be gone",
+                "`is not` held because the key has no value; if that is meant, write: is absent",
+            ))
         }
         Comparison::Is(_) | Comparison::HasAt(..) | Comparison::Range(..) => {
-            select(answer, &check.looks_at(), &comparison).ok()?.iter().find_map(|seen| of_number(&comparison, seen))
+            select(answer, &check.looks_at(), &comparison)
+                .ok()?
+                .iter()
+                .find_map(|seen| of_number(&comparison, seen))
         }
         _ => None,
     }
@@ -40,13 +56,19 @@ fn of_answer(check: &Check, answer: &Answer) -> Option<Assumption> {
 fn of_number(comparison: &Comparison, seen: &Seen) -> Option<Assumption> {
     if let Some(unit) = assumed_unit(comparison, seen) {
         let name = if seen.name.is_empty() { "the number" } else { &seen.name };
-        let text = format!("{name} has no known unit and was read as {unit}; if it has another, write the limit without a unit");
+        let text = format!(
+            "{name} has no known unit and was read as {unit}; if it has another, write the limit without a unit"
+        );
         return Some(record(&format!("that {name} counts {unit}"), &text));
     }
 
     let number = seen.value.text.as_str();
-    if matches!(comparison, Comparison::Range(None, Some(high)) if high.text == "0") && ["-1", "-2"].contains(&number) {
-        let text = format!("{number} was compared as a number, but may mean that there is no limit; if it is expected, write: is {number}");
+    if matches!(comparison, Comparison::Range(None, Some(high)) if high.text == "0")
+        && ["-1", "-2"].contains(&number)
+    {
+        let text = format!(
+            "{number} was compared as a number, but may mean that there is no limit; if it is expected, write: is {number}"
+        );
         return Some(record(&format!("that {number} is an amount"), &text));
     }
     None
@@ -69,6 +91,11 @@ pub(super) fn assumed_unit(comparison: &Comparison, seen: &Seen) -> Option<&'sta
 
 /// Whether Redis ran the command, and refused it for what its key holds.
 pub(super) fn is_about_content(answer: &Answer) -> bool {
-    let has_run = matches!(answer.status, Status::Error(ErrorOrigin::Execution) | Status::PrintedError(ErrorOrigin::Execution));
-    has_run && (CONFLICTS.iter().any(|code| answer.text.starts_with(code)) || answer.origin.kind.is("DECR DECRBY HINCRBY INCR INCRBY"))
+    let has_run = matches!(
+        answer.status,
+        Status::Error(ErrorOrigin::Execution) | Status::PrintedError(ErrorOrigin::Execution)
+    );
+    has_run
+        && (CONFLICTS.iter().any(|code| answer.text.starts_with(code))
+            || answer.origin.kind.is("DECR DECRBY HINCRBY INCR INCRBY"))
 }

@@ -11,7 +11,8 @@ use crate::{
 use std::collections::BTreeSet;
 
 /// Scripts repeat these until Redis is up, the run sends them too, or Redis does not count them.
-const UNCOUNTED: [&str; 8] = ["auth", "cluster", "hello", "info", "ping", "role", "select", "sentinel"];
+const UNCOUNTED: [&str; 8] =
+    ["auth", "cluster", "hello", "info", "ping", "role", "select", "sentinel"];
 
 /// The Redis commands in the scripts of a job, and their counts before it ran.
 pub(super) struct JobCommands {
@@ -25,14 +26,22 @@ impl JobCommands {
     /// `None` if the job has no such commands, or sends them to another Redis.
     pub(super) async fn watch(world: &World, job: &ObjectKey) -> Step<Option<Self>> {
         let set = world.stage.set()?;
-        let (Some(workload), Some(run)) = (set.get(job).and_then(Workload::of), world.engine.run.clone()) else { return Ok(None) };
+        let (Some(workload), Some(run)) =
+            (set.get(job).and_then(Workload::of), world.engine.run.clone())
+        else {
+            return Ok(None);
+        };
         let index = Index::of(&set);
         let roles = world.stage.roles()?;
         let own: Vec<&Server> = run.deployment.servers.iter().map(|server| &server.role).collect();
 
-        let containers = workload.containers().filter(|container| !is_for_another_redis(&index, container, &own, &roles));
-        let commands: Vec<Command> = containers.flat_map(|container| Script::all_commands(&index, &container)).collect();
-        let names: BTreeSet<String> = commands.iter().filter(|command| command.is_redis_cli()).filter_map(name_in).collect();
+        let containers = workload
+            .containers()
+            .filter(|container| !is_for_another_redis(&index, container, &own, &roles));
+        let commands: Vec<Command> =
+            containers.flat_map(|container| Script::all_commands(&index, &container)).collect();
+        let names: BTreeSet<String> =
+            commands.iter().filter(|command| command.is_redis_cli()).filter_map(name_in).collect();
         if names.is_empty() {
             return Ok(None);
         }
@@ -49,17 +58,24 @@ impl JobCommands {
             Some((name.to_uppercase(), after.since(before, name)?))
         };
         let Some(counts) = names.iter().map(count_of).collect::<Option<Vec<_>>>() else {
-            let reason = format!("{job} exits with 0, and Redis could not be asked whether it ran its commands");
+            let reason = format!(
+                "{job} exits with 0, and Redis could not be asked whether it ran its commands"
+            );
             caveat::add(world, format!("perhaps without the commands of {}", job.name), reason);
             return Ok(());
         };
 
-        if let Some((name, _)) = counts.iter().find(|(_, count)| count.failed > 0 && count.succeeded == 0) {
-            let reason = format!("{job} exits with 0, and Redis answered each {name} with an error meanwhile; call `redis-cli -e`");
+        if let Some((name, _)) =
+            counts.iter().find(|(_, count)| count.failed > 0 && count.succeeded == 0)
+        {
+            let reason = format!(
+                "{job} exits with 0, and Redis answered each {name} with an error meanwhile; call `redis-cli -e`"
+            );
             caveat::add(world, format!("although Redis refused {name}"), reason);
         } else if counts.iter().all(|(_, count)| count.succeeded == 0) {
             let names: Vec<&str> = counts.iter().map(|(name, _)| name.as_str()).collect();
-            let reason = format!("{job} exits with 0, and Redis ran no {} meanwhile", names.join(" or "));
+            let reason =
+                format!("{job} exits with 0, and Redis ran no {} meanwhile", names.join(" or "));
             caveat::add(world, format!("although Redis ran no command of {}", job.name), reason);
         }
         Ok(())

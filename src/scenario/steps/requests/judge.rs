@@ -35,7 +35,12 @@ struct Fit<'a> {
 }
 
 /// Says what was seen, or fails unless the selected answers fit. `round` is the number of answers to one repetition of the request.
-pub(super) fn judge(check: &Check, answers: &mut [Answer], round: usize, redactor: &Redactor) -> Step<String> {
+pub(super) fn judge(
+    check: &Check,
+    answers: &mut [Answer],
+    round: usize,
+    redactor: &Redactor,
+) -> Step<String> {
     let total = answers.len();
     let which = if let Subject::Answers(which) = check.subject { which } else { Which::Each };
     let selected = match which {
@@ -59,27 +64,38 @@ pub(super) fn judge(check: &Check, answers: &mut [Answer], round: usize, redacto
 
 fn number_of(answers: &[Answer], check: &Check) -> Step<Answer> {
     let arrived = answers.iter().filter(|answer| answer.status.is_success()).count();
-    if arrived == 0 && matches!(check.comparison, Comparison::Range(None, _) | Comparison::IsNot(_)) {
-        return Err(Failure::broken("no answer is a success, so nothing was counted; if that is intended, write: is 0"));
+    if arrived == 0 && matches!(check.comparison, Comparison::Range(None, _) | Comparison::IsNot(_))
+    {
+        return Err(Failure::broken(
+            "no answer is a success, so nothing was counted; if that is intended, write: is 0",
+        ));
     }
     if matches!(answers, [only] if only.origin.kind.is(LISTINGS)) {
-        return Err(Failure::broken("this list is one answer; to count its items, write: the length of the answer"));
+        return Err(Failure::broken(
+            "this list is one answer; to count its items, write: the length of the answer",
+        ));
     }
-    Ok(Origin { title: "the number of successful answers".into(), place: None, kind: Kind::Number }.typed(Typed::of_json(&arrived.into())))
+    Ok(Origin { title: "the number of successful answers".into(), place: None, kind: Kind::Number }
+        .typed(Typed::of_json(&arrived.into())))
 }
 
 fn each(check: &Check, fits: &[Fit<'_>], redactor: &Redactor) -> Step {
-    let (unknown, unfit): (Vec<_>, Vec<_>) = fits.iter().filter(|fit| fit.truth != Truth::Yes).partition(|fit| fit.is_unknown());
-    let listed: Vec<Failure> = unfit.iter().chain(&unknown).take(LISTED).map(|fit| fit.failure(check, redactor)).collect();
+    let (unknown, unfit): (Vec<_>, Vec<_>) =
+        fits.iter().filter(|fit| fit.truth != Truth::Yes).partition(|fit| fit.is_unknown());
+    let listed: Vec<Failure> =
+        unfit.iter().chain(&unknown).take(LISTED).map(|fit| fit.failure(check, redactor)).collect();
     let title = listed.first().and_then(Failure::title).unwrap_or_default();
-    let head = Failure::violated(format!("{} of {} answers do not fit:", unfit.len(), fits.len())).titled(title);
+    let head = Failure::violated(format!("{} of {} answers do not fit:", unfit.len(), fits.len()))
+        .titled(title);
     Failure::all((unfit.len() > LISTED).then_some(head).into_iter().chain(listed))
 }
 
 fn count(check: &Check, fits: &[Fit<'_>], least: usize, most: usize, redactor: &Redactor) -> Step {
     let total = fits.len();
     if least == 0 && most >= total {
-        return Err(Failure::broken(format!("there are only {total} answers, so this check cannot fail; lower its number")));
+        return Err(Failure::broken(format!(
+            "there are only {total} answers, so this check cannot fail; lower its number"
+        )));
     }
     let fitting = fits.iter().filter(|fit| fit.truth == Truth::Yes).count();
     let unknown: Vec<_> = fits.iter().filter(|fit| fit.is_unknown()).collect();
@@ -89,7 +105,9 @@ fn count(check: &Check, fits: &[Fit<'_>], least: usize, most: usize, redactor: &
     let is_one_list = matches!(fits, [only] if only.answer.value.items().is_some());
     let counts_items = most > 0 && (least > 1 || !partial.is_empty());
     if is_one_list && counts_items {
-        return Err(Failure::broken("this list is one answer; write: the answer contains, or: the length of the answer"));
+        return Err(Failure::broken(
+            "this list is one answer; write: the answer contains, or: the length of the answer",
+        ));
     }
     if are_too_few || fitting + partial.len() > most {
         let wanted = match (least, most) {
@@ -97,14 +115,26 @@ fn count(check: &Check, fits: &[Fit<'_>], least: usize, most: usize, redactor: &
             (0, 1..) => format!("at most {most}"),
             _ => least.to_string(),
         };
-        let head = Failure::violated(format!("{fitting} of {total} answers fit, and {wanted} should: {}", expected(check)))
-            .titled(&format!("{fitting} of {total} answers fit, expected {wanted}"))
-            .titled(&format!("{fitting} of {total} answers are {}, expected {wanted}", expected(check)));
-        let unfit = fits.iter().filter(|fit| are_too_few && matches!(fit.truth, Truth::No | Truth::Vacuous(_)));
-        let listed = partial.into_iter().chain(unfit).take(LISTED).map(|fit| fit.failure(check, redactor));
+        let head = Failure::violated(format!(
+            "{fitting} of {total} answers fit, and {wanted} should: {}",
+            expected(check)
+        ))
+        .titled(&format!("{fitting} of {total} answers fit, expected {wanted}"))
+        .titled(&format!(
+            "{fitting} of {total} answers are {}, expected {wanted}",
+            expected(check)
+        ));
+        let unfit = fits
+            .iter()
+            .filter(|fit| are_too_few && matches!(fit.truth, Truth::No | Truth::Vacuous(_)));
+        let listed =
+            partial.into_iter().chain(unfit).take(LISTED).map(|fit| fit.failure(check, redactor));
         return Failure::all([head].into_iter().chain(listed));
     }
-    if let Some(first) = unknown.first().filter(|_| fitting < least || fitting + partial.len() + unknown.len() > most) {
+    if let Some(first) = unknown
+        .first()
+        .filter(|_| fitting < least || fitting + partial.len() + unknown.len() > most)
+    {
         return Err(first.failure(check, redactor));
     }
     // An upper limit is a denial. If no answer fits, each that has the part must have been able to.
@@ -131,10 +161,19 @@ impl<'a> Fit<'a> {
             return plain(has_status(check, answer));
         }
         let denied = check.comparison.denied();
-        let (truth, seen) = has_value(denied.as_ref().unwrap_or(&check.comparison), denied.is_some(), &check.looks_at(), answer);
+        let (truth, seen) = has_value(
+            denied.as_ref().unwrap_or(&check.comparison),
+            denied.is_some(),
+            &check.looks_at(),
+            answer,
+        );
         // A step may quote the error that `redis-cli` prints, since the exit code does not show it.
-        let is_quotation = matches!(check.comparison, Comparison::Contains(_) | Comparison::Is(_) | Comparison::Matches(_));
-        let is_quoted = matches!(answer.status, Status::PrintedError(_)) && is_quotation && truth == Truth::Yes;
+        let is_quotation = matches!(
+            check.comparison,
+            Comparison::Contains(_) | Comparison::Is(_) | Comparison::Matches(_)
+        );
+        let is_quoted =
+            matches!(answer.status, Status::PrintedError(_)) && is_quotation && truth == Truth::Yes;
         if answer.status.is_success() || answer.is_expected_error || is_quoted {
             return Self { seen, ..plain(if denied.is_some() { truth.denied() } else { truth }) };
         }
@@ -155,7 +194,9 @@ impl<'a> Fit<'a> {
         let said = said(check, self.answer, self.seen.as_ref(), redactor);
         match (special, unit) {
             (Some(meaning), _) => format!("{said} ({meaning})"),
-            (None, Some(_)) if self.truth == Truth::Neither => format!("{said} (a negative time or size is in no range)"),
+            (None, Some(_)) if self.truth == Truth::Neither => {
+                format!("{said} (a negative time or size is in no range)")
+            }
             (None, Some(unit)) => format!("{said} (read as {unit})"),
             (None, None) => said,
         }
@@ -170,9 +211,14 @@ impl<'a> Fit<'a> {
             _ if self.is_unusable => return unexpected_error(self.answer, redactor),
             Truth::Unknown(why) => return self.refusal(why, check, redactor),
             Truth::Neither if check.comparison.is_about_status() => "an answer".into(),
-            Truth::Neither if matches!(check.subject, Subject::Answers(Which::Count(0, _))) => "that no part of it fits".into(),
+            Truth::Neither if matches!(check.subject, Subject::Answers(Which::Count(0, _))) => {
+                "that no part of it fits".into()
+            }
             _ if self.has_only_a_part(check) => {
-                format!("{} that stands alone; for a part of a number, write: matches \"*…*\"", expected(check))
+                format!(
+                    "{} that stands alone; for a part of a number, write: matches \"*…*\"",
+                    expected(check)
+                )
             }
             _ => expected(check),
         };
@@ -184,7 +230,11 @@ impl<'a> Fit<'a> {
 
 /// A command that Redis cannot read says nothing about the deployment.
 fn wrong_arguments(answer: &Answer) -> Option<Truth> {
-    answer.status.doubt().filter(|_| answer.status == Status::Error(ErrorOrigin::Syntax)).map(Truth::unknown)
+    answer
+        .status
+        .doubt()
+        .filter(|_| answer.status == Status::Error(ErrorOrigin::Syntax))
+        .map(Truth::unknown)
 }
 
 fn has_status(check: &Check, answer: &Answer) -> Truth {
@@ -192,59 +242,88 @@ fn has_status(check: &Check, answer: &Answer) -> Truth {
     let doubt = status.doubt();
     match &check.comparison {
         // That no answer is an error proves nothing if none came.
-        _ if status.is_silence() && !answer.is_expected_error && check.forbids_a_status() => Truth::Neither,
+        _ if status.is_silence() && !answer.is_expected_error && check.forbids_a_status() => {
+            Truth::Neither
+        }
         Comparison::NoAnswer => status.is_silence().into(),
         _ if status.is_silence() => Truth::No,
         Comparison::Status(wanted) => match status.code() {
-            Some(code) if matches!(status, Status::Http(_)) || *wanted < 256 => (usize::try_from(code) == Ok(*wanted)).into(),
+            Some(code) if matches!(status, Status::Http(_)) || *wanted < 256 => {
+                (usize::try_from(code) == Ok(*wanted)).into()
+            }
             _ => Truth::unknown("it has no such status; write: is a success, or: is an error"),
         },
         Comparison::Error(text) if text.is_empty() && is_about_content(answer) => Truth::Yes,
         Comparison::Error(text) if status.is_error() && answer.text.contains(text) => {
-            let is_vague = ["", "ERR"].contains(&text.trim()) || status == Status::Error(ErrorOrigin::Name);
-            doubt.filter(|_| is_vague && !check.forbids_a_status()).map_or(Truth::Yes, Truth::unknown)
+            let is_vague =
+                ["", "ERR"].contains(&text.trim()) || status == Status::Error(ErrorOrigin::Name);
+            doubt
+                .filter(|_| is_vague && !check.forbids_a_status())
+                .map_or(Truth::Yes, Truth::unknown)
         }
-        Comparison::Error(text) if status.is_error() && answer.text.to_lowercase().contains(&text.to_lowercase()) => {
+        Comparison::Error(text)
+            if status.is_error() && answer.text.to_lowercase().contains(&text.to_lowercase()) =>
+        {
             Truth::unknown("the error has this text with other capitals; write it as it is")
         }
-        Comparison::Success if status.is_success() => {
-            answer.origin.kind.command().is_none_or(|command| !command.is_declined_by(&answer.text)).into()
-        }
+        Comparison::Success if status.is_success() => answer
+            .origin
+            .kind
+            .command()
+            .is_none_or(|command| !command.is_declined_by(&answer.text))
+            .into(),
         _ => wrong_arguments(answer).or(doubt.map(Truth::vacuous)).unwrap_or(Truth::No),
     }
 }
 
 /// Whether the part of the answer fits a comparison that is no denial, and the value that shows why the check may fail.
-fn has_value(comparison: &Comparison, is_denied: bool, part: &Part, answer: &Answer) -> (Truth, Option<Seen>) {
+fn has_value(
+    comparison: &Comparison,
+    is_denied: bool,
+    part: &Part,
+    answer: &Answer,
+) -> (Truth, Option<Seen>) {
     let is_of_content = !matches!(part, Part::Header(_) | Part::Duration);
     let (truth, seen) = match select(answer, part, comparison) {
         // A mistyped name must not pass.
-        Err(Truth::No) if *comparison != Comparison::Present => (Truth::vacuous("correct the name, or write: is absent"), None),
+        Err(Truth::No) if *comparison != Comparison::Present => {
+            (Truth::vacuous("correct the name, or write: is absent"), None)
+        }
         Err(presence) => (presence, None),
         Ok(all) => {
-            let truths: Vec<Truth> = all.iter().map(|seen| compare(comparison, seen, answer)).collect();
-            let decisive = truths.iter().position(|truth| *truth != Truth::from(!is_denied)).unwrap_or(0);
+            let truths: Vec<Truth> =
+                all.iter().map(|seen| compare(comparison, seen, answer)).collect();
+            let decisive =
+                truths.iter().position(|truth| *truth != Truth::from(!is_denied)).unwrap_or(0);
             (Truth::of_each(truths), all.into_iter().nth(decisive))
         }
     };
     if *part == Part::Length
         && truth == Truth::No
         && !is_denied
-        && let Some(doubt) = seen.as_ref().and_then(|seen| doubt_about_length(comparison, seen, answer))
+        && let Some(doubt) =
+            seen.as_ref().and_then(|seen| doubt_about_length(comparison, seen, answer))
     {
         return (doubt, seen);
     }
     // What was found in a part of the answer is in the whole of it.
-    let is_found = truth == Truth::Yes && matches!(comparison, Comparison::Contains(_) | Comparison::Present);
+    let is_found =
+        truth == Truth::Yes && matches!(comparison, Comparison::Contains(_) | Comparison::Present);
     // In a list or in lines, a name means each entry.
     let is_map = matches!(answer.value.shape, Shape::Map(_));
-    let has_field = matches!(part, Part::Field(name) if is_map || name.starts_with('/')) && seen.is_some();
-    let has_no_value = answer.status.is_silence() || matches!(answer.status, Status::Error(_) | Status::PrintedError(_));
+    let has_field =
+        matches!(part, Part::Field(name) if is_map || name.starts_with('/')) && seen.is_some();
+    let has_no_value = answer.status.is_silence()
+        || matches!(answer.status, Status::Error(_) | Status::PrintedError(_));
     let truth = match &answer.gap {
         _ if !is_of_content || has_field => truth,
         Some(gap) if !is_found => Truth::unknown(gap),
-        _ if has_no_value && *comparison == Comparison::Present => Truth::vacuous("an error has no value; write: is an error"),
-        _ if answer.status.is_silence() && truth == Truth::No => Truth::vacuous("there is no answer to search; write: does not arrive"),
+        _ if has_no_value && *comparison == Comparison::Present => {
+            Truth::vacuous("an error has no value; write: is an error")
+        }
+        _ if answer.status.is_silence() && truth == Truth::No => {
+            Truth::vacuous("there is no answer to search; write: does not arrive")
+        }
         _ => truth,
     };
     (truth, seen)
@@ -254,8 +333,14 @@ fn has_value(comparison: &Comparison, is_denied: bool, part: &Part, answer: &Ans
 fn doubt_about_length(comparison: &Comparison, seen: &Seen, answer: &Answer) -> Option<Truth> {
     let is_scan = answer.origin.kind.command()?.cursor().is_some();
     let (wanted, counted) = match (&answer.value.shape, comparison) {
-        (_, Comparison::Is(wanted)) if is_scan => (wanted, "what the scan found, not its cursor and page"),
-        (Shape::Map(_), Comparison::Is(wanted) | Comparison::Range(Some(wanted), _)) if !is_scan => (wanted, "a name and its value as one"),
+        (_, Comparison::Is(wanted)) if is_scan => {
+            (wanted, "what the scan found, not its cursor and page")
+        }
+        (Shape::Map(_), Comparison::Is(wanted) | Comparison::Range(Some(wanted), _))
+            if !is_scan =>
+        {
+            (wanted, "a name and its value as one")
+        }
         _ => return None,
     };
 
@@ -302,7 +387,10 @@ mod tests {
     }
 
     fn buffer_limits() -> Vec<Answer> {
-        setting("client-output-buffer-limit", "normal 0 0 0 slave 268435456 67108864 60 pubsub 33554432 8388608 60")
+        setting(
+            "client-output-buffer-limit",
+            "normal 0 0 0 slave 268435456 67108864 60 pubsub 33554432 8388608 60",
+        )
     }
 
     /// Two pages, a refusal with a header, and silence.
@@ -338,32 +426,72 @@ mod tests {
     #[case(reply("INFO", json!("role:slave")), "the field \"rol\" of the answer is not \"master\"", "correct the name")]
     #[case(reply("INFO", json!("a:1")), "the header \"a\" of the answer is absent", "has no headers")]
     #[case(setting("maxmemory", "50331648"), "the answer is \"48mb\"", "")]
-    #[case(setting("maxmemory", "48000000"), "the answer is 48mb", "it is \"48000000\"; expected 48mb")]
+    #[case(
+        setting("maxmemory", "48000000"),
+        "the answer is 48mb",
+        "it is \"48000000\"; expected 48mb"
+    )]
     #[case(setting("maxmemory", "0"), "the answer is at most 1gb", "there is no limit")]
     #[case(setting("notify-keyspace-events", "xE"), "the answer is \"Ex\"", "")]
-    #[case(buffer_limits(), "the answer contains 'pubsub 32mb 8mb 60'; the answer matches '*replica 256mb *'", "")]
-    #[case(buffer_limits(), "the answer is 'replica 256mb 64mb 60'; the answer is 'pubsub 32mb 8mb 60 normal 0 0 0'", "")]
+    #[case(
+        buffer_limits(),
+        "the answer contains 'pubsub 32mb 8mb 60'; the answer matches '*replica 256mb *'",
+        ""
+    )]
+    #[case(
+        buffer_limits(),
+        "the answer is 'replica 256mb 64mb 60'; the answer is 'pubsub 32mb 8mb 60 normal 0 0 0'",
+        ""
+    )]
     #[case(buffer_limits(), "the answer is 'normal 32mb 8mb 60'", "expected")]
     #[case(buffer_limits(), "the answer contains 'pubsub 32m'", "expected")]
     #[case(buffer_limits(), "the answer is not 'normal 0 0 0'", "expected")]
     #[case(buffer_limits(), "the answer does not contain 'pubsub 32mb'", "expected")]
-    #[case(pages(), "2 of the answers have status 200; the first answer is \"tea\"; the number of answers is 2", "")]
-    #[case(pages(), "the last answer has status 429; the header \"Retry-After\" of the last answer is at least 1 minute", "")]
+    #[case(
+        pages(),
+        "2 of the answers have status 200; the first answer is \"tea\"; the number of answers is 2",
+        ""
+    )]
+    #[case(
+        pages(),
+        "the last answer has status 429; the header \"Retry-After\" of the last answer is at least 1 minute",
+        ""
+    )]
     #[case(pages(), "the last answer contains \"tea\"", "status 429: tea; expected a success")]
-    #[case(pages(), "the header \"Retry-After\" of the first answer is present", "the header Retry-After is absent")]
+    #[case(
+        pages(),
+        "the header \"Retry-After\" of the first answer is present",
+        "the header Retry-After is absent"
+    )]
     #[case(pages(), "each answer is a success", "no answer")]
     #[case(pages(), "the number of answers is at most 2", "")]
     #[case(pages().split_off(2), "the number of answers is at most 2", "nothing was counted")]
     #[case(pages().split_off(2), "the number of answers is 0", "")]
-    #[case(pages(), "at least 2 of the answers contain \"tea\"; 1 of the answers does not arrive", "")]
+    #[case(
+        pages(),
+        "at least 2 of the answers contain \"tea\"; 1 of the answers does not arrive",
+        ""
+    )]
     #[case(pages(), "none of the answers contains \"coffee\"", "expected a success")]
-    #[case(pages(), "at most 1 of the answers is a success", "2 of 4 answers fit, and at most 1 should")]
+    #[case(
+        pages(),
+        "at most 1 of the answers is a success",
+        "2 of 4 answers fit, and at most 1 should"
+    )]
     #[case(pages(), "at most 4 of the answers are a success", "cannot fail")]
-    fn a_check_passes_or_says_what_it_saw(#[case] mut answers: Vec<Answer>, #[case] steps: &str, #[case] expected: &str) {
+    fn a_check_passes_or_says_what_it_saw(
+        #[case] mut answers: Vec<Answer>,
+        #[case] steps: &str,
+        #[case] expected: &str,
+    ) {
         let redactor = Redactor::default();
-        let judged =
-            steps.split("; ").try_for_each(|step| judge(&Check::of_step(step).expect("a check"), &mut answers, 1, &redactor).map(drop));
+        let judged = steps.split("; ").try_for_each(|step| {
+            judge(&Check::of_step(step).expect("a check"), &mut answers, 1, &redactor).map(drop)
+        });
         let message = judged.err().map(|failure| failure.to_string()).unwrap_or_default();
-        assert!(message.contains(expected) && message.is_empty() == expected.is_empty(), "{message}");
+        assert!(
+            message.contains(expected) && message.is_empty() == expected.is_empty(),
+            "{message}"
+        );
     }
 }

@@ -34,7 +34,13 @@ declare!(an_excerpt_is_kept: KeepsAnswer);
 #[given(expr = "the text between {string} and {string} in {part}the answer is kept as {string}")]
 #[when(expr = "the text between {string} and {string} in {part}the answer is kept as {string}")]
 #[then(expr = "the text between {string} and {string} in {part}the answer is kept as {string}")]
-async fn an_excerpt_is_kept(world: &mut World, before: String, after: String, part: Part, name: String) -> Step {
+async fn an_excerpt_is_kept(
+    world: &mut World,
+    before: String,
+    after: String,
+    part: Part,
+    name: String,
+) -> Step {
     keep(world, &part, name, |text| between(text, &unescaped(&before), &unescaped(&after)))
 }
 
@@ -44,21 +50,41 @@ fn between<'t>(text: &'t str, before: &str, after: &str) -> Option<&'t str> {
     if after.is_empty() { Some(rest) } else { rest.split_once(after).map(|(inner, _)| inner) }
 }
 
-fn keep(world: &mut World, part: &Part, name: String, excerpt: impl Fn(&str) -> Option<&str>) -> Step {
+fn keep(
+    world: &mut World,
+    part: &Part,
+    name: String,
+    excerpt: impl Fn(&str) -> Option<&str>,
+) -> Step {
     require_name(&name)?;
     let exchange = last(world, Which::Each)?;
     let [answer] = &exchange.answers[..] else {
-        return Err(Failure::broken(format!("there are {} answers; to keep a part, send the request once", exchange.answers.len())));
+        return Err(Failure::broken(format!(
+            "there are {} answers; to keep a part, send the request once",
+            exchange.answers.len()
+        )));
     };
 
     let redactor = world.evidence().redactor();
-    let texts = texts_of(answer, part, redactor).map_err(|failure| cookies::explain(world, failure))?;
-    let mut values: Vec<&str> = texts.iter().filter_map(|text| excerpt(text)).filter(|value| !value.is_empty()).collect();
+    let texts =
+        texts_of(answer, part, redactor).map_err(|failure| cookies::explain(world, failure))?;
+    let mut values: Vec<&str> =
+        texts.iter().filter_map(|text| excerpt(text)).filter(|value| !value.is_empty()).collect();
     values.dedup();
     let value = match values[..] {
         [value] => value.to_owned(),
-        [] => return Err(Failure::broken(format!("there is nothing to keep as {name}; {}", answer.describe(redactor)))),
-        _ => return Err(Failure::broken(format!("{} values could be kept as {name}; name one of them", values.len()))),
+        [] => {
+            return Err(Failure::broken(format!(
+                "there is nothing to keep as {name}; {}",
+                answer.describe(redactor)
+            )));
+        }
+        _ => {
+            return Err(Failure::broken(format!(
+                "{} values could be kept as {name}; name one of them",
+                values.len()
+            )));
+        }
     };
 
     world.state.get_mut::<KeptValues>().insert(name, value);
@@ -75,6 +101,12 @@ fn texts_of(answer: &Answer, part: &Part, redactor: &Redactor) -> Step<Vec<Strin
         return Err(Failure::broken(gap));
     }
 
-    let values = select(answer, part, &Comparison::Present).unwrap_or_default().into_iter().map(|seen| seen.value);
-    Ok(values.filter(|value| !matches!(value.shape, Shape::Nothing)).map(|value| value.text).collect())
+    let values = select(answer, part, &Comparison::Present)
+        .unwrap_or_default()
+        .into_iter()
+        .map(|seen| seen.value);
+    Ok(values
+        .filter(|value| !matches!(value.shape, Shape::Nothing))
+        .map(|value| value.text)
+        .collect())
 }

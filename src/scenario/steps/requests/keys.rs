@@ -23,7 +23,11 @@ struct Keys {
 pub(super) fn mark_unknown(world: &mut World, answers: &mut [Answer]) {
     let may_be_lost = world.stage.case.scenario.steps.iter().take(world.step).any(may_lose_data);
     let Keys { known, ended } = world.state.get_mut::<Keys>();
-    for command in answers.iter().filter(|answer| has_content(answer)).filter_map(|answer| answer.origin.kind.command()) {
+    for command in answers
+        .iter()
+        .filter(|answer| has_content(answer))
+        .filter_map(|answer| answer.origin.kind.command())
+    {
         known.extend(names(&command));
         if ends_key(&command) {
             ended.extend(names(&command));
@@ -35,7 +39,10 @@ pub(super) fn mark_unknown(world: &mut World, answers: &mut [Answer]) {
         answer.is_of_unknown_key = key.is_some_and(|key| !known.contains(&key));
     }
     for answer in answers.iter_mut().filter(|answer| is_empty(answer)) {
-        let Some(read) = answer.origin.kind.command().and_then(|command| names_read_by(&command)) else { continue };
+        let Some(read) = answer.origin.kind.command().and_then(|command| names_read_by(&command))
+        else {
+            continue;
+        };
         // "The balance is not 0" must not hold because a restart has lost it.
         let is_explained = !may_be_lost || read.iter().any(|name| ended.contains(name));
         answer.is_of_removed_key = is_explained && read.iter().all(|name| known.contains(name));
@@ -43,17 +50,24 @@ pub(super) fn mark_unknown(world: &mut World, answers: &mut [Answer]) {
 }
 
 fn may_lose_data(step: &Step) -> bool {
-    use Property::{KeepsAnswer, OnlyReads, OnlyWaits, SendsHttpRequest, SendsRedisCommand, StartsRedis};
+    use Property::{
+        KeepsAnswer, OnlyReads, OnlyWaits, SendsHttpRequest, SendsRedisCommand, StartsRedis,
+    };
     if let Some(line) = SendsRedisCommand.first_argument(step) {
-        return line.parse::<Command>().is_ok_and(|command| command.is("CLUSTER DEBUG FAILOVER REPLICAOF SENTINEL SHUTDOWN SLAVEOF"));
+        return line.parse::<Command>().is_ok_and(|command| {
+            command.is("CLUSTER DEBUG FAILOVER REPLICAOF SENTINEL SHUTDOWN SLAVEOF")
+        });
     }
     step.ty != StepType::Then
-        && ![KeepsAnswer, OnlyReads, OnlyWaits, SendsHttpRequest, StartsRedis].iter().any(|harmless| harmless.is_of(step))
+        && ![KeepsAnswer, OnlyReads, OnlyWaits, SendsHttpRequest, StartsRedis]
+            .iter()
+            .any(|harmless| harmless.is_of(step))
 }
 
 fn ends_key(command: &Command) -> bool {
     let has_expiry = command.is("SET") && command.has_option("EX EXAT PX PXAT");
-    has_expiry || command.is("DEL EXPIRE EXPIREAT GETDEL HDEL PEXPIRE PEXPIREAT PSETEX SETEX UNLINK ZREM")
+    has_expiry
+        || command.is("DEL EXPIRE EXPIREAT GETDEL HDEL PEXPIRE PEXPIREAT PSETEX SETEX UNLINK ZREM")
 }
 
 /// The arguments that may name a key. A field or a member has its key in front.
@@ -86,5 +100,6 @@ fn is_empty(answer: &Answer) -> bool {
 }
 
 fn has_content(answer: &Answer) -> bool {
-    answer.status.is_success() && !["", "0", "-2", "none", "(nil)"].contains(&answer.value.text.as_str())
+    answer.status.is_success()
+        && !["", "0", "-2", "none", "(nil)"].contains(&answer.value.text.as_str())
 }

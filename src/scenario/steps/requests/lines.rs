@@ -16,14 +16,20 @@ const OPTIONAL: [(&str, &str); 6] = [
          slave_priority slave_read_only slave_repl_offset min_slaves_good_slaves",
         "Replication",
     ),
-    ("aof_base_size aof_buffer_length aof_current_size aof_delayed_fsync aof_pending_* loading_*", "Persistence"),
+    (
+        "aof_base_size aof_buffer_length aof_current_size aof_delayed_fsync aof_pending_* loading_*",
+        "Persistence",
+    ),
 ];
 
 /// `code="500"`, also with single quotes or none.
-static LABEL: LazyLock<Regex> =
-    LazyLock::new(|| Regex::new(r#"\s*(\w+)\s*=\s*(?:"((?:[^"\\]|\\.)*)"|'([^']*)'|([^\s,"'~]+))\s*,?"#).expect("a valid pattern"));
+static LABEL: LazyLock<Regex> = LazyLock::new(|| {
+    Regex::new(r#"\s*(\w+)\s*=\s*(?:"((?:[^"\\]|\\.)*)"|'([^']*)'|([^\s,"'~]+))\s*,?"#)
+        .expect("a valid pattern")
+});
 /// A line with a name and a value.
-static FIELD: LazyLock<Regex> = LazyLock::new(|| Regex::new(r"^[\w.|-]+[:={ \t]").expect("a valid pattern"));
+static FIELD: LazyLock<Regex> =
+    LazyLock::new(|| Regex::new(r"^[\w.|-]+[:={ \t]").expect("a valid pattern"));
 
 /// Every value of the field. A metric has one for each series.
 pub(super) fn values<'t>(text: &'t str, name: &str) -> Vec<&'t str> {
@@ -36,25 +42,43 @@ fn lines(text: &str) -> impl Iterator<Item = &str> {
 
 /// `role:master`, `db0:keys=3,expires=1` as `db0.keys`, `redis_up{job="a"} 1`, `maxmemory 1gb`, or `id=3 name=web`.
 fn in_line<'l>(line: &'l str, name: &str) -> Option<&'l str> {
-    if let Some(value) = line.strip_prefix(name).and_then(|rest| rest.strip_prefix([':', ' ', '\t'])) {
+    if let Some(value) =
+        line.strip_prefix(name).and_then(|rest| rest.strip_prefix([':', ' ', '\t']))
+    {
         return Some(plain(value.trim().trim_start_matches("= ")));
     }
-    let nested = name.split_once('.').and_then(|(outer, inner)| assigned(line.strip_prefix(outer)?.strip_prefix(':')?, inner));
+    let nested = name
+        .split_once('.')
+        .and_then(|(outer, inner)| assigned(line.strip_prefix(outer)?.strip_prefix(':')?, inner));
     sample(line, name).or(nested).or_else(|| assigned(line, name))
 }
 
 /// Without the timestamp of a sample, and without quotes.
 fn plain(value: &str) -> &str {
     match value.split_once(' ') {
-        Some((number, time)) if number.parse::<f64>().is_ok() && time.parse::<f64>().is_ok_and(|time| time >= 1e9) => number,
-        _ => ['"', '\''].into_iter().find_map(|quote| value.strip_prefix(quote)?.strip_suffix(quote)).unwrap_or(value),
+        Some((number, time))
+            if number.parse::<f64>().is_ok()
+                && time.parse::<f64>().is_ok_and(|time| time >= 1e9) =>
+        {
+            number
+        }
+        _ => ['"', '\'']
+            .into_iter()
+            .find_map(|quote| value.strip_prefix(quote)?.strip_suffix(quote))
+            .unwrap_or(value),
     }
 }
 
 fn assigned<'l>(text: &'l str, name: &str) -> Option<&'l str> {
     // The only assignment of a line may have spaces and commas in its value.
-    let only = text.strip_prefix(name).and_then(|rest| rest.strip_prefix('=')).filter(|value| !value.contains('='));
-    only.or_else(|| text.split([',', ' ']).find_map(|part| part.strip_prefix(name)?.strip_prefix('='))).map(plain)
+    let only = text
+        .strip_prefix(name)
+        .and_then(|rest| rest.strip_prefix('='))
+        .filter(|value| !value.contains('='));
+    only.or_else(|| {
+        text.split([',', ' ']).find_map(|part| part.strip_prefix(name)?.strip_prefix('='))
+    })
+    .map(plain)
 }
 
 type Labels<'t> = Vec<(&'t str, &'t str)>;
@@ -64,33 +88,58 @@ fn series(text: &str) -> Option<(&str, Labels<'_>, &str)> {
     let Some((metric, rest)) = text.split_once('{') else { return Some((text, Vec::new(), "")) };
     let (inside, after) = rest.rsplit_once('}')?;
     let labels = LABEL.captures_iter(inside).map(|label| label.extract::<2>().1.into());
-    LABEL.replace_all(inside, "").trim().is_empty().then(|| (metric.trim(), labels.collect(), after))
+    LABEL
+        .replace_all(inside, "")
+        .trim()
+        .is_empty()
+        .then(|| (metric.trim(), labels.collect(), after))
 }
 
 fn sample<'l>(line: &'l str, name: &str) -> Option<&'l str> {
     let (metric, wanted, _) = series(name).filter(|(metric, ..)| line.starts_with(metric))?;
     let (own, labels, after) = series(line)?;
-    after.split_whitespace().next().filter(|_| own == metric && wanted.iter().all(|label| labels.contains(label)))
+    after
+        .split_whitespace()
+        .next()
+        .filter(|_| own == metric && wanted.iter().all(|label| labels.contains(label)))
 }
 
 /// Whether a field that has no value in the text is present.
 pub(super) fn presence(text: &str, name: &str) -> Truth {
-    let Some((base, wanted, _)) = series(name) else { return Truth::unknown("write each label as name=\"value\"; no other matcher works") };
+    let Some((base, wanted, _)) = series(name) else {
+        return Truth::unknown("write each label as name=\"value\"; no other matcher works");
+    };
     if !wanted.is_empty() && !values(text, base).is_empty() {
-        let known: Labels<'_> = lines(text).filter_map(series).filter(|(own, ..)| *own == base).flat_map(|(_, labels, _)| labels).collect();
+        let known: Labels<'_> = lines(text)
+            .filter_map(series)
+            .filter(|(own, ..)| *own == base)
+            .flat_map(|(_, labels, _)| labels)
+            .collect();
         let unknown = wanted.iter().find(|(label, _)| known.iter().all(|(own, _)| own != label));
-        return unknown.map_or(Truth::No, |(label, _)| Truth::vacuous(format!("{base} has no label {label}; correct the name")));
+        return unknown.map_or(Truth::No, |(label, _)| {
+            Truth::vacuous(format!("{base} has no label {label}; correct the name"))
+        });
     }
     let outer = base.split('.').next().unwrap_or(base);
-    let mut words = lines(text).flat_map(|line| line.split(|letter: char| !letter.is_alphanumeric() && !"_-".contains(letter)));
+    let mut words = lines(text).flat_map(|line| {
+        line.split(|letter: char| !letter.is_alphanumeric() && !"_-".contains(letter))
+    });
     if words.any(|word| word.eq_ignore_ascii_case(outer)) {
-        return Truth::unknown(format!("it has {outer} in another form; correct the name, or write: contains"));
+        return Truth::unknown(format!(
+            "it has {outer} in another form; correct the name, or write: contains"
+        ));
     }
     // The names of commands are known, and many are alike.
-    if let Some(doubt) = spelling::doubt(outer, lines(text).flat_map(names)).filter(|_| !outer.starts_with("cmdstat_")) {
+    if let Some(doubt) = spelling::doubt(outer, lines(text).flat_map(names))
+        .filter(|_| !outer.starts_with("cmdstat_"))
+    {
         return Truth::Vacuous(doubt);
     }
-    if lines(text).any(|line| FIELD.is_match(line)) { Truth::No } else { Truth::vacuous("it has no fields; write: does not contain") }
+    if lines(text).any(|line| FIELD.is_match(line)) {
+        Truth::No
+    } else {
+        Truth::vacuous("it has no fields; write: does not contain")
+    }
 }
 
 /// The first word of a line, and each name before a `=`.
@@ -102,10 +151,16 @@ fn names(line: &str) -> impl Iterator<Item = &str> {
 /// The section of a field that `INFO` has only at times.
 pub(super) fn section_of(name: &str) -> Option<&'static str> {
     let name = name.split('.').next().unwrap_or(name);
-    if name.strip_prefix("cmdstat_").is_some_and(|command| !Command::is_name(command.split('|').next().unwrap_or(command))) {
+    if name
+        .strip_prefix("cmdstat_")
+        .is_some_and(|command| !Command::is_name(command.split('|').next().unwrap_or(command)))
+    {
         return None;
     }
-    OPTIONAL.iter().find(|(patterns, _)| patterns.split(' ').any(|pattern| fits(pattern, name))).map(|(_, section)| *section)
+    OPTIONAL
+        .iter()
+        .find(|(patterns, _)| patterns.split(' ').any(|pattern| fits(pattern, name)))
+        .map(|(_, section)| *section)
 }
 
 fn fits(pattern: &str, name: &str) -> bool {
@@ -122,8 +177,13 @@ pub(super) fn presence_in_info(text: &str, name: &str) -> Truth {
         (_, unknown @ Truth::Unknown(_)) => unknown,
         (_, Truth::Vacuous(doubt)) if lines(text).next().is_some() => Truth::Unknown(doubt),
         (Some(section), _) if text.contains(&format!("# {section}")) => Truth::No,
-        (Some(section), _) => Truth::unknown(format!("this reply cannot have {name}; send \"INFO {}\"", section.to_lowercase())),
-        (None, _) => Truth::unknown(format!("this reply has no field {name}; correct the name, or send \"INFO everything\"")),
+        (Some(section), _) => Truth::unknown(format!(
+            "this reply cannot have {name}; send \"INFO {}\"",
+            section.to_lowercase()
+        )),
+        (None, _) => Truth::unknown(format!(
+            "this reply has no field {name}; correct the name, or send \"INFO everything\""
+        )),
     }
 }
 

@@ -7,10 +7,14 @@ use super::{
 use crate::scenario::steps::{World, caveat};
 
 /// How the refusals begin that do not go away with time.
-const REFUSALS: [&str; 5] = ["NOAUTH ", "WRONGPASS ", "NOPERM ", "DENIED Redis", "ERR unknown command"];
+const REFUSALS: [&str; 5] =
+    ["NOAUTH ", "WRONGPASS ", "NOPERM ", "DENIED Redis", "ERR unknown command"];
 
 pub(super) fn status(code: i32, log: &str) -> Status {
-    let refusal = log.lines().map(reply_in).find(|reply| REFUSALS.iter().any(|start| reply.starts_with(start)));
+    let refusal = log
+        .lines()
+        .map(reply_in)
+        .find(|reply| REFUSALS.iter().any(|start| reply.starts_with(start)));
     match refusal {
         Some(refusal) if code == 0 => Status::PrintedError(ErrorOrigin::of(refusal, None)),
         _ => Status::Exit(code),
@@ -22,7 +26,8 @@ pub(super) fn state_errors(world: &mut World, answers: &[Answer]) {
     for answer in answers.iter().filter(|answer| answer.status.is_success()) {
         let Some(line) = answer.text.lines().find(|line| has_error(line)) else { continue };
         let job = &answer.origin.title;
-        let reason = format!("{job} exits with 0, and logs: {}", shown(line, world.evidence().redactor()));
+        let reason =
+            format!("{job} exits with 0, and logs: {}", shown(line, world.evidence().redactor()));
         caveat::add(world, format!("although {job} logs an error"), reason);
     }
 }
@@ -32,7 +37,9 @@ pub(super) fn is_clean(answer: &Answer) -> bool {
 }
 
 fn has_error(line: &str) -> bool {
-    is_error_of_redis(reply_in(line)) || line.contains("Could not connect to ") || REFUSALS.iter().any(|start| line.contains(start))
+    is_error_of_redis(reply_in(line))
+        || line.contains("Could not connect to ")
+        || REFUSALS.iter().any(|start| line.contains(start))
 }
 
 /// The line without what `redis-cli` prints before a reply.

@@ -95,7 +95,13 @@ declare!(a_command_is_sent: SendsRequest, SendsRedisCommand);
 /// Sends a Redis command, each time on a new connection. With `for each key`, the key replaces `$KEY` in the command.
 #[given(expr = "{string} is sent to {addressee}{login}{repetition}")]
 #[when(expr = "{string} is sent to {addressee}{login}{repetition}")]
-async fn a_command_is_sent(world: &mut World, command: String, to: Addressee, login: Login, repetition: Repetition) -> Step {
+async fn a_command_is_sent(
+    world: &mut World,
+    command: String,
+    to: Addressee,
+    login: Login,
+    repetition: Repetition,
+) -> Step {
     let check = next_check(world);
     let request = RedisRequest::new(&unescaped(&command), to, login, check.as_ref())?;
     if check.is_none() {
@@ -130,7 +136,8 @@ async fn a_request_is_sent(
     let headers = headers(world, step)?;
     let Behind { client, url, workloads, place } = connect(world, &service, &path).await?;
     let origin = Origin { title: format!("{method} {url}"), place: Some(place), kind: Kind::Other };
-    let request = HttpRequest { method, url, headers, body: body(step).into(), ..HttpRequest::default() };
+    let request =
+        HttpRequest { method, url, headers, body: body(step).into(), ..HttpRequest::default() };
     let call = Call::Http(client, request, Cookies::of(world));
     exchange(world, Action::Fixed(Box::new(Leg { origin, call }), workloads), repetition).await
 }
@@ -147,11 +154,18 @@ async fn a_tool_is_called(
     service: String,
     repetition: Repetition,
 ) -> Step {
-    let arguments = serde_json::from_str(if body(step).is_empty() { "{}" } else { body(step) }).map(Value::Object);
-    let arguments = arguments.map_err(|error| Failure::broken(format!("the arguments of {name} are not a JSON object: {error}")))?;
+    let arguments = serde_json::from_str(if body(step).is_empty() { "{}" } else { body(step) })
+        .map(Value::Object);
+    let arguments = arguments.map_err(|error| {
+        Failure::broken(format!("the arguments of {name} are not a JSON object: {error}"))
+    })?;
     let headers = headers(world, step)?.into_iter().collect();
     let Behind { client, url, workloads, place } = connect(world, &service, &path).await?;
-    let origin = Origin { title: format!("the tool {name} at {url}"), place: Some(place), kind: Kind::Other };
+    let origin = Origin {
+        title: format!("the tool {name} at {url}"),
+        place: Some(place),
+        kind: Kind::Other,
+    };
     let call = Call::Tool { client, endpoint: McpEndpoint { url, headers }, name, arguments };
     exchange(world, Action::Fixed(Box::new(Leg { origin, call }), workloads), repetition).await
 }
@@ -160,7 +174,12 @@ declare!(a_command_is_run: SendsRequest);
 /// Runs a command with `sh -c` in each container of Redis that is meant, or in the first pod of a workload. Its output is the answer.
 #[given(expr = "the command {string} is run in {addressee}{repetition}")]
 #[when(expr = "the command {string} is run in {addressee}{repetition}")]
-async fn a_command_is_run(world: &mut World, command: String, to: Addressee, repetition: Repetition) -> Step {
+async fn a_command_is_run(
+    world: &mut World,
+    command: String,
+    to: Addressee,
+    repetition: Repetition,
+) -> Step {
     exchange(world, Action::Shell { script: unescaped(&command), to }, repetition).await
 }
 
@@ -168,11 +187,19 @@ declare!(a_command_is_run_here: SendsRequest, MayAddPods, RunsLocalCommand);
 /// Runs a command with bash in the repository's root. `REDIS_URL` leads to the master, and the output is the answer.
 #[given(expr = "the command {string} is run on this machine{repetition}")]
 #[when(expr = "the command {string} is run on this machine{repetition}")]
-async fn a_command_is_run_here(world: &mut World, step: &gherkin::Step, command: String, repetition: Repetition) -> Step {
+async fn a_command_is_run_here(
+    world: &mut World,
+    step: &gherkin::Step,
+    command: String,
+    repetition: Repetition,
+) -> Step {
     world.stage.trust().admit_script(&step.value).map_err(Failure::skipped)?;
     let script = unescaped(&command);
-    let origin = Origin { title: format!("`{script}`"), place: None, kind: Kind::Script(script.clone()) };
-    let call = Call::Local(Box::new(Box::pin(command::local_command(world, &shell::prelude(&script), &script)).await?));
+    let origin =
+        Origin { title: format!("`{script}`"), place: None, kind: Kind::Script(script.clone()) };
+    let call = Call::Local(Box::new(
+        Box::pin(command::local_command(world, &shell::prelude(&script), &script)).await?,
+    ));
     exchange(world, Action::Fixed(Box::new(Leg { origin, call }), Vec::new()), repetition).await
 }
 
@@ -185,12 +212,26 @@ declare!(a_job_is_run: SendsRequest, RunsJob, Names(1, "Job"));
 async fn a_job_is_run(world: &mut World, name: String, repetition: Repetition) -> Step {
     let job = Box::pin(jobs::prepare(world, &name)).await?;
     let commands = Box::pin(JobCommands::watch(world, &job.key)).await?;
-    let origin = Origin { title: job.key.to_string(), place: Some(job.place.clone()), kind: Kind::Other };
-    exchange(world, Action::Fixed(Box::new(Leg { origin, call: Call::Job(Box::new(job)) }), Vec::new()), repetition).await?;
-    let answers = world.state.get::<Requests>().last.as_ref().map(|last| last.answers.clone()).unwrap_or_default();
+    let origin =
+        Origin { title: job.key.to_string(), place: Some(job.place.clone()), kind: Kind::Other };
+    exchange(
+        world,
+        Action::Fixed(Box::new(Leg { origin, call: Call::Job(Box::new(job)) }), Vec::new()),
+        repetition,
+    )
+    .await?;
+    let answers = world
+        .state
+        .get::<Requests>()
+        .last
+        .as_ref()
+        .map(|last| last.answers.clone())
+        .unwrap_or_default();
     logged_errors::state_errors(world, &answers);
     match commands {
-        Some(commands) if answers.iter().all(logged_errors::is_clean) => Box::pin(commands.qualify_success(world)).await,
+        Some(commands) if answers.iter().all(logged_errors::is_clean) => {
+            Box::pin(commands.qualify_success(world)).await
+        }
         _ => Ok(()),
     }
 }
@@ -208,12 +249,24 @@ async fn exchange(world: &mut World, action: Action, repetition: Repetition) -> 
     if is_operation {
         Box::pin(watch::prepare_operation(world)).await?;
     }
-    let text = world.stage.case.scenario.steps.get(world.step).map(|step| step.value.clone()).unwrap_or_default();
+    let text = world
+        .stage
+        .case
+        .scenario
+        .steps
+        .get(world.step)
+        .map(|step| step.value.clone())
+        .unwrap_or_default();
     let slow_snapshots = Box::pin(SlowSnapshots::before(world, &text)).await?;
     let request = Request { action, repetition };
     // If this one fails, the team's code must not get the answers to an earlier one.
     world.state.get_mut::<Requests>().last = None;
-    let exchange = Exchange { answers: Box::pin(request.send(world, patience)).await?, request, step: world.step, was_sent_alone };
+    let exchange = Exchange {
+        answers: Box::pin(request.send(world, patience)).await?,
+        request,
+        step: world.step,
+        was_sent_alone,
+    };
     exchange.record(world);
     slow_snapshots.end(world).await?;
     // A write that failed unchecked would look like lost data later.
@@ -221,10 +274,14 @@ async fn exchange(world: &mut World, action: Action, repetition: Repetition) -> 
         exchange.require_answers()?;
         for failed in exchange.answers.iter().filter(|answer| !answer.status.is_success()) {
             if !is_operation || !Box::pin(disruption::has_ended_redis(world, failed)).await? {
-                return Err(cookies::explain(world, message::unexpected_error(failed, world.evidence().redactor())));
+                return Err(cookies::explain(
+                    world,
+                    message::unexpected_error(failed, world.evidence().redactor()),
+                ));
             }
         }
-        if let Some(error) = exchange.answers.iter().find_map(|answer| answer.hidden_error.clone()) {
+        if let Some(error) = exchange.answers.iter().find_map(|answer| answer.hidden_error.clone())
+        {
             return Err(Failure::broken(error));
         }
     }
@@ -252,9 +309,9 @@ impl Exchange {
     fn require_answers(&self) -> Step {
         match (&self.request.repetition, self.answers.is_empty()) {
             (_, false) => Ok(()),
-            (Repetition::EachKey(pattern), true) => {
-                Err(Failure::broken(format!("no key matches \"{pattern}\"; let an earlier step write such keys, or correct the pattern")))
-            }
+            (Repetition::EachKey(pattern), true) => Err(Failure::broken(format!(
+                "no key matches \"{pattern}\"; let an earlier step write such keys, or correct the pattern"
+            ))),
             (_, true) => Err(Failure::broken("the request went to no one")),
         }
     }
@@ -266,7 +323,11 @@ impl Exchange {
         }
         let text = match &self.answers[..] {
             [only] => only.text.clone(),
-            several => several.iter().map(|answer| format!("{}:\n{}\n", answer.head(), answer.text)).collect::<Vec<_>>().join("\n"),
+            several => several
+                .iter()
+                .map(|answer| format!("{}:\n{}\n", answer.head(), answer.text))
+                .collect::<Vec<_>>()
+                .join("\n"),
         };
         evidence.file("answer.txt", text);
     }
@@ -283,7 +344,11 @@ fn headers(world: &World, step: &gherkin::Step) -> Step<Vec<(String, String)>> {
     world.evidence().secrets_of(&json!(body(step)));
     let rows = step.table.iter().flat_map(|table| &table.rows);
     rows.map(|row| {
-        let [name, value] = &row[..] else { return Err(Failure::broken("each row of the table needs two cells: a header and its value")) };
+        let [name, value] = &row[..] else {
+            return Err(Failure::broken(
+                "each row of the table needs two cells: a header and its value",
+            ));
+        };
         world.evidence().secrets_of_header(name, value);
         Ok((name.clone(), value.clone()))
     })
@@ -322,13 +387,19 @@ async fn connect(world: &mut World, name: &str, path: &str) -> Step<Behind> {
     let set = world.stage.set()?;
     let (service, mut port) = names::service(&set, name)?;
     let key = service.key();
-    let mut behind: Vec<_> =
-        set.workloads().filter(|workload| workload.lasts() && services(&set, workload).any(|other| other.key() == key)).collect();
+    let mut behind: Vec<_> = set
+        .workloads()
+        .filter(|workload| {
+            workload.lasts() && services(&set, workload).any(|other| other.key() == key)
+        })
+        .collect();
     // The idle half of a blue-green pair stays idle.
     if behind.iter().any(|workload| workload.replicas() != Some(0)) {
         behind.retain(|workload| workload.replicas() != Some(0));
     }
-    let first = behind.first().ok_or_else(|| Failure::broken(format!("{key} selects no workload of the manifests ({})", service.place)))?;
+    let first = behind.first().ok_or_else(|| {
+        Failure::broken(format!("{key} selects no workload of the manifests ({})", service.place))
+    })?;
     // The name of a headless Service leads straight to the pods.
     if service.json["spec"]["clusterIP"] == "None" {
         port = targets(&[service], first, port).first().copied().unwrap_or(port);
@@ -337,6 +408,7 @@ async fn connect(world: &mut World, name: &str, path: &str) -> Step<Behind> {
         workloads::start(world, workload).await?;
     }
     let client = client_in(world, &key.namespace).await?;
-    let (workloads, place) = (behind.iter().map(|workload| workload.object.key()).collect(), first.object.place.clone());
+    let (workloads, place) =
+        (behind.iter().map(|workload| workload.object.key()).collect(), first.object.place.clone());
     Ok(Behind { client, url: format!("http://{}:{port}{path}", key.name), workloads, place })
 }

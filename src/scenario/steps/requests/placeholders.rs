@@ -22,18 +22,24 @@ impl KeptValues {
 
 /// A name in capitals is left to shells and Compose files.
 fn is_name(name: &str) -> bool {
-    name.starts_with(|first: char| first.is_ascii_lowercase()) && name.chars().all(|letter| letter.is_ascii_alphanumeric() || letter == '_')
+    name.starts_with(|first: char| first.is_ascii_lowercase())
+        && name.chars().all(|letter| letter.is_ascii_alphanumeric() || letter == '_')
 }
 
 pub(super) fn require_name(name: &str) -> Step {
     if !is_name(name) {
-        return Err(Failure::broken(format!("{name:?} is no name for a value; begin with a small letter, and use letters, digits and _")));
+        return Err(Failure::broken(format!(
+            "{name:?} is no name for a value; begin with a small letter, and use letters, digits and _"
+        )));
     }
     Ok(())
 }
 
 /// The step with the kept values; `None` if it has no placeholder.
-pub(in crate::scenario::steps) fn filled(world: &World, step: &gherkin::Step) -> Step<Option<gherkin::Step>> {
+pub(in crate::scenario::steps) fn filled(
+    world: &World,
+    step: &gherkin::Step,
+) -> Step<Option<gherkin::Step>> {
     let KeptValues(values) = world.state.get();
     let keeps_values = world.stage.case.scenario.steps.have(Property::KeepsAnswer);
     let filled = fill_step(step, values, keeps_values)?;
@@ -50,7 +56,11 @@ pub(super) fn validate(steps: &[gherkin::Step], index: usize) -> Step {
     fill_step(&steps[index], &values, keeps_values).map(drop)
 }
 
-fn fill_step(step: &gherkin::Step, values: &BTreeMap<String, String>, keeps_values: bool) -> Step<gherkin::Step> {
+fn fill_step(
+    step: &gherkin::Step,
+    values: &BTreeMap<String, String>,
+    keeps_values: bool,
+) -> Step<gherkin::Step> {
     let mut filled = step.clone();
     let texts = [Some(&step.value), step.docstring.as_ref()].into_iter().flatten();
     let cells = step.table.iter().flat_map(|table| table.rows.iter().flatten());
@@ -59,14 +69,16 @@ fn fill_step(step: &gherkin::Step, values: &BTreeMap<String, String>, keeps_valu
     }
 
     // In a scenario that keeps nothing, `${name}` is an ordinary text. The end of a range cannot be one.
-    let is_range = Check::of_step(&step.value).is_some_and(|check| matches!(check.comparison, Comparison::Range(..)));
+    let is_range = Check::of_step(&step.value)
+        .is_some_and(|check| matches!(check.comparison, Comparison::Range(..)));
     if !keeps_values && !is_range {
         return Ok(filled);
     }
 
     filled.value = fill(&step.value, values, Position::of_text(step))?;
     if let Some(text) = &mut filled.docstring {
-        let position = if Property::RunsDocString.is_of(step) { Position::Command } else { Position::Data };
+        let position =
+            if Property::RunsDocString.is_of(step) { Position::Command } else { Position::Data };
         *text = fill(text, values, position)?;
     }
     for cell in filled.table.iter_mut().flat_map(|table| table.rows.iter_mut().flatten()) {
@@ -80,10 +92,14 @@ fn fill(text: &str, values: &BTreeMap<String, String>, position: Position) -> St
     let mut filled = pieces.next().unwrap_or_default().to_owned();
     for piece in pieces {
         match piece.split_once('}').filter(|(name, _)| is_name(name)) {
-            Some((name, rest)) if values.contains_key(name) => filled.extend([position.written(name, &values[name])?.as_str(), rest]),
+            Some((name, rest)) if values.contains_key(name) => {
+                filled.extend([position.written(name, &values[name])?.as_str(), rest])
+            }
             // A shell has variables of its own.
             Some((name, _)) if position != Position::Command => {
-                return Err(Failure::broken(format!("no earlier step keeps ${{{name}}}; write: the answer is kept as \"{name}\"")));
+                return Err(Failure::broken(format!(
+                    "no earlier step keeps ${{{name}}}; write: the answer is kept as \"{name}\""
+                )));
             }
             _ => filled.extend(["${", piece]),
         }
@@ -122,13 +138,17 @@ impl Position {
             Self::Data => None,
             Self::Check => return Ok(value.replace('"', "\\\"")),
             Self::Path => return Ok(percent_encoded(value)),
-            Self::RedisCommand => value.chars().find(|letter| letter.is_whitespace() || "\"'\\".contains(*letter)),
-            Self::Command => value.chars().find(|letter| !letter.is_alphanumeric() && !"_-.,:/@+=%".contains(*letter)),
+            Self::RedisCommand => {
+                value.chars().find(|letter| letter.is_whitespace() || "\"'\\".contains(*letter))
+            }
+            Self::Command => value
+                .chars()
+                .find(|letter| !letter.is_alphanumeric() && !"_-.,:/@+=%".contains(*letter)),
         };
         match wrong {
-            Some(letter) => {
-                Err(Failure::broken(format!("${{{name}}} contains {letter:?}, which would change the command; keep a smaller part")))
-            }
+            Some(letter) => Err(Failure::broken(format!(
+                "${{{name}}} contains {letter:?}, which would change the command; keep a smaller part"
+            ))),
             None => Ok(value.to_owned()),
         }
     }
@@ -153,7 +173,8 @@ mod tests {
     use rstest::rstest;
 
     fn with_value(text: &str, value: &str, position: Position) -> String {
-        fill(text, &[("id".to_owned(), value.to_owned())].into(), position).unwrap_or_else(|failure| failure.to_string())
+        fill(text, &[("id".to_owned(), value.to_owned())].into(), position)
+            .unwrap_or_else(|failure| failure.to_string())
     }
 
     #[rstest]
@@ -165,7 +186,12 @@ mod tests {
     #[case(Position::RedisCommand, "DEL ${id}", "a b", "${id} contains ' '")]
     #[case(Position::Command, "echo ${id} ${own}", "a-1", "echo a-1 ${own}")]
     #[case(Position::Command, "echo ${id}", "a;b", "${id} contains ';'")]
-    fn a_value_is_written_as_its_position_needs(#[case] position: Position, #[case] text: &str, #[case] value: &str, #[case] start: &str) {
+    fn a_value_is_written_as_its_position_needs(
+        #[case] position: Position,
+        #[case] text: &str,
+        #[case] value: &str,
+        #[case] start: &str,
+    ) {
         let filled = with_value(text, value, position);
         assert!(filled.starts_with(start), "{filled}");
     }

@@ -35,7 +35,11 @@ pub(crate) fn take(world: &mut World) -> impl Iterator<Item = String> + use<> {
 }
 
 /// `"PONG" (3 times)`.
-pub(super) fn summary<'a>(check: &Check, all: impl Iterator<Item = (&'a Answer, Option<&'a Seen>)>, redactor: &Redactor) -> String {
+pub(super) fn summary<'a>(
+    check: &Check,
+    all: impl Iterator<Item = (&'a Answer, Option<&'a Seen>)>,
+    redactor: &Redactor,
+) -> String {
     let mut counted: Vec<(String, usize)> = Vec::new();
     let mut others = 0;
     for text in all.map(|(answer, seen)| described(check, answer, seen)) {
@@ -58,7 +62,9 @@ pub(super) fn summary<'a>(check: &Check, all: impl Iterator<Item = (&'a Answer, 
 pub(in crate::scenario::steps) fn bounded(text: &str, redactor: &Redactor) -> String {
     redactor.learn_from_output(text.as_bytes());
     let text = redactor.text(text).replace(char::is_control, " ");
-    text.char_indices().nth(LONGEST).map_or_else(|| text.clone(), |(cut, _)| format!("{}…", &text[..cut]))
+    text.char_indices()
+        .nth(LONGEST)
+        .map_or_else(|| text.clone(), |(cut, _)| format!("{}…", &text[..cut]))
 }
 
 fn described(check: &Check, answer: &Answer, seen: Option<&Seen>) -> String {
@@ -67,14 +73,19 @@ fn described(check: &Check, answer: &Answer, seen: Option<&Seen>) -> String {
         return match (kind, &check.part, answer.status.code()) {
             (Kind::Missing(_), ..) => format!("no {}", answer.origin.title),
             (_, Part::Header(_), _) => format!("no such header among {}", answer.headers.len()),
-            (_, Part::Field(_), _) => format!("no such field in {}", size(&answer.value.shape, &answer.text)),
+            (_, Part::Field(_), _) => {
+                format!("no such field in {}", size(&answer.value.shape, &answer.text))
+            }
             (.., Some(code)) => format!("status {code}"),
             _ => format!("\"{}\"", answer.text),
         };
     };
     let (shape, text) = (&seen.value.shape, &seen.value.text);
     // Files, objects and headers may hold secrets that no name gives away. Only a value that the step names is safe.
-    let is_named = matches!(check.comparison, Comparison::Is(_) | Comparison::HasAt(..) | Comparison::Range(..));
+    let is_named = matches!(
+        check.comparison,
+        Comparison::Is(_) | Comparison::HasAt(..) | Comparison::Range(..)
+    );
     let is_secret = kind.document().is_some_and(|object| object.kind() == "Secret");
     let is_private = mentions(&seen.name, ANY)
         || matches!(kind, Kind::File(_))
@@ -84,7 +95,11 @@ fn described(check: &Check, answer: &Answer, seen: Option<&Seen>) -> String {
         _ if is_secret || is_private && !is_named => size(shape, text),
         (Shape::Nothing | Shape::Flag | Shape::Number, _) => text.clone(),
         (Shape::Text, Comparison::Contains(wanted)) if text.contains('\n') => {
-            format!("{}, with \"{}\"", size(shape, text), text.lines().find(|line| line.contains(wanted)).unwrap_or(wanted))
+            format!(
+                "{}, with \"{}\"",
+                size(shape, text),
+                text.lines().find(|line| line.contains(wanted)).unwrap_or(wanted)
+            )
         }
         (Shape::Text, _) if !text.contains('\n') => format!("\"{text}\""),
         _ if text.is_empty() => size(shape, text),

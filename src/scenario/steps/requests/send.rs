@@ -91,14 +91,21 @@ impl Request {
     /// Gives an answer for each receiver and repetition. The first request to each waits up to `patience` for a connection.
     pub(super) async fn send(&self, world: &mut World, patience: Duration) -> Step<Vec<Answer>> {
         let (mut legs, workloads) = match &self.action {
-            Action::Reading { reading, check } => return Box::pin(read(world, reading, check, patience)).await,
+            Action::Reading { reading, check } => {
+                return Box::pin(read(world, reading, check, patience)).await;
+            }
             Action::Fixed(leg, workloads) => (vec![Leg::clone(leg)], workloads.clone()),
             Action::Redis(request) => {
-                let (calls, missing) = Box::pin(request.calls(world, &self.repetition, patience)).await?;
-                let legs = calls.into_iter().map(|call| Leg { origin: call.origin(), call: Call::Redis(Box::new(call)) });
+                let (calls, missing) =
+                    Box::pin(request.calls(world, &self.repetition, patience)).await?;
+                let legs = calls
+                    .into_iter()
+                    .map(|call| Leg { origin: call.origin(), call: Call::Redis(Box::new(call)) });
                 (legs.chain(missing.map(Leg::missing)).collect(), Vec::new())
             }
-            Action::Shell { script, to } => Box::pin(shell_legs(world, script, to, patience)).await?,
+            Action::Shell { script, to } => {
+                Box::pin(shell_legs(world, script, to, patience)).await?
+            }
         };
         if legs.iter().any(|leg| matches!(leg.call, Call::Local(_))) {
             Box::pin(ports::point_ports_again(world)).await?;
@@ -109,29 +116,52 @@ impl Request {
         let target = world.stage.target().await?;
         self.watch_effect(world, &legs).await;
         self.record_receivers(world, &workloads);
-        let sending = watch::RedisPoller::until_recovery(world).during(Box::pin(self.repeated(&legs, target.as_ref(), patience)));
-        let mut answers = if workloads.is_empty() { sending.await? } else { world.stage.while_these_start(&workloads, sending).await? };
+        let sending = watch::RedisPoller::until_recovery(world).during(Box::pin(self.repeated(
+            &legs,
+            target.as_ref(),
+            patience,
+        )));
+        let mut answers = if workloads.is_empty() {
+            sending.await?
+        } else {
+            world.stage.while_these_start(&workloads, sending).await?
+        };
         keys::mark_unknown(world, &mut answers);
         cookies::qualify_pass(world);
         super::stand_in::record(world, &answers, None);
         // A key may expire between the scan and its command.
         if matches!(self.repetition, Repetition::EachKey(_)) {
-            answers.retain(|answer| answer.value.has_parts() || answer.origin.kind.meaning().special(&answer.text) != Some(NO_SUCH_KEY));
+            answers.retain(|answer| {
+                answer.value.has_parts()
+                    || answer.origin.kind.meaning().special(&answer.text) != Some(NO_SUCH_KEY)
+            });
         }
         if answers.iter().all(|answer| answer.status.is_success()) {
             self.record_deletion(world, &legs).await?;
         }
-        if let Some(limit) = answers.iter().find(|answer| answer.status.is_silence() && answer.text.contains("Too many open files")) {
-            return Err(Failure::broken(format!("the client pod cannot open so many connections; lower their number: {}", limit.text)));
+        if let Some(limit) = answers.iter().find(|answer| {
+            answer.status.is_silence() && answer.text.contains("Too many open files")
+        }) {
+            return Err(Failure::broken(format!(
+                "the client pod cannot open so many connections; lower their number: {}",
+                limit.text
+            )));
         }
         Ok(answers)
     }
 
     /// Any command or program may turn out to be a fault. A check that repeats it begins no new one.
     async fn watch_effect(&self, world: &mut World, legs: &[Leg]) {
-        let step = world.stage.case.scenario.steps.get(world.step).filter(|step| Property::SendsRequest.is_of(step));
+        let step = world
+            .stage
+            .case
+            .scenario
+            .steps
+            .get(world.step)
+            .filter(|step| Property::SendsRequest.is_of(step));
         let what = step.map(|step| world.evidence().redactor().text(&step.value));
-        let is_for_application = legs.iter().any(|leg| matches!(leg.call, Call::Http(..) | Call::Tool { .. }));
+        let is_for_application =
+            legs.iter().any(|leg| matches!(leg.call, Call::Http(..) | Call::Tool { .. }));
         let has_polled = matches!(&self.action, Action::Redis(request) if !matches!(request.to, Addressee::Service(_)));
         let Some(what) = what.filter(|_| !is_for_application) else { return };
         if !has_polled {
@@ -146,16 +176,20 @@ impl Request {
         }
 
         let (Action::Redis(request), Some(run)) = (&self.action, &world.engine.run) else { return };
-        if matches!(request.to, Addressee::EachReplica | Addressee::EachRedis) && !request.command.is("CONFIG INFO PING ROLE") {
+        if matches!(request.to, Addressee::EachReplica | Addressee::EachRedis)
+            && !request.command.is("CONFIG INFO PING ROLE")
+        {
             let is_recovering = world.fault.has_hit_redis_since(0) && !run.has_lasting_fault();
-            world.fault.has_read_stale_replica = is_recovering && run.view().replicas().any(|(_, replica)| !replica.link_up);
+            world.fault.has_read_stale_replica =
+                is_recovering && run.view().replicas().any(|(_, replica)| !replica.link_up);
         }
     }
 
     /// Records that the request, which has succeeded, has emptied a database.
     async fn record_deletion(&self, world: &mut World, legs: &[Leg]) -> Step {
         let Some(Leg { call: Call::Redis(call), .. }) = legs.first() else { return Ok(()) };
-        let is_for_all_keys = matches!(&self.repetition, Repetition::EachKey(pattern) if pattern == "*");
+        let is_for_all_keys =
+            matches!(&self.repetition, Repetition::EachKey(pattern) if pattern == "*");
         if call.command.is("FLUSHALL") {
             data::flushed(world, None);
         } else if call.command.is("FLUSHDB") || is_for_all_keys && call.command.is("DEL UNLINK") {
@@ -166,28 +200,51 @@ impl Request {
         Box::pin(backup::save_deletion(world)).await
     }
 
-    async fn repeated(&self, legs: &[Leg], target: &dyn Target, patience: Duration) -> Step<Vec<Answer>> {
+    async fn repeated(
+        &self,
+        legs: &[Leg],
+        target: &dyn Target,
+        patience: Duration,
+    ) -> Step<Vec<Answer>> {
         let (rounds, at_once) = match self.repetition {
             Repetition::Times(times) => (times, 1),
             Repetition::AtOnce(times) => (1, times),
             Repetition::EachKey(_) if matches!(self.action, Action::Redis(_)) => (1, 1),
-            Repetition::EachKey(_) => return Err(Failure::broken("only a Redis command can be sent for each key")),
+            Repetition::EachKey(_) => {
+                return Err(Failure::broken("only a Redis command can be sent for each key"));
+            }
         };
-        if rounds * at_once > MOST_PROCESSES && legs.iter().any(|leg| matches!(leg.call, Call::Shell(..) | Call::Local(_) | Call::Job(_))) {
-            return Err(Failure::broken(format!("a command or a Job can run at most {MOST_PROCESSES} times in one step")));
+        if rounds * at_once > MOST_PROCESSES
+            && legs
+                .iter()
+                .any(|leg| matches!(leg.call, Call::Shell(..) | Call::Local(_) | Call::Job(_)))
+        {
+            return Err(Failure::broken(format!(
+                "a command or a Job can run at most {MOST_PROCESSES} times in one step"
+            )));
         }
         let (began, mut answers) = (Instant::now(), Vec::<Answer>::new());
         for round in 0..rounds {
             for leg in legs {
                 let waits = round == 0 && !matches!(leg.call, Call::Missing(_));
                 // Connections to Redis must be open together. Any other request waits for its own connection.
-                let (batches, size) = if matches!(leg.call, Call::Redis(_)) { (1, at_once) } else { (at_once, 1) };
+                let (batches, size) =
+                    if matches!(leg.call, Call::Redis(_)) { (1, at_once) } else { (at_once, 1) };
                 let until = if waits { began + patience } else { began };
-                let delivered = try_join_all((0..batches).map(|_| leg.delivered(size, target, until)));
-                let timeouts = answers.iter().rev().take_while(|answer| answer.status.is_silence() && answer.took.as_secs() >= 1);
-                if let Some(last) = timeouts.clone().next().filter(|_| timeouts.count() >= MOST_TIMEOUTS) {
-                    return Err(Failure::violated(format!("{MOST_TIMEOUTS} requests in a row timed out: {}", last.text))
-                        .titled(&format!("{MOST_TIMEOUTS} requests in a row timed out")));
+                let delivered =
+                    try_join_all((0..batches).map(|_| leg.delivered(size, target, until)));
+                let timeouts = answers
+                    .iter()
+                    .rev()
+                    .take_while(|answer| answer.status.is_silence() && answer.took.as_secs() >= 1);
+                if let Some(last) =
+                    timeouts.clone().next().filter(|_| timeouts.count() >= MOST_TIMEOUTS)
+                {
+                    return Err(Failure::violated(format!(
+                        "{MOST_TIMEOUTS} requests in a row timed out: {}",
+                        last.text
+                    ))
+                    .titled(&format!("{MOST_TIMEOUTS} requests in a row timed out")));
                 }
                 answers.extend(delivered.await?.into_iter().flatten());
             }
@@ -196,16 +253,28 @@ impl Request {
     }
 }
 
-async fn shell_legs(world: &mut World, script: &str, to: &Addressee, patience: Duration) -> Step<(Vec<Leg>, Vec<ObjectKey>)> {
+async fn shell_legs(
+    world: &mut World,
+    script: &str,
+    to: &Addressee,
+    patience: Duration,
+) -> Step<(Vec<Leg>, Vec<ObjectKey>)> {
     let leg = |container: ContainerRef, place| Leg {
-        origin: Origin { title: format!("`{script}` in {container}"), place: Some(place), kind: Kind::Script(script.to_owned()) },
+        origin: Origin {
+            title: format!("`{script}` in {container}"),
+            place: Some(place),
+            kind: Kind::Script(script.to_owned()),
+        },
         call: Call::Shell(container, script.to_owned()),
     };
     if let Addressee::Workload(name) = to {
         let set = world.stage.set()?;
         let (workload, container) = names::workload(&set, name)?;
         let pods = workloads::running(world, &workload).await?;
-        return Ok((vec![leg(container_in(&pods[0], container), workload.object.place.clone())], vec![workload.object.key()]));
+        return Ok((
+            vec![leg(container_in(&pods[0], container), workload.object.place.clone())],
+            vec![workload.object.key()],
+        ));
     }
     let Receivers { all, missing } = receivers(world, to, patience).await?;
     let legs = all.into_iter().map(|instance| leg(instance.container, instance.server.id.place));
@@ -214,31 +283,58 @@ async fn shell_legs(world: &mut World, script: &str, to: &Addressee, patience: D
 
 impl Leg {
     fn missing(who: String) -> Self {
-        Self { origin: Origin { title: "the request".into(), place: None, kind: Kind::Other }, call: Call::Missing(who) }
+        Self {
+            origin: Origin { title: "the request".into(), place: None, kind: Kind::Other },
+            call: Call::Missing(who),
+        }
     }
 
     fn hurry(&mut self) {
         match &mut self.call {
             Call::Http(_, request, _) => request.limits.connect_ms = QUICK_CONNECT_MS,
             Call::Redis(call) => call.receiver.limits.connect_ms = QUICK_CONNECT_MS,
-            Call::Tool { .. } | Call::Shell(..) | Call::Local(_) | Call::Job(_) | Call::Missing(_) => {}
+            Call::Tool { .. }
+            | Call::Shell(..)
+            | Call::Local(_)
+            | Call::Job(_)
+            | Call::Missing(_) => {}
         }
     }
 
     /// Sends it again as long as no copy gets a connection.
-    async fn delivered(&self, times: usize, target: &dyn Target, until: Instant) -> Step<Vec<Answer>> {
+    async fn delivered(
+        &self,
+        times: usize,
+        target: &dyn Target,
+        until: Instant,
+    ) -> Step<Vec<Answer>> {
         poll(Duration::from_millis(20), async || {
-            let (batch, left) = (self.at_once(times, target).await?, until.saturating_duration_since(Instant::now()));
-            let is_over = left.is_zero() || batch.iter().any(|answer| answer.status != Status::NotSent);
-            Ok(if is_over { Poll::Ready(batch) } else { Poll::Pending(format!("a connection for {}", self.origin.title), left) })
+            let (batch, left) = (
+                self.at_once(times, target).await?,
+                until.saturating_duration_since(Instant::now()),
+            );
+            let is_over =
+                left.is_zero() || batch.iter().any(|answer| answer.status != Status::NotSent);
+            Ok(if is_over {
+                Poll::Ready(batch)
+            } else {
+                Poll::Pending(format!("a connection for {}", self.origin.title), left)
+            })
         })
         .await
     }
 
     /// Only a Redis command is sent several `times` at once here.
     async fn at_once(&self, times: usize, target: &dyn Target) -> Step<Vec<Answer>> {
-        let (began, origin, lossy) = (Instant::now(), &self.origin, |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned());
-        let silence = |reason: &str| origin.answer(if was_not_sent(reason) { Status::NotSent } else { Status::NoAnswer }, reason);
+        let (began, origin, lossy) = (Instant::now(), &self.origin, |bytes: &[u8]| {
+            String::from_utf8_lossy(bytes).into_owned()
+        });
+        let silence = |reason: &str| {
+            origin.answer(
+                if was_not_sent(reason) { Status::NotSent } else { Status::NoAnswer },
+                reason,
+            )
+        };
         let answer = match &self.call {
             Call::Http(client, request, cookies) => {
                 let outgoing = cookies.add_to(request);
@@ -250,14 +346,22 @@ impl Leg {
                     Err(reason) => silence(&reason),
                 }
             }
-            Call::Tool { client, endpoint, name, arguments } => match client.call_tool_at(endpoint, name, arguments.clone()).await? {
-                Called::Done(content) => origin.answer(Status::Result, &Typed::of_json(&content).text),
-                Called::Refused(reason) => origin.answer(Status::Error(ErrorOrigin::Request), &reason),
-                Called::Unreached(reason) => silence(&reason),
-                Called::Failed(reason) => origin.answer(Status::NoAnswer, &reason),
-            },
+            Call::Tool { client, endpoint, name, arguments } => {
+                match client.call_tool_at(endpoint, name, arguments.clone()).await? {
+                    Called::Done(content) => {
+                        origin.answer(Status::Result, &Typed::of_json(&content).text)
+                    }
+                    Called::Refused(reason) => {
+                        origin.answer(Status::Error(ErrorOrigin::Request), &reason)
+                    }
+                    Called::Unreached(reason) => silence(&reason),
+                    Called::Failed(reason) => origin.answer(Status::NoAnswer, &reason),
+                }
+            }
             Call::Shell(container, script) => {
-                let output = target.exec(container, &["sh", "-c", &(shell::prelude(script) + script)], b"").await?;
+                let output = target
+                    .exec(container, &["sh", "-c", &(shell::prelude(script) + script)], b"")
+                    .await?;
                 match output.code {
                     126 | 127 => {
                         return Err(Failure::broken(format!(

@@ -18,12 +18,21 @@ use crate::{
 /// A longer value would hide the rest of the title.
 const LONGEST_VALUE: usize = 32;
 /// The kinds of objects whose text a message may quote.
-pub(super) const WITHOUT_SECRETS: [&str; 4] = ["NetworkPolicy", "PersistentVolumeClaim", "PodDisruptionBudget", "Service"];
+pub(super) const WITHOUT_SECRETS: [&str; 4] =
+    ["NetworkPolicy", "PersistentVolumeClaim", "PodDisruptionBudget", "Service"];
 
 /// The failure with the most exact title that fits.
-pub(super) fn of_check(failure: Failure, check: &Check, answer: &Answer, seen: Option<&Seen>, redactor: &Redactor) -> Failure {
+pub(super) fn of_check(
+    failure: Failure,
+    check: &Check,
+    answer: &Answer,
+    seen: Option<&Seen>,
+    redactor: &Redactor,
+) -> Failure {
     if let Kind::Missing(_) = answer.origin.kind {
-        return failure.titled(&format!("the {} is missing", short_name(answer))).titled(&format!("there is no {}", answer.origin.title));
+        return failure
+            .titled(&format!("the {} is missing", short_name(answer)))
+            .titled(&format!("there is no {}", answer.origin.title));
     }
     if check.comparison.is_about_status() {
         return of_status(failure, answer, &wanted(check));
@@ -35,7 +44,8 @@ pub(super) fn of_check(failure: Failure, check: &Check, answer: &Answer, seen: O
     for value in [None, value.as_deref()] {
         for name in [format!("the {}", short_name(answer)), name(answer)] {
             let thing = part_of(&check.looks_at(), &answer.origin.kind, &name);
-            failure = failure.titled(&format!("{thing} {}", difference(check, seen.is_some(), value)));
+            failure =
+                failure.titled(&format!("{thing} {}", difference(check, seen.is_some(), value)));
         }
     }
     failure
@@ -48,11 +58,15 @@ pub(super) fn of_status(failure: Failure, answer: &Answer, expected: &str) -> Fa
         Status::Exit(code) => format!("exits with {code}"),
         Status::Result if expected == "a success" => "is declined".to_owned(),
         Status::Result => "succeeds".to_owned(),
-        Status::Error(_) | Status::PrintedError(_) => error_code(answer).map_or("fails".to_owned(), |code| format!("fails with {code}")),
+        Status::Error(_) | Status::PrintedError(_) => {
+            error_code(answer).map_or("fails".to_owned(), |code| format!("fails with {code}"))
+        }
         Status::NoAnswer | Status::NotSent => "gets no answer".to_owned(),
     };
     let titled = failure.titled(&format!("the {} {ending}", short_name(answer)));
-    titled.titled(&format!("{} {ending}", name(answer))).titled(&format!("{} {ending}, expected {expected}", name(answer)))
+    titled
+        .titled(&format!("{} {ending}", name(answer)))
+        .titled(&format!("{} {ending}, expected {expected}", name(answer)))
 }
 
 /// `NOAUTH`.
@@ -96,7 +110,10 @@ fn part_of(part: &Part, kind: &Kind, name: &str) -> String {
 
 /// The last two names of a JSON pointer: `limits.cpu`.
 fn field_name(field: &str) -> String {
-    let names: Vec<&str> = field.split('/').filter(|name| !name.is_empty() && name.parse::<usize>().is_err()).collect();
+    let names: Vec<&str> = field
+        .split('/')
+        .filter(|name| !name.is_empty() && name.parse::<usize>().is_err())
+        .collect();
     if names.is_empty() {
         return format!("item {}", field.trim_start_matches('/').replace('/', "."));
     }
@@ -106,8 +123,10 @@ fn field_name(field: &str) -> String {
 /// `None` for a value that is long or may be a secret.
 fn shown_value(answer: &Answer, seen: &Seen, redactor: &Redactor) -> Option<String> {
     let kind = &answer.origin.kind;
-    let is_secret = kind.document().is_some_and(|object| object.kind() == "Secret") || mentions(&seen.name, ANY);
-    let is_quotable = kind.document().is_some_and(|object| WITHOUT_SECRETS.contains(&object.kind()));
+    let is_secret = kind.document().is_some_and(|object| object.kind() == "Secret")
+        || mentions(&seen.name, ANY);
+    let is_quotable =
+        kind.document().is_some_and(|object| WITHOUT_SECRETS.contains(&object.kind()));
     let may_hide_secret = is_secret || seen.value.has_parts() && !is_quotable;
     if may_hide_secret || matches!(kind, Kind::File(_) | Kind::Log) {
         return None;
@@ -117,7 +136,11 @@ fn shown_value(answer: &Answer, seen: &Seen, redactor: &Redactor) -> Option<Stri
     if text.chars().count() > LONGEST_VALUE {
         return None;
     }
-    Some(if matches!(kind, Kind::Setting(_)) { format!("{:?}", redactor.text(&answer.text)) } else { text })
+    Some(if matches!(kind, Kind::Setting(_)) {
+        format!("{:?}", redactor.text(&answer.text))
+    } else {
+        text
+    })
 }
 
 /// `is 3, expected at most 2`.
@@ -150,7 +173,9 @@ pub(super) fn wanted(check: &Check) -> String {
         Comparison::Matches(pattern) => format!("{noun} that matches \"{pattern}\""),
         Comparison::Range(Some(low), Some(high)) => format!("{low} to {high}"),
         Comparison::Range(Some(low), None) => format!("at least {low}"),
-        Comparison::Range(None, high) => format!("at most {}", high.as_ref().map(Value::to_string).unwrap_or_default()),
+        Comparison::Range(None, high) => {
+            format!("at most {}", high.as_ref().map(Value::to_string).unwrap_or_default())
+        }
         Comparison::Present => "it to be present".into(),
         Comparison::Absent => "it to be absent".into(),
         Comparison::HasAt(value, _) if is_reading => value.to_string(),

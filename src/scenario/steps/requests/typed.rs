@@ -41,13 +41,18 @@ impl Typed {
 
     /// A value that Redis reports as text although it may be a number.
     pub(super) fn reported(text: &str) -> Self {
-        Self::new(if text.parse::<f64>().is_ok_and(f64::is_finite) { Shape::Number } else { Shape::Text }, text)
+        Self::new(
+            if text.parse::<f64>().is_ok_and(f64::is_finite) { Shape::Number } else { Shape::Text },
+            text,
+        )
     }
 
     /// A body or an output, which has the type of its JSON unless that is a scalar.
     pub(super) fn of_text(text: &str) -> Self {
         match serde_json::from_str(text) {
-            Ok(json @ (Json::Array(_) | Json::Object(_) | Json::Null)) => Self::new(Self::of_json(&json).shape, text),
+            Ok(json @ (Json::Array(_) | Json::Object(_) | Json::Null)) => {
+                Self::new(Self::of_json(&json).shape, text)
+            }
             Ok(Json::String(inner)) => Self { alias: Some(inner), ..Self::text(text) },
             _ => Self::text(text),
         }
@@ -60,7 +65,9 @@ impl Typed {
             Json::Bool(_) => Shape::Flag,
             Json::Number(_) => Shape::Number,
             Json::Array(items) => Shape::List(items.iter().map(Self::of_json).collect()),
-            Json::Object(fields) => Shape::Map(fields.iter().map(|(name, value)| (name.clone(), Self::of_json(value))).collect()),
+            Json::Object(fields) => Shape::Map(
+                fields.iter().map(|(name, value)| (name.clone(), Self::of_json(value))).collect(),
+            ),
         };
         Self::new(shape, json.to_string())
     }
@@ -72,7 +79,9 @@ impl Typed {
             Tree::List(items) | Tree::Set(items) | Tree::Map(items) => items,
         };
         let inner = match (layout, &items[..]) {
-            (Some(Layout::Entries), [Tree::Leaf(_), Tree::List(fields)]) if matches!(fields.first(), Some(Tree::Leaf(_))) => {
+            (Some(Layout::Entries), [Tree::Leaf(_), Tree::List(fields)])
+                if matches!(fields.first(), Some(Tree::Leaf(_))) =>
+            {
                 Some(Layout::Pairs)
             }
             (Some(Layout::Entries), _) => layout,
@@ -81,9 +90,9 @@ impl Typed {
         let items: Vec<Self> = items.iter().map(|item| Self::of_reply(item, inner)).collect();
         let text = items.iter().map(|item| item.text.as_str()).collect::<Vec<_>>().join(" ");
         let shape = match (tree, layout) {
-            (Tree::Map(_), _) | (_, Some(Layout::Pairs)) => {
-                Shape::Map(items.chunks_exact(2).map(|pair| (pair[0].text.clone(), pair[1].clone())).collect())
-            }
+            (Tree::Map(_), _) | (_, Some(Layout::Pairs)) => Shape::Map(
+                items.chunks_exact(2).map(|pair| (pair[0].text.clone(), pair[1].clone())).collect(),
+            ),
             (Tree::Set(_), _) | (_, Some(Layout::Unordered)) => Shape::Set(items),
             _ => Shape::List(items),
         };
@@ -125,17 +134,30 @@ impl Typed {
             (Shape::Nothing, Json::Null) => true,
             (Shape::Text, Json::String(text)) => self.text == *text,
             (Shape::Flag, Json::Bool(flag)) => self.text.parse() == Ok(*flag),
-            (Shape::Number, Json::Number(number)) => self.text.parse().is_ok_and(|own: serde_json::Number| own == *number),
-            (Shape::List(own), Json::Array(items)) => own.len() == items.len() && own.iter().zip(items).all(|(own, item)| own.equals(item)),
+            (Shape::Number, Json::Number(number)) => {
+                self.text.parse().is_ok_and(|own: serde_json::Number| own == *number)
+            }
+            (Shape::List(own), Json::Array(items)) => {
+                own.len() == items.len()
+                    && own.iter().zip(items).all(|(own, item)| own.equals(item))
+            }
             (Shape::Set(own), Json::Array(items)) => {
-                own.len() == items.len() && own.iter().all(|own| items.iter().any(|item| own.equals(item)))
+                own.len() == items.len()
+                    && own.iter().all(|own| items.iter().any(|item| own.equals(item)))
             }
             (Shape::Map(own), Json::Object(fields)) => {
-                own.len() == fields.len() && own.iter().all(|(name, own)| fields.get(name).is_some_and(|value| own.equals(value)))
+                own.len() == fields.len()
+                    && own
+                        .iter()
+                        .all(|(name, own)| fields.get(name).is_some_and(|value| own.equals(value)))
             }
             // RESP 2 writes a map as a list.
-            (Shape::Map(own), Json::Array(items)) if !items.is_empty() && own.len() * 2 == items.len() => {
-                own.iter().zip(items.chunks(2)).all(|((name, own), pair)| pair[0] == *name && own.equals(&pair[1]))
+            (Shape::Map(own), Json::Array(items))
+                if !items.is_empty() && own.len() * 2 == items.len() =>
+            {
+                own.iter()
+                    .zip(items.chunks(2))
+                    .all(|((name, own), pair)| pair[0] == *name && own.equals(&pair[1]))
             }
             _ => false,
         }
@@ -144,8 +166,14 @@ impl Typed {
     /// Its names and values, a line each, without any syntax but the colon: `spec: type: NodePort`.
     pub(super) fn outline(&self) -> String {
         match &self.shape {
-            Shape::List(items) | Shape::Set(items) => items.iter().map(Self::outline).collect::<Vec<_>>().join("\n"),
-            Shape::Map(fields) => fields.iter().map(|(name, value)| format!("{name}: {}", value.outline())).collect::<Vec<_>>().join("\n"),
+            Shape::List(items) | Shape::Set(items) => {
+                items.iter().map(Self::outline).collect::<Vec<_>>().join("\n")
+            }
+            Shape::Map(fields) => fields
+                .iter()
+                .map(|(name, value)| format!("{name}: {}", value.outline()))
+                .collect::<Vec<_>>()
+                .join("\n"),
             Shape::Nothing | Shape::Flag | Shape::Number | Shape::Text => {
                 self.opened().map_or_else(|| self.text.clone(), |inner| inner.outline())
             }

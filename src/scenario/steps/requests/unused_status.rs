@@ -18,7 +18,11 @@ pub(super) fn record(world: &mut World, answers: &[Answer], check: &Check) {
         let question = Question::of(&answer.origin.kind, Some(check));
         for (field, counter, meaning) in IDLE {
             if question.selects(&[field]) && replies::field(&answer.text, counter) == Some("0") {
-                caveat::add(world, format!("although {meaning}"), format!("{field} proves nothing while {counter} is 0"));
+                caveat::add(
+                    world,
+                    format!("although {meaning}"),
+                    format!("{field} proves nothing while {counter} is 0"),
+                );
             }
         }
     }

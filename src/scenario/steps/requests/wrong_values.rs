@@ -12,12 +12,17 @@ const TURNED_ON: [(&str, &str); 2] = [("save", "3600 1"), ("notify-keyspace-even
 pub(super) fn of_setting(name: &str, comparison: &Comparison) -> Vec<String> {
     let meaning = Meaning::of_setting(name);
     let written = written_values(comparison);
-    let names_a_choice = written.iter().any(|value| !value.text.is_empty() && meaning.choices.contains(&value.text.to_lowercase()));
+    let names_a_choice = written.iter().any(|value| {
+        !value.text.is_empty() && meaning.choices.contains(&value.text.to_lowercase())
+    });
     if names_a_choice {
         return meaning.choices.split(' ').map(str::to_owned).collect();
     }
-    let mut values: Vec<String> = numbers_around(&written, meaning.unit, Units::Redis).iter().map(u64::to_string).collect();
-    values.extend(written.iter().map(|value| if value.is_number { value.text.replace(' ', "") } else { value.text.clone() }));
+    let mut values: Vec<String> =
+        numbers_around(&written, meaning.unit, Units::Redis).iter().map(u64::to_string).collect();
+    values.extend(written.iter().map(|value| {
+        if value.is_number { value.text.replace(' ', "") } else { value.text.clone() }
+    }));
     if let Nothing::Unset(off) = meaning.nothing {
         values.push(off.to_owned());
         values.push(turned_on(name, meaning).to_owned());
@@ -39,7 +44,11 @@ fn turned_on(name: &str, meaning: Meaning) -> &'static str {
 }
 
 /// `None` removes the field.
-pub(super) fn of_field(name: &str, current: Option<&Json>, comparison: &Comparison) -> Vec<Option<Json>> {
+pub(super) fn of_field(
+    name: &str,
+    current: Option<&Json>,
+    comparison: &Comparison,
+) -> Vec<Option<Json>> {
     let written = written_values(comparison);
     let mut values = Vec::new();
     for number in numbers_around(&written, Meaning::of_resource(name).unit, Units::Kubernetes) {
@@ -54,12 +63,26 @@ pub(super) fn of_field(name: &str, current: Option<&Json>, comparison: &Comparis
             values.push(json!(text));
         }
         if matches!(comparison, Comparison::Contains(_)) {
-            values.extend(current.and_then(|current| serde_json::from_str::<Json>(&current.to_string().replace(text, OTHER)).ok()));
+            values.extend(current.and_then(|current| {
+                serde_json::from_str::<Json>(&current.to_string().replace(text, OTHER)).ok()
+            }));
         }
     }
     values.extend(current.and_then(|current| with_more(current, OTHER)));
-    values.extend([json!(true), json!(false), json!(1), json!(OTHER), json!([OTHER]), json!([{}]), json!({ OTHER: "1" }), json!({})]);
-    values.retain(|value| current.is_none_or(|current| std::mem::discriminant(current) == std::mem::discriminant(value)));
+    values.extend([
+        json!(true),
+        json!(false),
+        json!(1),
+        json!(OTHER),
+        json!([OTHER]),
+        json!([{}]),
+        json!({ OTHER: "1" }),
+        json!({}),
+    ]);
+    values.retain(|value| {
+        current
+            .is_none_or(|current| std::mem::discriminant(current) == std::mem::discriminant(value))
+    });
     values.into_iter().map(Some).chain([None]).collect()
 }
 
@@ -75,9 +98,16 @@ fn with_more(current: &Json, text: &str) -> Option<Json> {
 
 fn written_values(comparison: &Comparison) -> Vec<Value> {
     match comparison {
-        Comparison::Is(value) | Comparison::IsNot(value) | Comparison::HasAt(value, _) => vec![value.clone()],
-        Comparison::Contains(text) | Comparison::Lacks(text) => vec![Value { text: text.clone(), is_number: false }],
-        Comparison::Matches(pattern) => vec![Value { text: pattern.trim_matches(['*', '.', '^', '$']).to_owned(), is_number: false }],
+        Comparison::Is(value) | Comparison::IsNot(value) | Comparison::HasAt(value, _) => {
+            vec![value.clone()]
+        }
+        Comparison::Contains(text) | Comparison::Lacks(text) => {
+            vec![Value { text: text.clone(), is_number: false }]
+        }
+        Comparison::Matches(pattern) => vec![Value {
+            text: pattern.trim_matches(['*', '.', '^', '$']).to_owned(),
+            is_number: false,
+        }],
         Comparison::Range(low, high) => low.iter().chain(high).cloned().collect(),
         _ => Vec::new(),
     }
@@ -89,7 +119,9 @@ fn numbers_around(amounts: &[Value], unit: Unit, units: Units) -> Vec<u64> {
     round.extend((0..15).flat_map(|power| (1..10).map(move |digit| digit * 10_u64.pow(power))));
     let mut nearest = Vec::new();
     for amount in amounts {
-        let is = |number: u64, order: Ordering| amount.compare(&number.to_string(), unit, units) == Ok(order);
+        let is = |number: u64, order: Ordering| {
+            amount.compare(&number.to_string(), unit, units) == Ok(order)
+        };
         nearest.extend(round.iter().copied().rfind(|number| is(*number, Ordering::Less)));
         nearest.extend(round.iter().copied().find(|number| is(*number, Ordering::Greater)));
     }

@@ -30,7 +30,12 @@ pub(super) async fn nothing_restored(world: &mut World) -> Failure {
     let file = world.setting("dbfilename").await.unwrap_or_default();
     let snapshot = format!("{directory}/{file}").to_lowercase();
 
-    let (cause, change) = match obstacle(&world.state.get::<Procedures>().0, &snapshot, is_append_only, saves) {
+    let (cause, change) = match obstacle(
+        &world.state.get::<Procedures>().0,
+        &snapshot,
+        is_append_only,
+        saves,
+    ) {
         None => return Failure::violated(NOTHING),
         Some(Obstacle::AppendOnlyFile) => (
             "Redis loads its append-only file and ignores the snapshot",
@@ -42,18 +47,22 @@ pub(super) async fn nothing_restored(world: &mut World) -> Failure {
             "Stop Redis and its replicas before you copy the snapshot, so that nothing overwrites it.",
         ),
     };
-    Failure::violated(format!("{NOTHING}; {cause}")).titled(&format!("the restore brings nothing back: {cause}")).fixed_by(change)
+    Failure::violated(format!("{NOTHING}; {cause}"))
+        .titled(&format!("the restore brings nothing back: {cause}"))
+        .fixed_by(change)
 }
 
 /// Whether a command names another snapshot and then the one that Redis loads, which a built-in procedure calls `$DUMP`.
 fn copies_to(command: &str, snapshot: &str) -> bool {
-    let mut after_source = command.split_whitespace().skip_while(|word| !word.contains(".rdb")).skip(1);
+    let mut after_source =
+        command.split_whitespace().skip_while(|word| !word.contains(".rdb")).skip(1);
     after_source.any(|word| word.trim_matches('"').ends_with(snapshot) || word.ends_with(":$dump"))
 }
 
 /// `None` if the commands copy nothing to the path of the snapshot, or may deal with the obstacle.
 fn obstacle(commands: &str, snapshot: &str, is_append_only: bool, saves: bool) -> Option<Obstacle> {
-    let replaces_snapshot = commands.split(['\n', ';', '&']).any(|command| copies_to(command, snapshot));
+    let replaces_snapshot =
+        commands.split(['\n', ';', '&']).any(|command| copies_to(command, snapshot));
     if !replaces_snapshot || commands.contains("appendonly") || commands.contains("aof") {
         return None;
     }

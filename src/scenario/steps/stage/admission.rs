@@ -12,10 +12,18 @@ const OURS: &str = "redis-conformance-client";
 
 /// Lets the client pod of the namespace out, and in to whom policies isolate there. Who else may connect is as the manifests say.
 /// Tells whether there was a policy to get past.
-pub(in crate::scenario::steps) async fn admit_clients(target: &dyn Target, namespace: &str) -> Step<bool> {
+pub(in crate::scenario::steps) async fn admit_clients(
+    target: &dyn Target,
+    namespace: &str,
+) -> Step<bool> {
     let policies = target.list("NetworkPolicy", Some(namespace)).await?;
-    let (ours, theirs): (Vec<&Value>, Vec<&Value>) = policies.iter().partition(|policy| name(policy).ends_with(OURS));
-    let exists = |new: &Value| ours.iter().any(|old| name(old) == name(new) && old["spec"]["podSelector"] == new["spec"]["podSelector"]);
+    let (ours, theirs): (Vec<&Value>, Vec<&Value>) =
+        policies.iter().partition(|policy| name(policy).ends_with(OURS));
+    let exists = |new: &Value| {
+        ours.iter().any(|old| {
+            name(old) == name(new) && old["spec"]["podSelector"] == new["spec"]["podSelector"]
+        })
+    };
     let missing = theirs.iter().flat_map(|policy| beside(policy)).filter(|policy| !exists(policy));
     let new: Vec<Object> = missing.map(|policy| Object::made(policy, Place::default())).collect();
     if !new.is_empty() {
@@ -25,20 +33,32 @@ pub(in crate::scenario::steps) async fn admit_clients(target: &dyn Target, names
 }
 
 /// Opens the way to a pod of ours with these labels. It plays a service outside the cluster, about which the policies say nothing.
-pub(crate) async fn admit_to(target: &dyn Target, namespace: &str, pod: &str, labels: &Value) -> Step {
+pub(crate) async fn admit_to(
+    target: &dyn Target,
+    namespace: &str,
+    pod: &str,
+    labels: &Value,
+) -> Step {
     let mut theirs = target.list("NetworkPolicy", Some(namespace)).await?;
     theirs.retain(|policy| !name(policy).ends_with(OURS));
     if theirs.is_empty() {
         return Ok(());
     }
     let selector = json!({ "matchLabels": labels });
-    let into = (pod.to_owned(), json!({ "podSelector": selector, "policyTypes": ["Ingress"], "ingress": [{}] }));
+    let into = (
+        pod.to_owned(),
+        json!({ "podSelector": selector, "policyTypes": ["Ingress"], "ingress": [{}] }),
+    );
     let out = theirs.iter().filter(|policy| Direction::Egress.is_limited_by(policy)).map(|policy| {
         let spec = json!({ "podSelector": policy["spec"]["podSelector"], "policyTypes": ["Egress"], "egress": [{ "to": [{ "podSelector": selector }] }] });
         (format!("{}-to-{pod}", name(policy)), spec)
     });
-    let policies = out.chain([into]).map(|(name, spec)| network_policy(namespace, &format!("{name}-{OURS}"), &spec));
-    target.apply(&policies.map(|policy| Object::made(policy, Place::default())).collect::<Vec<_>>()).await?;
+    let policies = out
+        .chain([into])
+        .map(|(name, spec)| network_policy(namespace, &format!("{name}-{OURS}"), &spec));
+    target
+        .apply(&policies.map(|policy| Object::made(policy, Place::default())).collect::<Vec<_>>())
+        .await?;
     Ok(())
 }
 
@@ -54,7 +74,9 @@ fn name(policy: &Value) -> &str {
 fn beside(policy: &Value) -> Vec<Value> {
     let (label, value) = CLIENT_LABEL;
     let client = json!({ "matchLabels": { label: value } });
-    let ours = |name: String, spec: Value| network_policy(json::text(policy, "/metadata/namespace"), &name, &spec);
+    let ours = |name: String, spec: Value| {
+        network_policy(json::text(policy, "/metadata/namespace"), &name, &spec)
+    };
     let into = json!({ "podSelector": policy["spec"]["podSelector"], "policyTypes": ["Ingress"], "ingress": [{ "from": [{ "podSelector": client }] }] });
     let out = json!({ "podSelector": client, "policyTypes": ["Egress"], "egress": [{}] });
     let into = Direction::Ingress.is_limited_by(policy).then(|| {
@@ -64,7 +86,9 @@ fn beside(policy: &Value) -> Vec<Value> {
             "name": policy["metadata"]["name"], "uid": policy["metadata"]["uid"] }]);
         into
     });
-    into.into_iter().chain(Direction::Egress.is_limited_by(policy).then(|| ours(OURS.to_owned(), out))).collect()
+    into.into_iter()
+        .chain(Direction::Egress.is_limited_by(policy).then(|| ours(OURS.to_owned(), out)))
+        .collect()
 }
 
 #[cfg(test)]
@@ -76,11 +100,16 @@ mod tests {
     #[case::both(json!(["Ingress", "Egress"]), &["redis-redis-conformance-client", "redis-conformance-client"])]
     #[case::what_comes_in(json!(["Ingress"]), &["redis-redis-conformance-client"])]
     #[case::what_goes_out(json!(["Egress"]), &["redis-conformance-client"])]
-    fn clients_are_let_through_where_a_policy_isolates(#[case] types: Value, #[case] names: &[&str]) {
+    fn clients_are_let_through_where_a_policy_isolates(
+        #[case] types: Value,
+        #[case] names: &[&str],
+    ) {
         let policy = json!({ "metadata": { "name": "redis", "namespace": "shop", "uid": "7" }, "spec": { "podSelector": {}, "policyTypes": types } });
         let beside = beside(&policy);
         assert_eq!(beside.iter().map(name).collect::<Vec<_>>(), names);
-        assert!(beside.iter().all(|policy| (name(policy) == OURS) == policy["metadata"]["ownerReferences"].is_null()));
+        assert!(beside.iter().all(
+            |policy| (name(policy) == OURS) == policy["metadata"]["ownerReferences"].is_null()
+        ));
         assert!(beside.iter().all(|policy| policy["metadata"]["namespace"] == "shop"
             && policy["spec"]["policyTypes"].as_array().is_some_and(|types| types.len() == 1)));
     }

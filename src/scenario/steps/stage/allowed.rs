@@ -32,9 +32,18 @@ impl Stage {
     }
 
     pub(super) fn remark_on_not_started(&self, set: &ManifestSet) {
-        let names: Vec<String> = self.case.not_started(set).iter().filter_map(|key| set.get(key)).map(Object::subject).collect();
+        let names: Vec<String> = self
+            .case
+            .not_started(set)
+            .iter()
+            .filter_map(|key| set.get(key))
+            .map(Object::subject)
+            .collect();
         if !names.is_empty() {
-            self.case.subject.remark(format!("not started, because `start` in the config file leaves them out: {}", names.join(", ")));
+            self.case.subject.remark(format!(
+                "not started, because `start` in the config file leaves them out: {}",
+                names.join(", ")
+            ));
         }
     }
 }

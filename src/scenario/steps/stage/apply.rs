@@ -20,18 +20,29 @@ impl Stage {
         if self.set.is_some() {
             self.needs_real_configuration()?;
         }
-        let objects: &[Object] = &objects.iter().filter(|object| self.is_applied(&object.key())).cloned().collect::<Vec<_>>();
+        let objects: &[Object] = &objects
+            .iter()
+            .filter(|object| self.is_applied(&object.key()))
+            .cloned()
+            .collect::<Vec<_>>();
         if let Some(read) = &self.as_read {
             self.assumed.extend(changes::between(read, objects));
         }
         let applied = match self.places.applied(&self.case) {
             None => self.apply_with_namespaces(objects).await?,
             Some(common) => {
-                let first =
-                    common.get_or_try_init(|| async { Ok::<_, Failure>((objects.to_vec(), self.apply_with_namespaces(objects).await?)) });
+                let first = common.get_or_try_init(|| async {
+                    Ok::<_, Failure>((objects.to_vec(), self.apply_with_namespaces(objects).await?))
+                });
                 let (theirs, applied) = first.await?;
-                if !theirs.iter().map(|object| &object.json).eq(objects.iter().map(|object| &object.json)) {
-                    return Err(Failure::broken("scenarios that are tagged @shared apply the same manifests, and this one others"));
+                if !theirs
+                    .iter()
+                    .map(|object| &object.json)
+                    .eq(objects.iter().map(|object| &object.json))
+                {
+                    return Err(Failure::broken(
+                        "scenarios that are tagged @shared apply the same manifests, and this one others",
+                    ));
                 }
                 applied.clone()
             }
@@ -60,16 +71,27 @@ impl Stage {
     }
 
     /// Applies objects as `kubectl` does, which goes on when one is refused. Only the refusal of `required` is a failure.
-    pub(in crate::scenario::steps) async fn apply_what_is_accepted(&mut self, objects: &[Object], required: &ObjectKey) -> Step {
+    pub(in crate::scenario::steps) async fn apply_what_is_accepted(
+        &mut self,
+        objects: &[Object],
+        required: &ObjectKey,
+    ) -> Step {
         self.needs_real_configuration()?;
         let (target, mut all) = (self.target().await?, self.namespaces_in_no_file(objects).await?);
         all.extend_from_slice(objects);
         let (applied, refusals) = apply_accepted(target.as_ref(), all.clone()).await?;
         for Refusal { key, place, reason } in refusals {
             if key == *required {
-                return Err(Failure::from(TargetError::Refused { key, place: place.clone(), reason }).standing_at([place]));
+                return Err(Failure::from(TargetError::Refused {
+                    key,
+                    place: place.clone(),
+                    reason,
+                })
+                .standing_at([place]));
             }
-            let text = format!("{key} ({place}) was left out, because the API server refuses it: {reason}");
+            let text = format!(
+                "{key} ({place}) was left out, because the API server refuses it: {reason}"
+            );
             assumed::announce(self, Assumption::harmless(Kind::Removed, key.to_string(), text));
             self.refused.push(Refusal { key, place, reason });
         }
@@ -90,25 +112,33 @@ impl Stage {
             self.case.subject.remark(remark);
         }
         let needed: Vec<(ObjectKey, String)> = match (self.set(), self.roles(), self.redis()) {
-            (Ok(set), Ok(roles), Ok(redis)) => {
-                needed(&set, &roles, &redis).iter().map(|needed| (redis.workload.clone(), needed.name().to_owned())).collect()
-            }
+            (Ok(set), Ok(roles), Ok(redis)) => needed(&set, &roles, &redis)
+                .iter()
+                .map(|needed| (redis.workload.clone(), needed.name().to_owned()))
+                .collect(),
             _ => Vec::new(),
         };
         for without in &applied.without_program {
             let WithoutProgram { owner, container, image, reason } = without;
             // A step that starts such a workload says so itself.
-            if all.iter().any(|object| object.json["spec"]["replicas"] == 0 && object.key() == *owner) {
+            if all
+                .iter()
+                .any(|object| object.json["spec"]["replicas"] == 0 && object.key() == *owner)
+            {
                 continue;
             }
             // Without them no step goes on, and the first says why.
-            if reason.is_some() && needed.iter().any(|(workload, name)| workload == owner && name == container) {
+            if reason.is_some()
+                && needed.iter().any(|(workload, name)| workload == owner && name == container)
+            {
                 continue;
             }
             let reason = reason.clone().unwrap_or_else(|| {
                 format!("nothing here stands for its image; in redis-conformance.yaml:  images: {{ \"{image}\": /path/to/program }}")
             });
-            self.case.subject.remark(format!("{owner}, container {container}{NOT_STARTED}{reason}"));
+            self.case
+                .subject
+                .remark(format!("{owner}, container {container}{NOT_STARTED}{reason}"));
         }
     }
 
@@ -118,7 +148,11 @@ impl Stage {
         let Some(set) = &self.set else { return Ok(objects) };
         let (roles, mut stopped) = (self.roles()?, self.services_run_as_jobs()?);
         if !self.names_an_application() {
-            stopped.extend(self.built_ins().systems().flat_map(|system| (system.started_on_demand)(set, &roles)));
+            stopped.extend(
+                self.built_ins()
+                    .systems()
+                    .flat_map(|system| (system.started_on_demand)(set, &roles)),
+            );
         }
         for object in objects.iter_mut().filter(|object| stopped.contains(&object.key())) {
             object.json["spec"]["replicas"] = json!(0);
@@ -140,15 +174,20 @@ impl Stage {
     }
 
     /// The namespaces that the objects use and that neither they nor the cluster have.
-    pub(in crate::scenario::steps) async fn namespaces_in_no_file(&mut self, objects: &[Object]) -> Step<Vec<Object>> {
-        let used: BTreeSet<&str> = objects.iter().map(Object::namespace).filter(|name| !name.is_empty()).collect();
+    pub(in crate::scenario::steps) async fn namespaces_in_no_file(
+        &mut self,
+        objects: &[Object],
+    ) -> Step<Vec<Object>> {
+        let used: BTreeSet<&str> =
+            objects.iter().map(Object::namespace).filter(|name| !name.is_empty()).collect();
         let mut made = Vec::new();
         for name in used {
             if self.has(objects, "Namespace", name).await? {
                 continue;
             }
             assumed::announce(self, made_for_run(format!("namespace {name}")));
-            let json = json!({ "apiVersion": "v1", "kind": "Namespace", "metadata": { "name": name } });
+            let json =
+                json!({ "apiVersion": "v1", "kind": "Namespace", "metadata": { "name": name } });
             made.push(Object::made(json, Place::default()));
         }
         Ok(made)
@@ -158,7 +197,8 @@ impl Stage {
     async fn classes_in_no_file(&mut self, objects: &[Object]) -> Step<Vec<Object>> {
         let mut made = Vec::new();
         let absent = self.absent_class.clone();
-        let is_wanted = |class: &&str| absent.as_deref() != Some(*class) && !has_volume_of(objects, class);
+        let is_wanted =
+            |class: &&str| absent.as_deref() != Some(*class) && !has_volume_of(objects, class);
         let named: BTreeSet<&str> = classes(objects).filter(is_wanted).collect();
         for name in named {
             if self.has(objects, "StorageClass", name).await? {
@@ -174,7 +214,9 @@ impl Stage {
     /// A storage class of that name, made like one that the cluster has.
     pub(in crate::scenario::steps) async fn class(&mut self, name: &str) -> Step<Object> {
         let classes = self.target().await?.list("StorageClass", None).await?;
-        let like = classes.first().ok_or_else(|| Failure::broken("the cluster has no storage class to start from"))?;
+        let like = classes
+            .first()
+            .ok_or_else(|| Failure::broken("the cluster has no storage class to start from"))?;
         let json = json!({
             "apiVersion": "storage.k8s.io/v1", "kind": "StorageClass", "metadata": { "name": name },
             "provisioner": like["provisioner"], "volumeBindingMode": "WaitForFirstConsumer", "reclaimPolicy": "Delete",
@@ -190,16 +232,29 @@ fn made_for_run(subject: String) -> Assumption {
 
 /// The storage classes that claims and templates of claims name.
 pub(super) fn classes(objects: &[Object]) -> impl Iterator<Item = &str> {
-    let of_claims = objects.iter().filter(|object| object.kind() == "PersistentVolumeClaim").map(|claim| &claim.json);
-    let templates = objects.iter().flat_map(|object| object.json.pointer("/spec/volumeClaimTemplates").and_then(Value::as_array)).flatten();
-    let prepared = |claim: &&Value| claim["spec"]["volumeName"].as_str().is_some_and(|name| !name.is_empty());
+    let of_claims = objects
+        .iter()
+        .filter(|object| object.kind() == "PersistentVolumeClaim")
+        .map(|claim| &claim.json);
+    let templates = objects
+        .iter()
+        .flat_map(|object| {
+            object.json.pointer("/spec/volumeClaimTemplates").and_then(Value::as_array)
+        })
+        .flatten();
+    let prepared =
+        |claim: &&Value| claim["spec"]["volumeName"].as_str().is_some_and(|name| !name.is_empty());
     let named = of_claims.chain(templates).filter(move |claim| !prepared(claim));
-    named.filter_map(|claim| claim["spec"]["storageClassName"].as_str()).filter(|class| !class.is_empty())
+    named
+        .filter_map(|claim| claim["spec"]["storageClassName"].as_str())
+        .filter(|class| !class.is_empty())
 }
 
 /// Whether a volume of the objects waits for claims of the class, which then need not exist.
 fn has_volume_of(objects: &[Object], class: &str) -> bool {
-    objects.iter().any(|object| object.kind() == "PersistentVolume" && object.json["spec"]["storageClassName"] == class)
+    objects.iter().any(|object| {
+        object.kind() == "PersistentVolume" && object.json["spec"]["storageClassName"] == class
+    })
 }
 
 #[cfg(test)]

@@ -26,7 +26,8 @@ const FIELDS: [(&str, &str); 10] = [
 /// One record for each setting and field that differs. A step may apply only some of the objects.
 pub(super) fn between(read: &ManifestSet, applied: &[Object]) -> Vec<Assumption> {
     let index = Index::of(read);
-    let is_as_read = |object: &Object| index.get(&object.key()).is_some_and(|known| known.json == object.json);
+    let is_as_read =
+        |object: &Object| index.get(&object.key()).is_some_and(|known| known.json == object.json);
     if applied.iter().all(is_as_read) {
         return Vec::new();
     }
@@ -35,7 +36,11 @@ pub(super) fn between(read: &ManifestSet, applied: &[Object]) -> Vec<Assumption>
     changed.objects.extend_from_slice(applied);
     let settings = of_settings(read, &changed);
     let mut records = Vec::new();
-    for difference in read.differences(&changed).iter().filter(|difference| settings.is_empty() || !holds_settings(difference)) {
+    for difference in read
+        .differences(&changed)
+        .iter()
+        .filter(|difference| settings.is_empty() || !holds_settings(difference))
+    {
         let kind = if is_removal(difference) { Kind::Removed } else { Kind::Added };
         let text = match difference.pointer.as_str() {
             "" => format!("the run added {}", difference.key),
@@ -54,7 +59,9 @@ pub(super) fn stand_ins(written: &ManifestSet, completed: &ManifestSet) -> Vec<A
     for object in &completed.objects {
         let text = match written.get(&object.key()) {
             None => format!("{} is in no file, and was made for this run", object.subject()),
-            Some(known) if known.json != object.json => format!("{} was changed to fit this cluster", object.subject()),
+            Some(known) if known.json != object.json => {
+                format!("{} was changed to fit this cluster", object.subject())
+            }
             Some(_) => continue,
         };
         records.push(Assumption::harmless(Kind::Invented, object.subject(), text));
@@ -67,9 +74,13 @@ pub(super) fn stand_ins(written: &ManifestSet, completed: &ManifestSet) -> Vec<A
 fn of_runtime(written: &Object) -> Option<Assumption> {
     let workload = Workload::of(written)?;
     let name = written.str_at(&format!("{}/runtimeClassName", workload.pod_spec()))?;
-    let text = format!("{} asks for the RuntimeClass {name}, and the usual runtime ran in its place", written.subject());
+    let text = format!(
+        "{} asks for the RuntimeClass {name}, and the usual runtime ran in its place",
+        written.subject()
+    );
     let record = Assumption::new(Kind::Ignored, Effect::Helps, "`runtimeClassName`", text);
-    let has_redis = workload.containers().any(|container| mentions_redis(&container.image().repository));
+    let has_redis =
+        workload.containers().any(|container| mentions_redis(&container.image().repository));
     Some(if has_redis { record } else { record.in_application() })
 }
 
@@ -77,7 +88,9 @@ fn of_settings(read: &ManifestSet, changed: &ManifestSet) -> Vec<Assumption> {
     let old = Roles::of(read);
     let mut records = Vec::new();
     for server in Roles::of(changed).servers() {
-        let Some(before) = old.servers().find(|before| before.id.workload == server.id.workload && before.id.name == server.id.name) else {
+        let Some(before) = old.servers().find(|before| {
+            before.id.workload == server.id.workload && before.id.name == server.id.name
+        }) else {
             continue;
         };
         for setting in server.config.changed_since(&before.config) {
@@ -87,7 +100,9 @@ fn of_settings(read: &ManifestSet, changed: &ManifestSet) -> Vec<Assumption> {
             }
             let subject = match setting {
                 "requirepass" | "masterauth" => "password".to_owned(),
-                _ if setting.starts_with("tls-") || setting == "port" && server.tls.is_some() => "TLS".to_owned(),
+                _ if setting.starts_with("tls-") || setting == "port" && server.tls.is_some() => {
+                    "TLS".to_owned()
+                }
                 _ => format!("`{setting}`"),
             };
             records.push(Assumption::new(
@@ -102,12 +117,15 @@ fn of_settings(read: &ManifestSet, changed: &ManifestSet) -> Vec<Assumption> {
 }
 
 fn without_min_replicas(written: &str) -> Assumption {
-    let text = format!("the run turned `{MIN_REPLICAS} {written}` off: with it, a Redis without replicas refuses every write");
+    let text = format!(
+        "the run turned `{MIN_REPLICAS} {written}` off: with it, a Redis without replicas refuses every write"
+    );
     Assumption::new(Kind::Caveat, Effect::Helps, format!("with `{MIN_REPLICAS}` turned off"), text)
 }
 
 fn holds_settings(Difference { key, pointer, .. }: &Difference) -> bool {
-    let is_command = pointer.split('/').any(|part| part == "args" || part == "command") && !pointer.contains("/exec/");
+    let is_command = pointer.split('/').any(|part| part == "args" || part == "command")
+        && !pointer.contains("/exec/");
     is_command || ["ConfigMap", "Secret"].contains(&key.kind.as_str()) && !pointer.is_empty()
 }
 
@@ -129,7 +147,9 @@ fn name(difference: &Difference) -> &str {
         _ if holds_settings(difference) => "settings",
         _ => match FIELDS.iter().find(|(part, _)| pointer.contains(part)) {
             Some((_, name)) => name,
-            None => pointer.rsplit('/').find(|part| part.parse::<usize>().is_err()).unwrap_or_default(),
+            None => {
+                pointer.rsplit('/').find(|part| part.parse::<usize>().is_err()).unwrap_or_default()
+            }
         },
     }
 }
@@ -138,8 +158,7 @@ fn name(difference: &Difference) -> &str {
 mod tests {
     use super::*;
 
-    const POD: &str =
-        "{apiVersion: v1, kind: Pod, metadata: {name: a}, spec: {hostname: a, containers: [{name: a, image: redis, args: [--hz, '5']}]}}";
+    const POD: &str = "{apiVersion: v1, kind: Pod, metadata: {name: a}, spec: {hostname: a, containers: [{name: a, image: redis, args: [--hz, '5']}]}}";
 
     #[rstest::rstest]
     #[case("'5'", "'5'", &[])]
@@ -149,6 +168,11 @@ mod tests {
     fn each_change_is_named(#[case] from: &str, #[case] to: &str, #[case] expected: &[&str]) {
         let read = ManifestSet::parse(POD, "a.yaml").expect("a pod");
         let applied = ManifestSet::parse(&POD.replace(from, to), "a.yaml").expect("a pod");
-        assert_eq!(Vec::from_iter(between(&read, &applied.objects).into_iter().map(|record| record.subject)), expected);
+        assert_eq!(
+            Vec::from_iter(
+                between(&read, &applied.objects).into_iter().map(|record| record.subject)
+            ),
+            expected
+        );
     }
 }

@@ -40,14 +40,24 @@ pub(super) async fn wait(target: &dyn Target, job: &Object) -> Step {
         return Ok(());
     }
     let key = job.key();
-    Until::within(START + POLICY_DELAY).on(target.changes()).met(format!("{key} to start"), || poll(target, &key)).await
+    Until::within(START + POLICY_DELAY)
+        .on(target.changes())
+        .met(format!("{key} to start"), || poll(target, &key))
+        .await
 }
 
 async fn poll(target: &dyn Target, job: &ObjectKey) -> Step<Look<()>> {
     let pods = pods_of(target, job).await?;
     match pods.iter().find_map(|pod| ContainerStatus::of(pod, CONTAINER).exit()) {
         Some(exit) if exit.code == 0 => Ok(Look::Ready(())),
-        Some(exit) => Err(Failure::broken(format!("the run's init container in {job} failed: {} {}", exit.reason, exit.message))),
-        None => Ok(Look::NotYet(describe(&pods, &target.list("Event", Some(&job.namespace)).await?, job))),
+        Some(exit) => Err(Failure::broken(format!(
+            "the run's init container in {job} failed: {} {}",
+            exit.reason, exit.message
+        ))),
+        None => Ok(Look::NotYet(describe(
+            &pods,
+            &target.list("Event", Some(&job.namespace)).await?,
+            job,
+        ))),
     }
 }

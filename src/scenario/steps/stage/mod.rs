@@ -87,7 +87,11 @@ pub(crate) struct Stage {
 }
 
 impl Stage {
-    pub(in crate::scenario::steps) fn new(case: Case, places: Arc<Places>, evidence: Evidence) -> Self {
+    pub(in crate::scenario::steps) fn new(
+        case: Case,
+        places: Arc<Places>,
+        evidence: Evidence,
+    ) -> Self {
         Self {
             case,
             evidence,
@@ -159,7 +163,9 @@ impl Stage {
 
     /// The set that this scenario speaks of.
     pub(crate) fn set(&self) -> Step<Arc<ManifestSet>> {
-        self.set.clone().ok_or_else(|| Failure::broken("no manifests were named by a Given; begin with: Given Redis runs"))
+        self.set.clone().ok_or_else(|| {
+            Failure::broken("no manifests were named by a Given; begin with: Given Redis runs")
+        })
     }
 
     /// Who is who in that set.
@@ -178,7 +184,11 @@ impl Stage {
     }
 
     /// What the applications do with a Redis. A feature says itself what matters, so only a step states a use for it.
-    pub(in crate::scenario::steps) fn usage(&self, applications: &Applications, redis: &Redis) -> Usage {
+    pub(in crate::scenario::steps) fn usage(
+        &self,
+        applications: &Applications,
+        redis: &Redis,
+    ) -> Usage {
         if self.case.tagged_event().is_some() {
             return self.case.subject.config.usage(applications, redis);
         }
@@ -196,9 +206,14 @@ impl Stage {
         }
         let target = self.places.take(&self.case).await?;
         self.unrecorded = Some(Arc::clone(&target));
-        let target: Arc<dyn Target> = Arc::new(Recorded::new(target, self.evidence().clone(), self.case.manner()));
+        let target: Arc<dyn Target> =
+            Arc::new(Recorded::new(target, self.evidence().clone(), self.case.manner()));
         self.target = Some(Arc::clone(&target));
-        if self.case.injected().any(|event| event.traits().fills == Some(crate::survival::events::Fills::Volume)) {
+        if self
+            .case
+            .injected()
+            .any(|event| event.traits().fills == Some(crate::survival::events::Fills::Volume))
+        {
             match target.make_volumes_resizable().await {
                 // The event reports that, once it knows its Redis.
                 Ok(()) | Err(crate::targets::TargetError::Unsupported(_)) => {}
@@ -211,11 +226,17 @@ impl Stage {
     /// The target for the `kubectl` of a runbook. What it applies is changed to fit the cluster, as the manifests were.
     pub(in crate::scenario::steps) async fn target_of_runbooks(&mut self) -> Step<Arc<dyn Target>> {
         let target = self.target().await?;
-        let (Some(unrecorded), Some(_)) = (&self.unrecorded, &self.applied) else { return Ok(target) };
+        let (Some(unrecorded), Some(_)) = (&self.unrecorded, &self.applied) else {
+            return Ok(target);
+        };
         let (stand_ins, written) = (self.stand_ins.clone(), self.written()?);
-        let crashing: Vec<_> = self.left_out_exporters().into_iter().map(|crash| crash.exporter).collect();
-        let recorded = Recorded::new(Arc::clone(unrecorded), self.evidence.clone(), self.case.manner());
-        Ok(Arc::new(recorded.preparing(move |objects| exporters::without(stand_ins.fit(&written.objects, objects), &crashing))))
+        let crashing: Vec<_> =
+            self.left_out_exporters().into_iter().map(|crash| crash.exporter).collect();
+        let recorded =
+            Recorded::new(Arc::clone(unrecorded), self.evidence.clone(), self.case.manner());
+        Ok(Arc::new(recorded.preparing(move |objects| {
+            exporters::without(stand_ins.fit(&written.objects, objects), &crashing)
+        })))
     }
 
     /// What the tools of a runbook know of this scenario.
@@ -249,19 +270,32 @@ impl Stage {
 
     /// What applying came to.
     pub(crate) fn applied(&self) -> Step<&Applied> {
-        self.applied.as_ref().ok_or_else(|| Failure::broken("nothing was applied by an earlier step; begin with: Given Redis runs"))
+        self.applied.as_ref().ok_or_else(|| {
+            Failure::broken("nothing was applied by an earlier step; begin with: Given Redis runs")
+        })
     }
 
     /// A live object, which must be there.
-    pub(in crate::scenario::steps) async fn live(&mut self, kind: &str, namespace: &str, name: &str) -> Step<Option<Value>> {
+    pub(in crate::scenario::steps) async fn live(
+        &mut self,
+        kind: &str,
+        namespace: &str,
+        name: &str,
+    ) -> Step<Option<Value>> {
         let key = ObjectKey { kind: kind.into(), namespace: namespace.into(), name: name.into() };
         Ok(self.target().await?.get(&key).await?)
     }
 
     /// Polls the target at each of its changes until `poll` is ready.
-    pub(crate) async fn watch<T>(&self, limit: Duration, what: String, poll: impl AsyncFn(&dyn Target) -> Step<Look<T>>) -> Step<T> {
-        let target =
-            self.standing().ok_or_else(|| Failure::broken("nothing was applied by an earlier step; begin with: Given Redis runs"))?;
+    pub(crate) async fn watch<T>(
+        &self,
+        limit: Duration,
+        what: String,
+        poll: impl AsyncFn(&dyn Target) -> Step<Look<T>>,
+    ) -> Step<T> {
+        let target = self.standing().ok_or_else(|| {
+            Failure::broken("nothing was applied by an earlier step; begin with: Given Redis runs")
+        })?;
         Until::within(limit).on(target.changes()).met(what, || poll(target.as_ref())).await
     }
 
@@ -271,7 +305,12 @@ impl Stage {
         let stdout = String::from_utf8_lossy(&output.stdout).trim_end().to_owned();
         if output.code != 0 {
             let stderr = String::from_utf8_lossy(&output.stderr);
-            return Err(Failure::broken(format!("{} exits {} in {container}: {stdout} {}", command.join(" "), output.code, stderr.trim())));
+            return Err(Failure::broken(format!(
+                "{} exits {} in {container}: {stdout} {}",
+                command.join(" "),
+                output.code,
+                stderr.trim()
+            )));
         }
         Ok(stdout)
     }

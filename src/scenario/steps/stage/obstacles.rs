@@ -2,7 +2,9 @@
 
 use crate::{
     base::assumption::{Assumption, Kind, Topic},
-    manifest::{Container, ManifestSet, ObjectKey, Roles, Workload, compose::BuiltImage, roles::ContainerId},
+    manifest::{
+        Container, ManifestSet, ObjectKey, Roles, Workload, compose::BuiltImage, roles::ContainerId,
+    },
     scenario::steps::{
         Failure, Step,
         stage::{Stage, workload::Redis},
@@ -15,7 +17,8 @@ use std::collections::BTreeSet;
 /// Why nothing can be tried where no container runs Redis: what the set holds instead.
 pub(in crate::scenario::steps) fn without_redis(set: &ManifestSet) -> String {
     let roles = Roles::of(set);
-    if let Some(reason) = roles.redis.iter().find_map(|redis| missing_start(set, &redis.server.id)) {
+    if let Some(reason) = roles.redis.iter().find_map(|redis| missing_start(set, &redis.server.id))
+    {
         return reason;
     }
     if let [first, ..] = roles.sentinels.as_slice() {
@@ -24,7 +27,12 @@ pub(in crate::scenario::steps) fn without_redis(set: &ManifestSet) -> String {
             first.server.id.workload, first.server.id.place
         );
     }
-    let some: Vec<String> = set.objects.iter().take(6).map(|object| format!("{} ({})", object.key(), object.place)).collect();
+    let some: Vec<String> = set
+        .objects
+        .iter()
+        .take(6)
+        .map(|object| format!("{} ({})", object.key(), object.place))
+        .collect();
     let more = set.objects.len().saturating_sub(some.len());
     let more = if more > 0 { format!(" and {more} more") } else { String::new() };
     format!("no container of these manifests runs Redis; they hold {}{more}", some.join(", "))
@@ -33,12 +41,18 @@ pub(in crate::scenario::steps) fn without_redis(set: &ManifestSet) -> String {
 /// Names the first file in the container's command whose ConfigMap or Secret the set lacks. With an empty stand-in, no Redis starts.
 fn missing_start(set: &ManifestSet, id: &ContainerId) -> Option<String> {
     let object = set.get(&id.workload)?;
-    let container = Workload::of(object)?.containers().find(|container| container.name() == id.name)?;
+    let container =
+        Workload::of(object)?.containers().find(|container| container.name() == id.name)?;
     let mut words = container.items("command").chain(container.items("args"));
     words.find_map(|(at, word)| {
         let mut paths = word.as_str()?.split_whitespace().filter(|path| path.starts_with('/'));
-        let path = paths.find(|path| container.source_of_file(path).is_some_and(|(source, _)| set.get(&source).is_none()))?;
-        Some(format!("{path} ({}) is in a ConfigMap or Secret that no file holds: supply it by --with FILE", object.place_of(&at)))
+        let path = paths.find(|path| {
+            container.source_of_file(path).is_some_and(|(source, _)| set.get(&source).is_none())
+        })?;
+        Some(format!(
+            "{path} ({}) is in a ConfigMap or Secret that no file holds: supply it by --with FILE",
+            object.place_of(&at)
+        ))
     })
 }
 
@@ -47,12 +61,27 @@ impl Stage {
     pub(in crate::scenario::steps) fn has_images_for_redis(&self) -> Step {
         let (set, redis, applied) = (self.set()?, self.redis()?, self.applied()?);
         for needed in needed(&set, self.roles()?.as_ref(), &redis) {
-            let Some(WithoutProgram { container, image, reason, .. }) = applied.left_out(&redis.workload, needed.name()) else { continue };
+            let Some(WithoutProgram { container, image, reason, .. }) =
+                applied.left_out(&redis.workload, needed.name())
+            else {
+                continue;
+            };
             let place = needed.workload.object.place_of(&format!("{}/image", needed.pointer));
-            let advice = format!("name one in redis-conformance.yaml:  images: {{ \"{image}\": /path/to/program }}");
-            let text = format!("container {container} at {place} cannot start without this image; {}", reason.as_ref().unwrap_or(&advice));
-            let record = Assumption::hindering(Kind::StandIn, image, format!("no program stands in for {image}"));
-            return Err(Failure::unsupported(Capability::Program(image.clone()), text).standing_at([place]).held_against(Some(record)));
+            let advice = format!(
+                "name one in redis-conformance.yaml:  images: {{ \"{image}\": /path/to/program }}"
+            );
+            let text = format!(
+                "container {container} at {place} cannot start without this image; {}",
+                reason.as_ref().unwrap_or(&advice)
+            );
+            let record = Assumption::hindering(
+                Kind::StandIn,
+                image,
+                format!("no program stands in for {image}"),
+            );
+            return Err(Failure::unsupported(Capability::Program(image.clone()), text)
+                .standing_at([place])
+                .held_against(Some(record)));
         }
 
         // Without one of its replicas or Sentinels, the set would only seem broken.
@@ -66,11 +95,24 @@ impl Stage {
     }
 
     /// The container of the workload that was not started and would answer at this port.
-    pub(in crate::scenario::steps) fn left_out_at(&self, workload: &ObjectKey, port: u16) -> Step<Option<WithoutProgram>> {
+    pub(in crate::scenario::steps) fn left_out_at(
+        &self,
+        workload: &ObjectKey,
+        port: u16,
+    ) -> Step<Option<WithoutProgram>> {
         let (set, roles, applied) = (self.set()?, self.roles()?, self.applied()?);
-        let declared = set.get(workload).and_then(Workload::of).into_iter().flat_map(|workload| workload.containers());
-        let declared = declared.filter(|container| container.ports().contains(&port)).map(|container| container.name().to_owned());
-        let exporters = roles.exporters.iter().filter(|exporter| exporter.id.workload == *workload && exporter.port == port);
+        let declared = set
+            .get(workload)
+            .and_then(Workload::of)
+            .into_iter()
+            .flat_map(|workload| workload.containers());
+        let declared = declared
+            .filter(|container| container.ports().contains(&port))
+            .map(|container| container.name().to_owned());
+        let exporters = roles
+            .exporters
+            .iter()
+            .filter(|exporter| exporter.id.workload == *workload && exporter.port == port);
         let mut names = declared.chain(exporters.map(|exporter| exporter.id.name.clone()));
         Ok(names.find_map(|name| applied.left_out(workload, &name)).cloned())
     }
@@ -80,17 +122,23 @@ impl Stage {
     pub(crate) fn has_a_program(&mut self, workload: &ObjectKey, program: &str) -> Step {
         self.may_start(workload)?;
         let applied = self.applied()?;
-        if let Some(without) = applied.without_program.iter().find(|without| without.owner == *workload) {
+        if let Some(without) =
+            applied.without_program.iter().find(|without| without.owner == *workload)
+        {
             // The message about an image without a name of its own has that command already.
             let set = self.set()?;
-            let built = set.get(workload).filter(|service| service.is_built() && BuiltImage::of(&without.image).is_none());
+            let built = set
+                .get(workload)
+                .filter(|service| service.is_built() && BuiltImage::of(&without.image).is_none());
             return Err(match built {
-                Some(service) => missing_image(without, program).within(&format!("run `docker compose build {}`", service.written_name())),
+                Some(service) => missing_image(without, program)
+                    .within(&format!("run `docker compose build {}`", service.written_name())),
                 None => missing_image(without, program),
             });
         }
         let fixtures = applied.fixtures.iter().filter(|fixture| fixture.owner == *workload);
-        let programs: BTreeSet<_> = fixtures.map(|fixture| fixture.program.clone()).chain(self.fixtures.clone()).collect();
+        let programs: BTreeSet<_> =
+            fixtures.map(|fixture| fixture.program.clone()).chain(self.fixtures.clone()).collect();
         self.fixtures = programs.into_iter().collect();
         self.assumed.touch(Topic::Applications);
         self.needs_real_settings(workload)
@@ -99,12 +147,23 @@ impl Stage {
 
 /// The containers without which the pod of Redis cannot serve.
 pub(super) fn needed<'s>(set: &'s ManifestSet, roles: &Roles, redis: &Redis) -> Vec<Container<'s>> {
-    let containers = set.get(&redis.workload).and_then(Workload::of).into_iter().flat_map(|workload| workload.containers());
-    containers.filter(|container| roles.is_awaited(container) || container.pointer == redis.container_pointer()).collect()
+    let containers = set
+        .get(&redis.workload)
+        .and_then(Workload::of)
+        .into_iter()
+        .flat_map(|workload| workload.containers());
+    containers
+        .filter(|container| {
+            roles.is_awaited(container) || container.pointer == redis.container_pointer()
+        })
+        .collect()
 }
 
 /// The failure of a role for whose image there is no program here; `program` is what it would be called.
-pub(in crate::scenario::steps) fn missing_image(without: &WithoutProgram, program: &str) -> Failure {
+pub(in crate::scenario::steps) fn missing_image(
+    without: &WithoutProgram,
+    program: &str,
+) -> Failure {
     let WithoutProgram { image, reason, .. } = without;
     let reason = reason.clone().unwrap_or_else(|| {
         format!("no program here stands for it; name one in redis-conformance.yaml:  images: {{ \"{image}\": /path/to/{program} }}")
@@ -131,6 +190,9 @@ mod tests {
         let text =
             without_redis(&set("{apiVersion: v1, kind: Pod, metadata: {name: r}, spec: {volumes: [{name: c, configMap: {name: c}}],
   containers: [{name: r, image: 'redis:7', command: [/c/start.sh, redis-server], volumeMounts: [{name: c, mountPath: /c}]}]}}"));
-        assert!(text.starts_with("/c/start.sh (redis.yaml:2:") && text.ends_with("--with FILE"), "{text}");
+        assert!(
+            text.starts_with("/c/start.sh (redis.yaml:2:") && text.ends_with("--with FILE"),
+            "{text}"
+        );
     }
 }

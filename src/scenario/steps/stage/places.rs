@@ -27,8 +27,11 @@ impl Stage {
         let set = self.set()?;
         let applications = self.applications()?;
         let subject = self.redis()?.workload.to_string();
-        let mut predicted = rules::check(&Index::of(&set), self.roles()?.as_ref(), |redis| self.usage(&applications, redis));
-        predicted.retain(|finding| finding.subject == subject && rules::category(&finding.id).is_loss());
+        let mut predicted = rules::check(&Index::of(&set), self.roles()?.as_ref(), |redis| {
+            self.usage(&applications, redis)
+        });
+        predicted
+            .retain(|finding| finding.subject == subject && rules::category(&finding.id).is_loss());
         Ok(match predicted.into_iter().next() {
             Some(cause) => failure.pointing_to(cause.place).or_fixed_by(cause.fix),
             None => failure.pointing_to(self.place_of_data()),
@@ -41,7 +44,11 @@ impl Stage {
             map.json["data"].as_object()?.iter().find_map(|(name, content)| {
                 let (content, key) = (content.as_str()?, map.place_of(&format!("/data/{name}")));
                 let below = content.lines().position(|line| line.contains(text))? as u64 + 1;
-                Some(if content.contains('\n') { Place { line: key.line + below, column: 0, ..key } } else { key })
+                Some(if content.contains('\n') {
+                    Place { line: key.line + below, column: 0, ..key }
+                } else {
+                    key
+                })
             })
         })
     }
@@ -56,19 +63,41 @@ impl Stage {
     pub(in crate::scenario::steps) fn place_of_monitor(&self) -> Option<Place> {
         let roles = self.roles().ok()?;
         let sentinel = roles.sentinels.first()?;
-        Some(sentinel.monitors.first().map_or(&sentinel.server.id.place, |monitor| &monitor.place).clone())
+        Some(
+            sentinel
+                .monitors
+                .first()
+                .map_or(&sentinel.server.id.place, |monitor| &monitor.place)
+                .clone(),
+        )
     }
 
     /// The line that sets this option of the Sentinels, or else the one that makes them monitor the master.
     pub(in crate::scenario::steps) fn place_of_sentinel_option(&self, name: &str) -> Option<Place> {
-        let read = self.roles().ok()?.sentinels.first()?.server.config.sentinel_option(name).map(|option| option.place.clone());
-        read.or_else(|| self.place_in_config_maps(&format!("sentinel {name} "))).or_else(|| self.place_of_monitor())
+        let read = self
+            .roles()
+            .ok()?
+            .sentinels
+            .first()?
+            .server
+            .config
+            .sentinel_option(name)
+            .map(|option| option.place.clone());
+        read.or_else(|| self.place_in_config_maps(&format!("sentinel {name} ")))
+            .or_else(|| self.place_of_monitor())
     }
 
     /// Where a field stands of the first object that belongs to Redis in this way; its workload where there is none.
-    pub(in crate::scenario::steps) fn place_around(&self, belongs: impl Fn(&Redis) -> Vec<ObjectKey>, field: &str) -> Option<Place> {
+    pub(in crate::scenario::steps) fn place_around(
+        &self,
+        belongs: impl Fn(&Redis) -> Vec<ObjectKey>,
+        field: &str,
+    ) -> Option<Place> {
         let (set, redis) = (self.set().ok()?, self.redis().ok()?);
-        let object = belongs(&redis).iter().find_map(|key| set.get(key)).map(|object| object.place_of(field));
+        let object = belongs(&redis)
+            .iter()
+            .find_map(|key| set.get(key))
+            .map(|object| object.place_of(field));
         Some(object.unwrap_or(redis.role.server.id.place))
     }
 }

@@ -2,7 +2,10 @@
 
 use crate::{
     base::{root::Root, trust::Trust},
-    manifest::{Completed, ManifestSet, Place, Surroundings, applications::Applications, complete, compose, home, neighbourhood},
+    manifest::{
+        Completed, ManifestSet, Place, Surroundings, applications::Applications, complete, compose,
+        home, neighbourhood,
+    },
     plan::mutants::Change,
     scenario::{
         case::Variant,
@@ -24,8 +27,15 @@ use std::{
 /// The file of this name in the manifests' folder, or in one above it.
 pub(crate) fn file_near(tree: &Path, name: &str) -> PathBuf {
     // The README above the manifests is about something else.
-    let folders = neighbourhood(tree, Root::CURRENT).into_iter().take(if name == "README.md" { 2 } else { 3 });
-    folders.map(|folder| folder.join(name)).find(|path| path.is_file()).unwrap_or_else(|| tree.join(name))
+    let folders = neighbourhood(tree, Root::CURRENT).into_iter().take(if name == "README.md" {
+        2
+    } else {
+        3
+    });
+    folders
+        .map(|folder| folder.join(name))
+        .find(|path| path.is_file())
+        .unwrap_or_else(|| tree.join(name))
 }
 
 impl Stage {
@@ -43,7 +53,10 @@ impl Stage {
     }
 
     /// The same without stand-ins and without a cluster, for checks of the manifests alone.
-    pub(in crate::scenario::steps) async fn read_set(&mut self, name: &str) -> Step<Arc<ManifestSet>> {
+    pub(in crate::scenario::steps) async fn read_set(
+        &mut self,
+        name: &str,
+    ) -> Step<Arc<ManifestSet>> {
         let set = self.rendered(name).await?;
         let set = self.mutate(set)?;
         self.stand_ins = StandIns::default();
@@ -52,7 +65,8 @@ impl Stage {
 
     /// Keeps a set that a runbook applied, with the objects of `--with` and its stand-ins.
     pub(crate) async fn adopt_set(&mut self, set: Arc<ManifestSet>) -> Step {
-        let written = self.case.subject.supply(set).await.map_err(|error| Failure::from(error.as_ref()))?;
+        let written =
+            self.case.subject.supply(set).await.map_err(|error| Failure::from(error.as_ref()))?;
         let set = self.with_stand_ins(&written).await?;
         self.as_read = Some(Arc::clone(&set));
         self.keep_set(set);
@@ -70,7 +84,10 @@ impl Stage {
     }
 
     /// The set or variant as its files say, unless the mutant puts another in its place.
-    pub(in crate::scenario::steps) async fn rendered(&mut self, name: &str) -> Step<Arc<ManifestSet>> {
+    pub(in crate::scenario::steps) async fn rendered(
+        &mut self,
+        name: &str,
+    ) -> Step<Arc<ManifestSet>> {
         let mut name = name;
         if let Some(mutant) = self.case.mutant
             && let Change::Instead(other) = mutant.change
@@ -92,19 +109,31 @@ impl Stage {
                     if let (Ok(set), Ok(own)) = (&set, subject.manifests().await)
                         && set.hashes() == own.hashes()
                     {
-                        subject.remark(format!("the variant {name} gives the same objects as {}; check its keys", subject.system.name));
+                        subject.remark(format!(
+                            "the variant {name} gives the same objects as {}; check its keys",
+                            subject.system.name
+                        ));
                     }
                 }
-                set.inspect(|set| set.teach_secrets(self.evidence().redactor())).map_err(|error| Failure::from(error.as_ref()))
+                set.inspect(|set| set.teach_secrets(self.evidence().redactor()))
+                    .map_err(|error| Failure::from(error.as_ref()))
             }
             Variant::Derived => {
-                let set = subject.manifests().await.map_err(|error| Failure::from(error.as_ref()))?;
+                let set =
+                    subject.manifests().await.map_err(|error| Failure::from(error.as_ref()))?;
                 let known = subject.variant_names();
-                if !subject.parts.variants.is_empty() && variants::derivable().all(|derivable| derivable != name) {
-                    return Err(Failure::broken(format!("there is no variant {name}; the variants are: {}", known.join(", "))));
+                if !subject.parts.variants.is_empty()
+                    && variants::derivable().all(|derivable| derivable != name)
+                {
+                    return Err(Failure::broken(format!(
+                        "there is no variant {name}; the variants are: {}",
+                        known.join(", ")
+                    )));
                 }
                 let derived = variants::derive(name, set.as_ref(), self.built_ins())?;
-                self.note(format!("the tree has no overlay {name}: the variant was made from its manifests"));
+                self.note(format!(
+                    "the tree has no overlay {name}: the variant was made from its manifests"
+                ));
                 self.runs_derived(name);
                 self.assumed.extend(changes::between(&set, &derived.objects));
                 Ok(Arc::new(derived))
@@ -114,11 +143,17 @@ impl Stage {
 
     /// Takes only what Redis needs of the manifests, with stand-ins for what is in no file.
     pub(in crate::scenario::steps) async fn take_needed(&mut self) -> Step<Arc<ManifestSet>> {
-        let (set, left_alone) = self.case.subject.needed().await.map_err(|error| Failure::from(error.as_ref()))?;
-        let whole = self.case.subject.manifests().await.map_err(|error| Failure::from(error.as_ref()))?;
+        let (set, left_alone) =
+            self.case.subject.needed().await.map_err(|error| Failure::from(error.as_ref()))?;
+        let whole =
+            self.case.subject.manifests().await.map_err(|error| Failure::from(error.as_ref()))?;
         whole.teach_names(self.evidence().redactor());
         let workers = self.case.subject.workers().await;
-        let set = if self.case.runs_applications() && !workers.is_empty() { Arc::new(workers.set.clone()) } else { set };
+        let set = if self.case.runs_applications() && !workers.is_empty() {
+            Arc::new(workers.set.clone())
+        } else {
+            set
+        };
         let left_alone = left_alone.filter(|_| workers.is_empty());
         let set = self.mutate(self.only_started(set))?;
         self.applications = Some(if self.mutated {
@@ -131,7 +166,10 @@ impl Stage {
         if self.case.runs_applications() {
             self.record_certificate(&completed.set);
         }
-        left_alone.into_iter().chain(completed.remarks).for_each(|remark| self.case.subject.remark(remark));
+        left_alone
+            .into_iter()
+            .chain(completed.remarks)
+            .for_each(|remark| self.case.subject.remark(remark));
         self.is_complete = true;
         self.record_set(Arc::new(completed.set))
     }
@@ -143,7 +181,8 @@ impl Stage {
             return Ok(written);
         }
 
-        let rendered = self.case.subject.manifests().await.map_err(|error| Failure::from(error.as_ref()))?;
+        let rendered =
+            self.case.subject.manifests().await.map_err(|error| Failure::from(error.as_ref()))?;
         let mut whole = Arc::unwrap_or_clone(self.mutate(rendered)?);
         // A later step may have applied a variant.
         whole.objects.retain(|object| written.get(&object.key()).is_none());
@@ -152,21 +191,43 @@ impl Stage {
     }
 
     /// A set of Compose services with the volumes that their pulled images declare.
-    pub(in crate::scenario::steps) async fn with_image_volumes(&mut self, set: Arc<ManifestSet>) -> Step<Arc<ManifestSet>> {
+    pub(in crate::scenario::steps) async fn with_image_volumes(
+        &mut self,
+        set: Arc<ManifestSet>,
+    ) -> Step<Arc<ManifestSet>> {
         let mut declared = BTreeMap::new();
-        for container in set.workloads().filter(|workload| workload.object.is_of_compose()).flat_map(|workload| workload.containers()) {
+        for container in set
+            .workloads()
+            .filter(|workload| workload.object.is_of_compose())
+            .flat_map(|workload| workload.containers())
+        {
             let image = container.json["image"].as_str().unwrap_or_default();
-            declared.extend(self.target().await?.image_volumes(image).await.map(|volumes| (image.to_owned(), volumes)));
+            declared.extend(
+                self.target()
+                    .await?
+                    .image_volumes(image)
+                    .await
+                    .map(|volumes| (image.to_owned(), volumes)),
+            );
         }
-        Ok(if declared.is_empty() { set } else { Arc::new(compose::with_image_volumes(&set, &declared)) })
+        Ok(if declared.is_empty() {
+            set
+        } else {
+            Arc::new(compose::with_image_volumes(&set, &declared))
+        })
     }
 
     /// The set with stand-ins that fit the cluster.
-    pub(in crate::scenario::steps) async fn completed(&mut self, set: &ManifestSet) -> Step<Completed> {
+    pub(in crate::scenario::steps) async fn completed(
+        &mut self,
+        set: &ManifestSet,
+    ) -> Step<Completed> {
         let target = self.target().await?;
-        let (nodes, classes) = (target.list("Node", None).await?, target.list("StorageClass", None).await?);
+        let (nodes, classes) =
+            (target.list("Node", None).await?, target.list("StorageClass", None).await?);
         let has_disks = target.capability(Capability::RootOwnedVolumes).await.is_ok();
-        let completed = complete(set, &Surroundings { nodes: &nodes, classes: &classes, has_disks });
+        let completed =
+            complete(set, &Surroundings { nodes: &nodes, classes: &classes, has_disks });
         self.assumed.extend(changes::stand_ins(set, &completed.set));
         Ok(completed)
     }
@@ -201,9 +262,12 @@ impl Stage {
             std::io::ErrorKind::NotFound | std::io::ErrorKind::NotADirectory => {
                 Failure::absent(format!("the manifests have no file {name}"))
             }
-            _ => Failure::violated(format!("the document names {name}, and {} cannot be read: {error}", path.display()))
-                .titled("a file that the document names cannot be read")
-                .titled(&format!("the document names {name}, which cannot be read")),
+            _ => Failure::violated(format!(
+                "the document names {name}, and {} cannot be read: {error}",
+                path.display()
+            ))
+            .titled("a file that the document names cannot be read")
+            .titled(&format!("the document names {name}, which cannot be read")),
         })?;
         self.evidence().redactor().learn_from_output(text.as_bytes());
         // A copy is changed already.
@@ -225,7 +289,9 @@ impl Stage {
 
     /// From now on files of the tree are those of a copy, which a runbook may change.
     pub(in crate::scenario::steps) fn copy_the_tree(&mut self) -> Step {
-        let broken = |error: std::io::Error| Failure::broken(format!("the manifests cannot be copied: {error}"));
+        let broken = |error: std::io::Error| {
+            Failure::broken(format!("the manifests cannot be copied: {error}"))
+        };
         let tree = home(&self.case.subject.system.tree).canonicalize().map_err(broken)?;
         let folder = tempfile::tempdir().map_err(broken)?;
         // Its commands call it `k8s/<system>`.
@@ -248,14 +314,20 @@ impl Stage {
 
     /// The place in the user's tree, if this one is in its copy.
     pub(crate) fn original_place(&self, place: Place) -> Place {
-        let Some(rest) = self.copy.as_ref().and_then(|(copied, _)| place.file.strip_prefix(copied).ok()) else { return place };
+        let Some(rest) =
+            self.copy.as_ref().and_then(|(copied, _)| place.file.strip_prefix(copied).ok())
+        else {
+            return place;
+        };
         Place { file: Arc::new(home(&self.case.subject.system.tree).join(rest)), ..place }
     }
 
     /// The set of a folder of the tree, as its files are now.
     pub(in crate::scenario::steps) async fn set_of(&self, folder: &Path) -> Step<Arc<ManifestSet>> {
         if let Some((copied, _)) = &self.copy {
-            let set = ManifestSet::load_with(folder, &self.case.subject.options).await.map_err(|error| Failure::from(&error))?;
+            let set = ManifestSet::load_with(folder, &self.case.subject.options)
+                .await
+                .map_err(|error| Failure::from(&error))?;
             // The copy is deleted before the report is read.
             return Ok(Arc::new(set.told_below(copied, &home(&self.case.subject.system.tree))));
         }

@@ -1,7 +1,10 @@
 //! Gives the manifests of a system stand-ins for what is outside their files, and remembers what the files said.
 
 use crate::{
-    manifest::{Completed, ManifestSet, Object, ObjectKey, Place, Roles, Surroundings, complete, is_built_in, left_alone},
+    manifest::{
+        Completed, ManifestSet, Object, ObjectKey, Place, Roles, Surroundings, complete,
+        is_built_in, left_alone,
+    },
     scenario::steps::{
         Step,
         stage::{Stage, apply::classes},
@@ -15,7 +18,8 @@ use std::{
 };
 
 /// Kinds that checks read and that need not be applied.
-const MONITORING: [&str; 4] = ["ServiceMonitor", "PodMonitor", "PrometheusRule", "GrafanaDashboard"];
+const MONITORING: [&str; 4] =
+    ["ServiceMonitor", "PodMonitor", "PrometheusRule", "GrafanaDashboard"];
 
 /// How the set of a scenario differs from its files.
 #[derive(Clone, Debug, Default)]
@@ -33,7 +37,9 @@ pub(super) struct StandIns {
 impl StandIns {
     fn complete(&self, objects: Vec<Object>) -> Completed {
         // A missing class is made when the set is applied, because a scenario may be about its absence.
-        let named = classes(&objects).map(|name| json!({ "metadata": { "name": name } })).filter(|_| !self.classes.is_empty());
+        let named = classes(&objects)
+            .map(|name| json!({ "metadata": { "name": name } }))
+            .filter(|_| !self.classes.is_empty());
         let classes: Vec<Value> = self.classes.iter().cloned().chain(named).collect();
         // Volumes behave as the cluster's own: a guess at a cloud's disks must not decide a guarantee.
         let surroundings = Surroundings { nodes: &self.nodes, classes: &classes, has_disks: false };
@@ -46,7 +52,9 @@ impl StandIns {
         all.retain(|key, _| !self.unapplied.contains(key));
         let mut completed = by_key(self.complete(all.into_values().collect()).set.objects);
         let applied = objects.iter().filter(|object| !self.unapplied.contains(&object.key()));
-        applied.map(|object| completed.remove(&object.key()).unwrap_or_else(|| object.clone())).collect()
+        applied
+            .map(|object| completed.remove(&object.key()).unwrap_or_else(|| object.clone()))
+            .collect()
     }
 }
 
@@ -56,30 +64,50 @@ fn by_key(objects: impl IntoIterator<Item = Object>) -> BTreeMap<ObjectKey, Obje
 
 impl Stage {
     /// The whole set with its stand-ins. Unrelated objects stay in it for checks to read, and `apply` leaves them out.
-    pub(super) async fn with_stand_ins(&mut self, written: &Arc<ManifestSet>) -> Step<Arc<ManifestSet>> {
+    pub(super) async fn with_stand_ins(
+        &mut self,
+        written: &Arc<ManifestSet>,
+    ) -> Step<Arc<ManifestSet>> {
         self.keep_set(Arc::clone(written));
         let target = self.target().await?;
-        let (nodes, classes) = (target.list("Node", None).await?, target.list("StorageClass", None).await?);
-        let mut stand_ins = StandIns { unapplied: self.unrelated(written)?, nodes, classes, ..StandIns::default() };
+        let (nodes, classes) =
+            (target.list("Node", None).await?, target.list("StorageClass", None).await?);
+        let mut stand_ins =
+            StandIns { unapplied: self.unrelated(written)?, nodes, classes, ..StandIns::default() };
         stand_ins.unapplied.extend(self.case.not_started(written));
         self.remark_on_not_started(written);
-        let related: Vec<Object> = written.objects.iter().filter(|object| !stand_ins.unapplied.contains(&object.key())).cloned().collect();
+        let related: Vec<Object> = written
+            .objects
+            .iter()
+            .filter(|object| !stand_ins.unapplied.contains(&object.key()))
+            .cloned()
+            .collect();
         let mut existing = self.created_by_earlier_steps(written).await?;
         // `apply` makes missing namespaces. An existing cluster has its own priority classes, and the run may not add any.
-        let mut named: BTreeSet<(&str, &str)> = related.iter().map(|object| ("Namespace", object.namespace())).collect();
+        let mut named: BTreeSet<(&str, &str)> =
+            related.iter().map(|object| ("Namespace", object.namespace())).collect();
         if target.capability(Capability::StorageClasses).await.is_err() {
-            let classes =
-                written.workloads().filter_map(|workload| workload.object.str_at(&format!("{}/priorityClassName", workload.pod_spec())));
+            let classes = written.workloads().filter_map(|workload| {
+                workload.object.str_at(&format!("{}/priorityClassName", workload.pod_spec()))
+            });
             named.extend(classes.map(|name| ("PriorityClass", name)));
         }
-        let named =
-            named.into_iter().map(|(kind, name)| Object::made(json!({ "kind": kind, "metadata": { "name": name } }), Place::default()));
+        let named = named.into_iter().map(|(kind, name)| {
+            Object::made(json!({ "kind": kind, "metadata": { "name": name } }), Place::default())
+        });
         existing.extend(by_key(named).into_iter().filter(|(key, _)| written.get(key).is_none()));
-        let completed = stand_ins.complete(related.into_iter().chain(existing.values().cloned()).collect());
+        let completed =
+            stand_ins.complete(related.into_iter().chain(existing.values().cloned()).collect());
         // Variants need the same stand-in at other lines, which a remark has in brackets.
         let known = self.case.subject.remarks();
-        let is_new = |remark: &String| known.iter().all(|known| known.split(" (").next() != remark.split(" (").next());
-        completed.remarks.into_iter().filter(is_new).for_each(|remark| self.case.subject.remark(remark));
+        let is_new = |remark: &String| {
+            known.iter().all(|known| known.split(" (").next() != remark.split(" (").next())
+        };
+        completed
+            .remarks
+            .into_iter()
+            .filter(is_new)
+            .for_each(|remark| self.case.subject.remark(remark));
         let mut completed = by_key(completed.set.objects);
         completed.retain(|key, _| !existing.contains_key(key));
         let mut set = ManifestSet { objects: Vec::new(), remarks: written.remarks.clone() };
@@ -111,11 +139,16 @@ impl Stage {
     }
 
     /// What no file holds and the cluster has, such as a Secret that a runbook created.
-    async fn created_by_earlier_steps(&mut self, written: &ManifestSet) -> Step<BTreeMap<ObjectKey, Object>> {
+    async fn created_by_earlier_steps(
+        &mut self,
+        written: &ManifestSet,
+    ) -> Step<BTreeMap<ObjectKey, Object>> {
         let (target, mut existing) = (self.target().await?, BTreeMap::new());
         // A shared deployment has only the stand-ins of another scenario.
         if self.case.manner() != Manner::Looks {
-            for key in written.missing_for(written.workloads().map(|workload| workload.object.key())) {
+            for key in
+                written.missing_for(written.workloads().map(|workload| workload.object.key()))
+            {
                 if !self.is_stand_in(&key)
                     && let Some(live) = target.get(&key).await?
                 {
@@ -131,7 +164,8 @@ impl Stage {
     /// Names the unrelated objects in one remark.
     pub(super) fn summarise_unrelated(&self, written: &ManifestSet) -> Step {
         let unrelated = self.unrelated(written)?;
-        let kinds = unrelated.iter().map(|key| key.kind.as_str()).filter(|kind| !MONITORING.contains(kind));
+        let kinds =
+            unrelated.iter().map(|key| key.kind.as_str()).filter(|kind| !MONITORING.contains(kind));
         left_alone(kinds).into_iter().for_each(|remark| self.case.subject.remark(remark));
         Ok(())
     }
@@ -140,13 +174,18 @@ impl Stage {
     pub(super) fn condensed(&self, remarks: &[String]) -> Vec<String> {
         let mut remarks = remarks.to_vec();
         // Only a team's scenario applies unrelated objects, because its steps may need any.
-        let Some(set) = self.set.as_ref().filter(|_| !self.is_complete && !self.case.is_built_in()) else { return remarks };
-        let workloads: Vec<ObjectKey> = set.workloads().map(|workload| workload.object.key()).collect();
+        let Some(set) = self.set.as_ref().filter(|_| !self.is_complete && !self.case.is_built_in())
+        else {
+            return remarks;
+        };
+        let workloads: Vec<ObjectKey> =
+            set.workloads().map(|workload| workload.object.key()).collect();
         let mut unrelated = set.unrelated(&Roles::of(set), &workloads);
         unrelated.retain(|key| !set.get(key).is_some_and(Object::is_custom_workload));
         unrelated.retain(|key| {
             let prefix = format!("{key} at ");
-            !MONITORING.contains(&key.kind.as_str()) && remarks.extract_if(.., |remark| remark.starts_with(&prefix)).count() > 0
+            !MONITORING.contains(&key.kind.as_str())
+                && remarks.extract_if(.., |remark| remark.starts_with(&prefix)).count() > 0
         });
         remarks.extend(left_alone(unrelated.iter().map(|key| key.kind.as_str())));
         remarks
@@ -167,7 +206,9 @@ impl Stage {
         let (mut set, StandIns { made, originals, .. }) = (self.set()?, &self.stand_ins);
         if !made.is_empty() || !originals.is_empty() {
             let objects = &mut Arc::make_mut(&mut set).objects;
-            objects.retain(|object| !made.contains(&object.key()) && !originals.contains_key(&object.key()));
+            objects.retain(|object| {
+                !made.contains(&object.key()) && !originals.contains_key(&object.key())
+            });
             objects.extend(originals.values().cloned());
         }
         Ok(set)
@@ -185,7 +226,8 @@ mod tests {
 { apiVersion: networking.k8s.io/v1, kind: Ingress, metadata: { name: blog } }";
         let objects = ManifestSet::parse(text, "a.yaml").expect("manifests").objects;
         let nodes = vec![json!({ "metadata": { "name": "one" } })];
-        let stand_ins = StandIns { nodes, unapplied: [objects[1].key()].into(), ..StandIns::default() };
+        let stand_ins =
+            StandIns { nodes, unapplied: [objects[1].key()].into(), ..StandIns::default() };
         let [pod] = &stand_ins.fit(&[], &objects)[..] else { panic!("only the pod is applied") };
         assert_eq!(pod.json["spec"]["nodeSelector"], json!({}));
     }

@@ -28,7 +28,10 @@ const STAYS_UP: Duration = Duration::from_secs(3);
 
 impl World {
     /// Runs the scenario's first start, unless another scenario shows before it ends that it must fail, or finds a repair.
-    pub(in crate::scenario::steps) async fn first_start_by(&mut self, start: impl AsyncFnOnce(&mut Self) -> Step) -> Step {
+    pub(in crate::scenario::steps) async fn first_start_by(
+        &mut self,
+        start: impl AsyncFnOnce(&mut Self) -> Step,
+    ) -> Step {
         let (subject, key) = (Arc::clone(&self.stage.case.subject), self.stage.start_key());
         let known = async {
             match &key {
@@ -54,8 +57,13 @@ impl World {
                 failure
             }
             Err(FailedStart { guarantee, title, message, cause, places, findings, .. }) => {
-                self.stage.note(format!("the same manifests did not start for {guarantee}, whose evidence has the logs"));
-                let failure = Failure::violated(message).titled(&title).standing_at(places).with_findings(findings);
+                self.stage.note(format!(
+                    "the same manifests did not start for {guarantee}, whose evidence has the logs"
+                ));
+                let failure = Failure::violated(message)
+                    .titled(&title)
+                    .standing_at(places)
+                    .with_findings(findings);
                 cause.into_iter().fold(failure, Failure::caused_by)
             }
         };
@@ -89,23 +97,34 @@ impl Stage {
     /// `None` if more than the manifests decides how this start ends, such as a step before it.
     fn start_key(&self) -> Option<StartKey> {
         let (set, applied) = (self.set.as_ref()?, self.applied.as_ref()?);
-        let key = || StartKey { hashes: set.hashes(), left_out: applied.without_program.clone(), redis: self.case.redis };
+        let key = || StartKey {
+            hashes: set.hashes(),
+            left_out: applied.without_program.clone(),
+            redis: self.case.redis,
+        };
         (self.case.mutant.is_none() && self.case.begins_with_start()).then(key)
     }
 
     async fn share_failure(&mut self, failure: &Failure, key: Option<StartKey>) -> Step {
         // A stand-in or this machine may be the cause.
-        if self.case.mutant.is_some() || assumed::can_explain_failed_start(self) || self.limit_hit().await.is_some() {
+        if self.case.mutant.is_some()
+            || assumed::can_explain_failed_start(self)
+            || self.limit_hit().await.is_some()
+        {
             return Ok(());
         }
         let subject = Arc::clone(&self.case.subject);
         let Ok(manifests) = subject.manifests().await else { return Ok(()) };
         let written = self.written()?;
         // Otherwise the fault may be that of a variant or a step, which the guarantee is about.
-        let is_unchanged = key.is_some() && written.hashes() == subject.starts.repaired(Arc::clone(&manifests)).hashes();
+        let is_unchanged = key.is_some()
+            && written.hashes() == subject.starts.repaired(Arc::clone(&manifests)).hashes();
         let predictions = subject.predictions().await;
-        let is_predicted = |finding| predictions.iter().any(|predicted| predicted.has_cause_of(finding));
-        for finding in failure.findings().iter().filter(|finding| is_unchanged || is_predicted(*finding)) {
+        let is_predicted =
+            |finding| predictions.iter().any(|predicted| predicted.has_cause_of(finding));
+        for finding in
+            failure.findings().iter().filter(|finding| is_unchanged || is_predicted(*finding))
+        {
             subject.starts.propose_repair(&manifests, finding);
         }
         if is_unchanged {
@@ -121,7 +140,9 @@ impl Stage {
             places: failure.places().to_vec(),
             findings: failure.findings().to_vec(),
             is_written: failure.findings().iter().any(is_predicted)
-                || failure.cause().is_some_and(|cause| rules::crash::refuses_a_line_of(&written, cause)),
+                || failure
+                    .cause()
+                    .is_some_and(|cause| rules::crash::refuses_a_line_of(&written, cause)),
         };
         // No start has the default key. Such a record only links the crash to its findings.
         subject.starts.record_failure(key.unwrap_or_default(), failed);
@@ -133,15 +154,25 @@ impl Stage {
         let (set, roles) = (self.set()?, self.roles()?);
         for id in roles.redis.iter().map(|redis| &redis.server.id) {
             let Some(workload) = set.get(&id.workload).and_then(Workload::of) else { continue };
-            let mut sidecars: Vec<String> = workload.containers().map(|container| container.name().to_owned()).collect();
+            let mut sidecars: Vec<String> =
+                workload.containers().map(|container| container.name().to_owned()).collect();
             sidecars.retain(|name| rules::crash::is_sidecar(&roles, workload.object, name));
             let pods = self.pods_after_restarts(id, &sidecars).await?;
             for name in &sidecars {
-                let crash = |pod: &Value| Some((key_of(pod).name, ContainerStatus::of(pod, name).obstacle(false, RESTARTS)?));
+                let crash = |pod: &Value| {
+                    Some((
+                        key_of(pod).name,
+                        ContainerStatus::of(pod, name).obstacle(false, RESTARTS)?,
+                    ))
+                };
                 let Some((pod, obstacle)) = pods.iter().find_map(crash) else { continue };
                 let failure = self.not_started(workload.object, &pod, &obstacle).await;
                 if let Some(cause) = failure.cause().filter(|_| failure.is_violation()) {
-                    let error = rules::crashed(id.workload.to_string(), cause, failure.places().first().cloned());
+                    let error = rules::crashed(
+                        id.workload.to_string(),
+                        cause,
+                        failure.places().first().cloned(),
+                    );
                     self.case.subject.starts.record_error(error, Some(cause.clone()));
                 }
             }
@@ -150,18 +181,31 @@ impl Stage {
     }
 
     /// The pods in which this Redis runs, once each sidecar that has exited either crash-loops or stays up.
-    async fn pods_after_restarts(&mut self, redis: &ContainerId, sidecars: &[String]) -> Step<Vec<Value>> {
+    async fn pods_after_restarts(
+        &mut self,
+        redis: &ContainerId,
+        sidecars: &[String],
+    ) -> Step<Vec<Value>> {
         let (target, until) = (self.target().await?, Instant::now() + BACK_OFFS);
         let is_open = |sidecar: ContainerStatus<'_>| {
-            let stays_up = sidecar.running_since().and_then(|since| since.elapsed().ok()).is_some_and(|time| time >= STAYS_UP);
+            let stays_up = sidecar
+                .running_since()
+                .and_then(|since| since.elapsed().ok())
+                .is_some_and(|time| time >= STAYS_UP);
             sidecar.last_exit.is_some() && !stays_up && sidecar.obstacle(false, RESTARTS).is_none()
         };
         wait::poll(Duration::from_millis(200), async || {
             let mut pods = pods_of(target.as_ref(), &redis.workload).await?;
             pods.retain(|pod| ContainerStatus::of(pod, &redis.name).is_running());
             let left = until.saturating_duration_since(Instant::now());
-            let is_waiting = sidecars.iter().any(|name| !pods.is_empty() && pods.iter().all(|pod| is_open(ContainerStatus::of(pod, name))));
-            Ok(if is_waiting && !left.is_zero() { Poll::Pending("a sidecar to restart".into(), left) } else { Poll::Ready(pods) })
+            let is_waiting = sidecars.iter().any(|name| {
+                !pods.is_empty() && pods.iter().all(|pod| is_open(ContainerStatus::of(pod, name)))
+            });
+            Ok(if is_waiting && !left.is_zero() {
+                Poll::Pending("a sidecar to restart".into(), left)
+            } else {
+                Poll::Ready(pods)
+            })
         })
         .await
     }

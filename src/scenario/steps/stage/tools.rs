@@ -26,14 +26,17 @@ const IN_DEBIAN: &str = "[ apt apt-get bash chroot cmp comm dash dd df diff du e
     gunzip gzip install join kill mkfifo mountpoint nice nl nohup nproc numfmt od paste perl pidof printf realpath rev setpriv setsid sh \
     sha512sum shuf split stdbuf su tac tar test timeout truncate unlink which yes zcat";
 /// Scripts often call these, and the official images on Debian do not have them.
-const NOT_IN_DEBIAN: &str =
-    "curl dig envsubst host ip jq kubectl nc netstat nslookup pgrep ping pkill ps python python3 ss sudo sysctl wget";
+const NOT_IN_DEBIAN: &str = "curl dig envsubst host ip jq kubectl nc netstat nslookup pgrep ping pkill ps python python3 ss sudo sysctl wget";
 const NOT_IN_ALPINE: &str = "bash curl dig envsubst jq kubectl perl python python3 sudo";
 /// These install a tool, or ask whether there is one.
 const FINDS_TOOLS: [&str; 6] = ["apk", "apt", "apt-get", "command", "type", "which"];
 
 /// The record for a container that runs on a stand-in; `None` if its commands do the same as in the image.
-pub(super) fn record(set: &ManifestSet, container: &Container<'_>, is_of_server: bool) -> Option<Assumption> {
+pub(super) fn record(
+    set: &ManifestSet,
+    container: &Container<'_>,
+    is_of_server: bool,
+) -> Option<Assumption> {
     let image = container.image();
     let written = text(container.json, "/image");
     let is_shell = shell::is_busybox(&image);
@@ -42,7 +45,9 @@ pub(super) fn record(set: &ManifestSet, container: &Container<'_>, is_of_server:
     }
     let index = Index::of(set);
     if let Some(tool) = missing_at_start(&index, container, is_of_server) {
-        let text = format!("{written} has no {tool}, and its stand-in has; do without it, or run with access to the registry");
+        let text = format!(
+            "{written} has no {tool}, and its stand-in has; do without it, or run with access to the registry"
+        );
         return Some(Assumption::new(Kind::StandIn, Effect::Decides, written, text));
     }
     let replaced = shell::replaced_tools(&index, container);
@@ -50,7 +55,9 @@ pub(super) fn record(set: &ManifestSet, container: &Container<'_>, is_of_server:
     let mut tools = Vec::new();
     for command in Script::all_commands(&index, container) {
         let differs = if needs_busybox {
-            differs_from_alpine(&command, |tool| shell::applets().contains_key(tool) && !replaced.contains(&tool))
+            differs_from_alpine(&command, |tool| {
+                shell::applets().contains_key(tool) && !replaced.contains(&tool)
+            })
         } else {
             !is_in_debian(command.program()) && is_on_machine(command.program())
         };
@@ -62,14 +69,25 @@ pub(super) fn record(set: &ManifestSet, container: &Container<'_>, is_of_server:
         return None;
     }
     let tools = tools.join(", ");
-    let install = if needs_busybox && shell::applets().is_empty() { "install busybox-static, or " } else { "" };
-    let text = format!("{written} may lack {tools} of this machine, or behave differently; {install}run with access to the registry");
-    let record = Assumption::new(Kind::StandIn, Effect::Helps, format!("this machine's {tools}"), text);
+    let install = if needs_busybox && shell::applets().is_empty() {
+        "install busybox-static, or "
+    } else {
+        ""
+    };
+    let text = format!(
+        "{written} may lack {tools} of this machine, or behave differently; {install}run with access to the registry"
+    );
+    let record =
+        Assumption::new(Kind::StandIn, Effect::Helps, format!("this machine's {tools}"), text);
     Some(if is_of_server { record } else { record.in_application() })
 }
 
 /// A tool of this machine without which the container may not start, and which an official image does not have.
-fn missing_at_start(set: &Index<'_>, container: &Container<'_>, is_of_server: bool) -> Option<String> {
+fn missing_at_start(
+    set: &Index<'_>,
+    container: &Container<'_>,
+    is_of_server: bool,
+) -> Option<String> {
     let image = container.image();
     let mut commands = Script::up_to(set, container).pop().filter(|_| image.is_official())?.start;
     // The script of an application may have nothing to do with the guarantee.
@@ -77,10 +95,13 @@ fn missing_at_start(set: &Index<'_>, container: &Container<'_>, is_of_server: bo
         commands.truncate(1);
     }
     let missing = if image.is_alpine() { NOT_IN_ALPINE } else { NOT_IN_DEBIAN };
-    let unprepared = commands.iter().map(Command::program).take_while(|tool| !FINDS_TOOLS.contains(tool));
+    let unprepared =
+        commands.iter().map(Command::program).take_while(|tool| !FINDS_TOOLS.contains(tool));
     // Scripts go on if they cannot tune the kernel.
     let mut needed = unprepared.filter(|tool| *tool != "sysctl");
-    needed.find(|tool| missing.split(' ').any(|name| name == *tool) && is_on_machine(tool)).map(str::to_owned)
+    needed
+        .find(|tool| missing.split(' ').any(|name| name == *tool) && is_on_machine(tool))
+        .map(str::to_owned)
 }
 
 fn differs_from_alpine(command: &Command, is_applet: impl Fn(&str) -> bool) -> bool {
@@ -89,12 +110,16 @@ fn differs_from_alpine(command: &Command, is_applet: impl Fn(&str) -> bool) -> b
         "grep" => !is_portable(command),
         tool if is_applet(tool) || mentions_redis(tool) => false,
         tool if ONLY_IN_ASH.contains(&tool) => !is_applet("sh"),
-        tool => (is_on_machine(tool) || shell::applets().contains_key(tool)) && !is_portable(command),
+        tool => {
+            (is_on_machine(tool) || shell::applets().contains_key(tool)) && !is_portable(command)
+        }
     }
 }
 
 fn is_in_debian(tool: &str) -> bool {
-    mentions_redis(tool) || portable_options(tool).is_some() || IN_DEBIAN.split(' ').any(|name| name == tool)
+    mentions_redis(tool)
+        || portable_options(tool).is_some()
+        || IN_DEBIAN.split(' ').any(|name| name == tool)
 }
 
 fn portable_options(tool: &str) -> Option<&'static str> {
@@ -107,10 +132,13 @@ fn is_portable(command: &Command) -> bool {
         "getent" | "kill" | "printf" | "sh" => true,
         "[" | "test" => !command.has_argument("=="),
         // Debian's shell always reads escapes, and that of BusyBox only after `-e`.
-        "echo" => arguments.all(|word| !has_escape(word) && !["-e", "-en", "-ne"].contains(&word.as_str())),
+        "echo" => arguments
+            .all(|word| !has_escape(word) && !["-e", "-en", "-ne"].contains(&word.as_str())),
         tool => {
             let Some(letters) = portable_options(tool) else { return false };
-            arguments.filter_map(|word| word.strip_prefix('-')).all(|option| has_only(option, letters))
+            arguments
+                .filter_map(|word| word.strip_prefix('-'))
+                .all(|option| has_only(option, letters))
         }
     }
 }
@@ -124,7 +152,11 @@ fn has_escape(word: &str) -> bool {
 /// Whether an option, without its first dash, has only these letters before its value.
 fn has_only(option: &str, letters: &str) -> bool {
     let is_long = option.len() > 1 && option.starts_with('-');
-    !is_long && option.chars().take_while(char::is_ascii_alphabetic).all(|letter| letters.contains(letter))
+    !is_long
+        && option
+            .chars()
+            .take_while(char::is_ascii_alphabetic)
+            .all(|letter| letters.contains(letter))
 }
 
 #[cfg(test)]
@@ -141,15 +173,29 @@ mod tests {
     #[rstest::rstest]
     #[case("until redis-cli ping | grep -qx PONG; do sleep 0.5; done", false, false)]
     #[case("cut -d: -f2 a | head -1 >b; echo 'done\\n'; exec redis-server", false, false)]
-    #[case(r#"flock 9; info=$(redis-cli INFO | tr -d '\r'); echo "$info" | grep role"#, false, false)]
+    #[case(
+        r#"flock 9; info=$(redis-cli INFO | tr -d '\r'); echo "$info" | grep role"#,
+        false,
+        false
+    )]
     #[case("cp --preserve=mode a b", true, false)]
     #[case("echo 'a\\nb' >redis.conf", true, false)]
     #[case("if [[ -f a ]]; then exit; fi", true, false)]
     #[case("grep -oP a b", true, true)]
     #[case("bash -c true", true, true)]
-    fn only_known_commands_do_the_same_as_in_alpine(#[case] script: &str, #[case] without_busybox: bool, #[case] with_busybox: bool) {
+    fn only_known_commands_do_the_same_as_in_alpine(
+        #[case] script: &str,
+        #[case] without_busybox: bool,
+        #[case] with_busybox: bool,
+    ) {
         let commands = commands_of(&["sh", "-c", script].map(serde_json::Value::from));
-        assert_eq!(commands.iter().any(|command| differs_from_alpine(command, |_| false)), without_busybox);
-        assert_eq!(commands.iter().any(|command| differs_from_alpine(command, |tool| tool != "bash")), with_busybox);
+        assert_eq!(
+            commands.iter().any(|command| differs_from_alpine(command, |_| false)),
+            without_busybox
+        );
+        assert_eq!(
+            commands.iter().any(|command| differs_from_alpine(command, |tool| tool != "bash")),
+            with_busybox
+        );
     }
 }

@@ -1,7 +1,9 @@
 //! The live Redis of a scenario: its pods, its container, whether it is ready, and what stands in its way.
 
 use crate::{
-    manifest::{ManifestSet, Object, ObjectKey, Roles, Workload, json::holds, roles, roles::Volume},
+    manifest::{
+        ManifestSet, Object, ObjectKey, Roles, Workload, json::holds, roles, roles::Volume,
+    },
     scenario::steps::{
         Failure, Step,
         stage::{
@@ -39,9 +41,12 @@ fn first_master(roles: &Roles) -> &roles::Redis {
 
 /// Whether the Redis of a set are one master with its replicas, or the nodes of one cluster.
 fn is_one_deployment(roles: &Roles) -> bool {
-    let masters = roles.redis.iter().filter(|redis| !redis.replicates && !redis.is_cluster()).count();
-    let parts = peers(roles, first_master(roles)).iter().filter(|(_, is_sentinel)| !is_sentinel).count();
-    parts == roles.redis.len() && masters + usize::from(roles.redis.iter().any(roles::Redis::is_cluster)) <= 1
+    let masters =
+        roles.redis.iter().filter(|redis| !redis.replicates && !redis.is_cluster()).count();
+    let parts =
+        peers(roles, first_master(roles)).iter().filter(|(_, is_sentinel)| !is_sentinel).count();
+    parts == roles.redis.len()
+        && masters + usize::from(roles.redis.iter().any(roles::Redis::is_cluster)) <= 1
 }
 
 impl Redis {
@@ -49,20 +54,29 @@ impl Redis {
     ///
     /// # Errors
     /// Nothing to be tried where there is none, or several.
-    pub(in crate::scenario::steps) fn in_set(set: &ManifestSet, index: Option<usize>) -> Step<Self> {
+    pub(in crate::scenario::steps) fn in_set(
+        set: &ManifestSet,
+        index: Option<usize>,
+    ) -> Step<Self> {
         Self::among(&Roles::of(set), set, index)
     }
 
     /// The same, where the roles of the set are known already.
     fn among(roles: &Roles, set: &ManifestSet, index: Option<usize>) -> Step<Self> {
         let role = match (index, &roles.redis[..]) {
-            (Some(index), all) => all.get(index).ok_or_else(|| Failure::broken("the set has fewer Redis than when it was read"))?,
+            (Some(index), all) => all
+                .get(index)
+                .ok_or_else(|| Failure::broken("the set has fewer Redis than when it was read"))?,
             (None, [only]) => only,
             (None, []) => return Err(Failure::absent("no container runs Redis")),
             (None, _) if is_one_deployment(roles) => first_master(roles),
             (None, several) => {
-                let names: Vec<String> =
-                    several.iter().map(|redis| format!("{} at {}", redis.server.id.workload, redis.server.id.place)).collect();
+                let names: Vec<String> = several
+                    .iter()
+                    .map(|redis| {
+                        format!("{} at {}", redis.server.id.workload, redis.server.id.place)
+                    })
+                    .collect();
                 // Which of them the document means is not known: none of them was tried.
                 return Err(Failure::skipped(format!(
                     "{} containers run Redis, and the scenario speaks of one: {}; choose it with `Given Redis \"NAME\" runs`",
@@ -71,9 +85,12 @@ impl Redis {
                 )));
             }
         };
-        let object =
-            set.get(&role.server.id.workload).ok_or_else(|| Failure::broken(format!("{} is not in its set", role.server.id.workload)))?;
-        let workload = Workload::of(object).ok_or_else(|| Failure::broken(format!("{} has no pod template", role.server.id.workload)))?;
+        let object = set.get(&role.server.id.workload).ok_or_else(|| {
+            Failure::broken(format!("{} is not in its set", role.server.id.workload))
+        })?;
+        let workload = Workload::of(object).ok_or_else(|| {
+            Failure::broken(format!("{} has no pod template", role.server.id.workload))
+        })?;
         Ok(Self {
             role: role.clone(),
             workload: role.server.id.workload.clone(),
@@ -107,14 +124,28 @@ impl Stage {
     /// The object that Redis runs from.
     pub(in crate::scenario::steps) fn redis_object(&self) -> Step<Object> {
         let workload = self.redis()?.workload;
-        self.set()?.get(&workload).cloned().ok_or_else(|| Failure::broken(format!("{workload} is not in its set")))
+        self.set()?
+            .get(&workload)
+            .cloned()
+            .ok_or_else(|| Failure::broken(format!("{workload} is not in its set")))
     }
 
     /// The passwords that any container of this one's pod is given: an init container may write the configuration.
-    pub(in crate::scenario::steps) fn passwords_in_pod(&self, id: &roles::ContainerId) -> Step<Vec<roles::Password>> {
+    pub(in crate::scenario::steps) fn passwords_in_pod(
+        &self,
+        id: &roles::ContainerId,
+    ) -> Step<Vec<roles::Password>> {
         let set = self.set()?;
-        let containers = set.get(&id.workload).and_then(Workload::of).into_iter().flat_map(|workload| workload.containers());
-        Ok(containers.flat_map(|container| set.passwords_of(&roles::ContainerId { pointer: container.pointer, ..id.clone() })).collect())
+        let containers = set
+            .get(&id.workload)
+            .and_then(Workload::of)
+            .into_iter()
+            .flat_map(|workload| workload.containers());
+        Ok(containers
+            .flat_map(|container| {
+                set.passwords_of(&roles::ContainerId { pointer: container.pointer, ..id.clone() })
+            })
+            .collect())
     }
 
     /// The pods of Redis that are not terminating.
@@ -139,7 +170,8 @@ impl Stage {
 
     /// How long the manifests let Redis take from the start of its container until it is ready.
     pub(in crate::scenario::steps) fn start_limit(&self) -> Step<Duration> {
-        Ok(Workload::of(&self.redis_object()?).as_ref().map(start_time).unwrap_or_default() + self.default_timeout())
+        Ok(Workload::of(&self.redis_object()?).as_ref().map(start_time).unwrap_or_default()
+            + self.default_timeout())
     }
 
     /// The grace period of Redis' pod.
@@ -156,7 +188,11 @@ mod tests {
 
     #[test]
     fn a_replica_that_steps_cannot_reach_is_not_part_of_the_deployment() {
-        let pods = [("far", "b", "--replicaof a.near 6379"), ("far", "c", "--replicaof b 6379"), ("near", "a", "")];
+        let pods = [
+            ("far", "b", "--replicaof a.near 6379"),
+            ("far", "c", "--replicaof b 6379"),
+            ("near", "a", ""),
+        ];
         let mut pods = pods.map(|(namespace, name, options)| {
             format!(
                 "---
@@ -172,7 +208,11 @@ spec: {{containers: [{{name: redis, image: 'redis:7.0', command: [sh, -c, 'exec 
 "
             )
         });
-        let is_one = |pods: &[String]| is_one_deployment(&Roles::of(&ManifestSet::parse(&pods.concat(), "all.yaml").expect("manifests")));
+        let is_one = |pods: &[String]| {
+            is_one_deployment(&Roles::of(
+                &ManifestSet::parse(&pods.concat(), "all.yaml").expect("manifests"),
+            ))
+        };
         assert!(!is_one(&pods));
         pods[1].clear();
         assert!(is_one(&pods));

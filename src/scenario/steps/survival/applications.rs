@@ -9,7 +9,8 @@ use crate::{
 };
 use cucumber::{given, then};
 
-const NOT_TRIED: &str = "may use Redis, and its kind does not run here; test a copy as a Deployment";
+const NOT_TRIED: &str =
+    "may use Redis, and its kind does not run here; test a copy as a Deployment";
 
 /// States the use for this scenario. It decides what later steps find.
 #[given(expr = "Redis is used as a {use}")]
@@ -31,8 +32,9 @@ async fn every_application_reaches_redis(world: &mut World) -> Step {
     let (observation, plan) = (run.observation.borrow().clone(), &run.plan);
     let index = Index::of(&plan.set);
     let facts = Facts::new(&index, &plan.roles, &plan.redis, &plan.usage);
-    let (errors, warnings): (Vec<_>, Vec<_>) =
-        rules::of_connections(&facts, Some(&observation)).into_iter().partition(|finding| finding.severity == Severity::Error);
+    let (errors, warnings): (Vec<_>, Vec<_>) = rules::of_connections(&facts, Some(&observation))
+        .into_iter()
+        .partition(|finding| finding.severity == Severity::Error);
     if let Some(first) = errors.first() {
         return Err(Failure::violated(&first.text).with_findings(errors));
     }
@@ -45,30 +47,46 @@ async fn every_application_reaches_redis(world: &mut World) -> Step {
         world.not_asked(client.clone(), NOT_TRIED);
     }
     let attempts = &observation.connections[known..];
-    let open =
-        attempts.iter().find(|attempt| attempt.result != Reach::External && (attempt.result != Reach::Works || attempt.reason.is_some()));
+    let open = attempts.iter().find(|attempt| {
+        attempt.result != Reach::External
+            && (attempt.result != Reach::Works || attempt.reason.is_some())
+    });
     match (warnings.first(), open) {
         (Some(warning), _) => Err(Failure::skipped(&warning.text)),
-        (None, Some(open)) => {
-            Err(Failure::skipped(format!("{} of {}: {}", open.setting, open.clients[0], open.reason.as_deref().unwrap_or("not tested"))))
+        (None, Some(open)) => Err(Failure::skipped(format!(
+            "{} of {}: {}",
+            open.setting,
+            open.clients[0],
+            open.reason.as_deref().unwrap_or("not tested")
+        ))),
+        (None, None) if attempts.iter().all(|attempt| attempt.result == Reach::External) => {
+            Err(match untried.first() {
+                Some(client) => Failure::skipped(format!("{client} {NOT_TRIED}")),
+                None => Failure::absent("no workload has the address of this Redis"),
+            })
         }
-        (None, None) if attempts.iter().all(|attempt| attempt.result == Reach::External) => Err(match untried.first() {
-            Some(client) => Failure::skipped(format!("{client} {NOT_TRIED}")),
-            None => Failure::absent("no workload has the address of this Redis"),
-        }),
         (None, None) => Ok(()),
     }
 }
 
 /// The custom resources, such as a Rollout, whose pods name a Service of this Redis or mention Redis in its namespace.
 fn clients_of_other_controllers(set: &ManifestSet, redis: &Server) -> Vec<String> {
-    set.objects.iter().filter(|object| object.is_custom_workload() && may_use(object, redis)).map(Object::subject).collect()
+    set.objects
+        .iter()
+        .filter(|object| object.is_custom_workload() && may_use(object, redis))
+        .map(Object::subject)
+        .collect()
 }
 
 fn may_use(workload: &Object, redis: &Server) -> bool {
     let pod = &workload.json["spec"]["template"]["spec"];
     let mut texts = Vec::new();
     every_text(pod, &mut texts);
-    let is_likely = workload.namespace() == redis.id.workload.namespace && mentions_redis(&pod.to_string());
-    is_likely || texts.iter().flat_map(|text| text.split(['/', ':', '@', ',', '=', ' '])).any(|host| redis.is_behind(host))
+    let is_likely =
+        workload.namespace() == redis.id.workload.namespace && mentions_redis(&pod.to_string());
+    is_likely
+        || texts
+            .iter()
+            .flat_map(|text| text.split(['/', ':', '@', ',', '=', ' ']))
+            .any(|host| redis.is_behind(host))
 }

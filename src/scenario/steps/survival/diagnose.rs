@@ -24,14 +24,23 @@ pub(in crate::scenario::steps) fn unless_stalled(run: &Run, failure: Failure) ->
 
 /// Whether a single Redis lost writes from before the fault, in a scenario that has only clients that keep writing.
 fn lost_earlier_writes(observation: &Observation, shard: usize) -> bool {
-    let (shard, fault_ms) = (&observation.shards[shard], observation.faults.first().map_or(0, |fault| fault.at_ms));
+    let (shard, fault_ms) =
+        (&observation.shards[shard], observation.faults.first().map_or(0, |fault| fault.at_ms));
     observation.before.view.replicas().next().is_none()
         && shard.acknowledged == 0
-        && shard.writes.iter().any(|writes| matches!(writes.outcome, WriteOutcome::Lost) && writes.from_ms < fault_ms)
+        && shard
+            .writes
+            .iter()
+            .any(|writes| matches!(writes.outcome, WriteOutcome::Lost) && writes.from_ms < fault_ms)
 }
 
 impl World {
-    pub(super) async fn with_findings(&mut self, run: &Run, failure: Failure, symptoms: Vec<Symptom>) -> Failure {
+    pub(super) async fn with_findings(
+        &mut self,
+        run: &Run,
+        failure: Failure,
+        symptoms: Vec<Symptom>,
+    ) -> Failure {
         if !failure.is_violation() {
             return failure;
         }
@@ -39,14 +48,27 @@ impl World {
     }
 
     /// What the rules make of the symptoms. Findings about a chart point at its values.
-    pub(super) async fn diagnose(&self, plan: &Plan, observation: &Observation, symptoms: &[Symptom]) -> Diagnosis {
+    pub(super) async fn diagnose(
+        &self,
+        plan: &Plan,
+        observation: &Observation,
+        symptoms: &[Symptom],
+    ) -> Diagnosis {
         let index = Index::of(&plan.set);
         let facts = Facts::new(&index, &plan.roles, &plan.redis, &plan.usage);
         let mut diagnosis = rules::diagnose(&facts, observation, symptoms);
-        for redis in plan.roles.redis.iter().filter(|redis| plan.represented.contains(&redis.server.id)) {
-            diagnosis.add_predictions(&Facts::new(&index, &plan.roles, redis, &plan.usage), observation);
+        for redis in
+            plan.roles.redis.iter().filter(|redis| plan.represented.contains(&redis.server.id))
+        {
+            diagnosis
+                .add_predictions(&Facts::new(&index, &plan.roles, redis, &plan.usage), observation);
         }
-        let releases = self.stage.case.subject.releases().filter(|releases| !releases.is_empty() && !diagnosis.findings.is_empty());
+        let releases = self
+            .stage
+            .case
+            .subject
+            .releases()
+            .filter(|releases| !releases.is_empty() && !diagnosis.findings.is_empty());
         if let Some(releases) = releases {
             let addresses = values::addresses(plan, observation, symptoms);
             Box::pin(values::point_at_values(&mut diagnosis, &addresses, releases, plan)).await;
@@ -54,7 +76,9 @@ impl World {
 
         // A missing login fails an event, but no step about data or recovery.
         if self.stage.case.tagged_event().is_none() {
-            diagnosis.findings.retain(|finding| !is_about_login(finding) || finding.severity != Severity::Untested);
+            diagnosis.findings.retain(|finding| {
+                !is_about_login(finding) || finding.severity != Severity::Untested
+            });
             for finding in diagnosis.findings.iter_mut().filter(|finding| is_about_login(finding)) {
                 finding.severity = Severity::Warning;
             }
@@ -68,17 +92,30 @@ fn is_about_login(finding: &Finding) -> bool {
 }
 
 /// The failure for a wait that ended with problems.
-pub(in crate::scenario::steps) async fn unhealthy(world: &mut World, run: &Run, what: &str, settling: Settling) -> Failure {
+pub(in crate::scenario::steps) async fn unhealthy(
+    world: &mut World,
+    run: &Run,
+    what: &str,
+    settling: Settling,
+) -> Failure {
     let seen: Vec<&str> = settling.problems.iter().map(|problem| problem.text.as_str()).collect();
     let failure = Failure::violated(format!("{what}: {}", seen.join("; ")));
     let first = seen.first().copied().unwrap_or_default();
-    let failure = failure.titled("Redis does not become healthy").titled(what).titled(first).titled(&format!("{what}: {first}"));
+    let failure = failure
+        .titled("Redis does not become healthy")
+        .titled(what)
+        .titled(first)
+        .titled(&format!("{what}: {first}"));
     let symptoms = run.record_problems(settling);
     world.with_findings(run, failure, symptoms).await
 }
 
 /// The failure for writes that were read back and are missing.
-pub(in crate::scenario::steps) async fn lost(world: &mut World, run: &Run, seen: String) -> Failure {
+pub(in crate::scenario::steps) async fn lost(
+    world: &mut World,
+    run: &Run,
+    seen: String,
+) -> Failure {
     let mut symptoms = check(&run.observation.borrow()).symptoms;
     symptoms.retain(|symptom| symptom.kind.is_loss());
     for symptom in &mut symptoms {
@@ -96,18 +133,28 @@ pub(in crate::scenario::steps) async fn lost(world: &mut World, run: &Run, seen:
 /// Why Redis lost keys that an application wrote. Empty unless it restarted with fewer keys, and its storage could not keep them.
 pub(in crate::scenario::steps) async fn causes_of_lost_keys(world: &World) -> Step<Vec<Finding>> {
     let allows_loss = world.grounds.allows_loss || world.grounds.data_was_deleted;
-    let Some(run) = world.engine.run.as_ref().filter(|run| run.has_faults() && !allows_loss) else { return Ok(Vec::new()) };
+    let Some(run) = world.engine.run.as_ref().filter(|run| run.has_faults() && !allows_loss) else {
+        return Ok(Vec::new());
+    };
     let view = run.poll().await?;
-    let Some(read_back) = lost_keys(&run.observation.borrow(), &view) else { return Ok(Vec::new()) };
+    let Some(read_back) = lost_keys(&run.observation.borrow(), &view) else {
+        return Ok(Vec::new());
+    };
     run.collect_evidence().await?;
 
     // The rules get a copy: the run's own writes were not read back.
     let mut observation = run.observation.borrow().clone();
-    let symptom = Symptom { kind: SymptomKind::Lost { shard: 0 }, severity: Severity::Error, text: read_back.summary.clone() };
+    let symptom = Symptom {
+        kind: SymptomKind::Lost { shard: 0 },
+        severity: Severity::Error,
+        text: read_back.summary.clone(),
+    };
     observation.shards[0].read_back = Some(read_back);
     observation.after = Some(Settling { view, ..Settling::default() });
     let mut findings = world.diagnose(&run.plan, &observation, &[symptom]).await.findings;
-    findings.retain(|finding| finding.severity == Severity::Error && rules::category(&finding.id).is_loss());
+    findings.retain(|finding| {
+        finding.severity == Severity::Error && rules::category(&finding.id).is_loss()
+    });
     Ok(findings)
 }
 
@@ -118,49 +165,94 @@ fn lost_keys(observation: &Observation, now: &View) -> Option<ReadBack> {
     }
     let (master, _) = now.masters().next()?;
     for fault in &observation.faults {
-        let Some((old, had)) = observation.view_before(fault).and_then(|view| view.masters().next()) else { continue };
+        let Some((old, had)) =
+            observation.view_before(fault).and_then(|view| view.masters().next())
+        else {
+            continue;
+        };
         // An application may have written again since the restart.
-        let mut later = observation.views.iter().filter(|view| view.at_ms >= fault.at_ms).chain([now]).flat_map(View::masters);
+        let mut later = observation
+            .views
+            .iter()
+            .filter(|view| view.at_ms >= fault.at_ms)
+            .chain([now])
+            .flat_map(View::masters);
         let restarted = later.find(|(new, _)| new.run_id.is_some() && new.run_id != old.run_id);
         if let Some((_, has)) = restarted.filter(|(_, has)| has.keys < had.keys) {
-            let summary = format!("the number of keys fell from {} to {} when Redis restarted", had.keys, has.keys);
-            return Some(ReadBack { pod: master.pod.clone(), lost: usize::try_from(had.keys - has.keys).unwrap_or(usize::MAX), summary });
+            let summary = format!(
+                "the number of keys fell from {} to {} when Redis restarted",
+                had.keys, has.keys
+            );
+            return Some(ReadBack {
+                pod: master.pod.clone(),
+                lost: usize::try_from(had.keys - has.keys).unwrap_or(usize::MAX),
+                summary,
+            });
         }
     }
     None
 }
 
 /// The failure for replicas that do not catch up.
-pub(in crate::scenario::steps) async fn not_in_sync(world: &mut World, run: &Run, failure: Failure) -> Failure {
-    let symptoms = run.record_problems(Settling { view: run.view(), problems: Vec::new(), waited_ms: 0 });
-    world.with_findings(run, failure.titled("a replica does not catch up with its master"), symptoms).await
+pub(in crate::scenario::steps) async fn not_in_sync(
+    world: &mut World,
+    run: &Run,
+    failure: Failure,
+) -> Failure {
+    let symptoms =
+        run.record_problems(Settling { view: run.view(), problems: Vec::new(), waited_ms: 0 });
+    world
+        .with_findings(run, failure.titled("a replica does not catch up with its master"), symptoms)
+        .await
 }
 
 /// The failure for a master that no replica replaced.
-pub(in crate::scenario::steps) async fn not_promoted(world: &mut World, run: &Run, failure: Failure) -> Failure {
+pub(in crate::scenario::steps) async fn not_promoted(
+    world: &mut World,
+    run: &Run,
+    failure: Failure,
+) -> Failure {
     let had_replicas = run.observation.borrow().before.view.replicas().next().is_some();
     let failure = if had_replicas {
         failure
     } else {
-        failure.titled("no master has a replica that could take over").fixed_by("Give each master a replica on another node.")
+        failure
+            .titled("no master has a replica that could take over")
+            .fixed_by("Give each master a replica on another node.")
     };
     world.with_findings(run, failure, run.record_failed_election().into_iter().collect()).await
 }
 
 /// The failure for Sentinels that count other members than there are.
-pub(in crate::scenario::steps) async fn miscounted(world: &mut World, run: &Run, failure: Failure) -> Failure {
-    let mut symptoms = run.record_problems(Settling { view: run.view(), problems: Vec::new(), waited_ms: 0 });
-    symptoms.push(Symptom { kind: SymptomKind::Miscounts, severity: Severity::Error, text: failure.to_string() });
+pub(in crate::scenario::steps) async fn miscounted(
+    world: &mut World,
+    run: &Run,
+    failure: Failure,
+) -> Failure {
+    let mut symptoms =
+        run.record_problems(Settling { view: run.view(), problems: Vec::new(), waited_ms: 0 });
+    symptoms.push(Symptom {
+        kind: SymptomKind::Miscounts,
+        severity: Severity::Error,
+        text: failure.to_string(),
+    });
     world.with_findings(run, failure, symptoms).await
 }
 
 /// Fails if the evidence shows that the run or a stand-in is at fault, and not the manifests.
-async fn try_findings(world: &mut World, run: &Run, failure: Failure, mut symptoms: Vec<Symptom>) -> Step<Failure> {
+async fn try_findings(
+    world: &mut World,
+    run: &Run,
+    failure: Failure,
+    mut symptoms: Vec<Symptom>,
+) -> Step<Failure> {
     run.collect_evidence().await?;
     let crash = judge::explain_crashes(world, run).await?;
     let observation = run.observation.borrow().clone();
     world.stage.evidence().file("observation.json", serde_json::to_vec(&observation)?);
-    let is_unhealthy = symptoms.iter().any(|symptom| matches!(symptom.kind, SymptomKind::Unhealthy(_) | SymptomKind::NotRecovered(_)));
+    let is_unhealthy = symptoms.iter().any(|symptom| {
+        matches!(symptom.kind, SymptomKind::Unhealthy(_) | SymptomKind::NotRecovered(_))
+    });
     if is_unhealthy {
         needs_all_tools(&observation, &run.plan)?;
     }
@@ -174,10 +266,15 @@ async fn try_findings(world: &mut World, run: &Run, failure: Failure, mut sympto
     // The guarantee forbids what the manifests may allow.
     symptoms.iter_mut().for_each(|symptom| symptom.severity = Severity::Error);
     let mut findings = world.diagnose(&run.plan, &observation, &symptoms).await.findings;
-    if let Some(doubt) = findings.iter().max_by_key(|finding| finding.severity).filter(|worst| worst.severity == Severity::Untested) {
+    if let Some(doubt) = findings
+        .iter()
+        .max_by_key(|finding| finding.severity)
+        .filter(|worst| worst.severity == Severity::Untested)
+    {
         return Err(Failure::skipped(&doubt.text));
     }
-    findings.retain(|finding| finding.severity == Severity::Error && !rules::is_unexplained(finding));
+    findings
+        .retain(|finding| finding.severity == Severity::Error && !rules::is_unexplained(finding));
     Ok(failure.with_findings(findings))
 }
 
@@ -191,7 +288,10 @@ mod tests {
 
     fn view(at_ms: u64, (run_id, keys): (&str, u64)) -> View {
         let state = State::Redis(Redis { keys, ..Redis::default() });
-        View { at_ms, members: vec![Member { run_id: Some(run_id.into()), state, ..Member::default() }] }
+        View {
+            at_ms,
+            members: vec![Member { run_id: Some(run_id.into()), state, ..Member::default() }],
+        }
     }
 
     #[rstest::rstest]
@@ -200,7 +300,11 @@ mod tests {
     #[case::kept(("new", 2), ("new", 2), None)]
     #[case::deleted_later(("new", 2), ("new", 0), None)]
     #[case::no_restart(("old", 0), ("old", 0), None)]
-    fn only_a_restart_with_fewer_keys_is_a_loss(#[case] first: (&str, u64), #[case] now: (&str, u64), #[case] lost: Option<usize>) {
+    fn only_a_restart_with_fewer_keys_is_a_loss(
+        #[case] first: (&str, u64),
+        #[case] now: (&str, u64),
+        #[case] lost: Option<usize>,
+    ) {
         let observation = Observation {
             views: vec![view(1, ("old", 2)), view(3, first)],
             faults: vec![Fault { at_ms: 2, ..Fault::default() }],

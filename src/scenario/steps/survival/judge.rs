@@ -39,22 +39,37 @@ impl World {
         if self.stage.case.runs_applications() {
             workers::mark_as_of_workers(self, &mut survival, &result.outcome);
         }
-        let errors = survival.details.findings.iter_mut().filter(|finding| finding.severity == Severity::Error);
-        errors.for_each(|error| blame_remarks(error, &self.stage.refused, &self.stage.case.subject.remarks()));
+        let errors = survival
+            .details
+            .findings
+            .iter_mut()
+            .filter(|finding| finding.severity == Severity::Error);
+        errors.for_each(|error| {
+            blame_remarks(error, &self.stage.refused, &self.stage.case.subject.remarks())
+        });
         Some(survival)
     }
 
     pub(super) fn empty_result(&self, event: Event, fate: Fate) -> Survival {
         // Without a Redis, the reason says what the manifests hold instead.
         let redis = self.stage.redis().ok();
-        let compose = redis.as_ref().filter(|redis| redis.of_compose).and_then(|redis| self.compose_commands(event, redis));
+        let compose = redis
+            .as_ref()
+            .filter(|redis| redis.of_compose)
+            .and_then(|redis| self.compose_commands(event, redis));
         let defined_in = redis.as_ref().and_then(|redis| self.other_file_of(redis));
         let scaled_services = self.stage.set().map(|set| scaled_services(&set)).unwrap_or_default();
         let of_compose = redis.as_ref().is_some_and(|redis| redis.of_compose);
-        let compose_names = self.stage.applications().map(|applications| applications.names.clone()).unwrap_or_default();
-        let (redis, container) = redis.map(|redis| (redis.workload.to_string(), redis.container)).unwrap_or_default();
+        let compose_names = self
+            .stage
+            .applications()
+            .map(|applications| applications.names.clone())
+            .unwrap_or_default();
+        let (redis, container) =
+            redis.map(|redis| (redis.workload.to_string(), redis.container)).unwrap_or_default();
         let case = &self.stage.case;
-        let failover_under = case.subject.sets.get().and_then(|sets| sets.failover_under(case.redis?));
+        let failover_under =
+            case.subject.sets.get().and_then(|sets| sets.failover_under(case.redis?));
         Survival {
             redis,
             container,
@@ -67,14 +82,29 @@ impl World {
             down_ms: None,
             causes: Vec::new(),
             pods: BTreeMap::new(),
-            details: Details { of_compose, compose_names, scaled_services, defined_in, failover_under, ..Details::default() },
+            details: Details {
+                of_compose,
+                compose_names,
+                scaled_services,
+                defined_in,
+                failover_under,
+                ..Details::default()
+            },
         }
     }
 
     /// The commands of Docker Compose that do what the event does. In a set they name the service, or they would hit all of it.
     fn compose_commands(&self, event: Event, redis: &Redis) -> Option<String> {
-        let commands = event.traits().compose_without_volume.filter(|_| redis.data_in_container).or(event.in_compose())?;
-        let is_in_set = || self.stage.roles().is_ok_and(|roles| unmet_need(&roles, &redis.role, Event::AllPodsDeleted).is_none());
+        let commands = event
+            .traits()
+            .compose_without_volume
+            .filter(|_| redis.data_in_container)
+            .or(event.in_compose())?;
+        let is_in_set = || {
+            self.stage
+                .roles()
+                .is_ok_and(|roles| unmet_need(&roles, &redis.role, Event::AllPodsDeleted).is_none())
+        };
         if !event.traits().hits_one_service || !is_in_set() {
             return Some(commands.to_owned());
         }
@@ -85,26 +115,39 @@ impl World {
 
         let set = self.stage.set().ok()?;
         let service = set.get(&redis.workload)?.written_name();
-        let of_service = |command: &str| if command == "up" { command.to_owned() } else { format!("{command} {service}") };
+        let of_service = |command: &str| {
+            if command == "up" { command.to_owned() } else { format!("{command} {service}") }
+        };
         Some(commands.split(", ").map(of_service).collect::<Vec<_>>().join(", "))
     }
 
     /// The file of this Redis, if its deployment is named after another of several paths.
     fn other_file_of(&self, redis: &Redis) -> Option<String> {
         let (subject, file) = (&self.stage.case.subject, &redis.role.server.id.place.file);
-        let is_other = subject.parts.is_joined && !redis.of_compose && !file.starts_with(&subject.system.manifests);
+        let is_other = subject.parts.is_joined
+            && !redis.of_compose
+            && !file.starts_with(&subject.system.manifests);
         is_other.then(|| file.display().to_string())
     }
 }
 
 /// Adds to the observation why containers do not start, and returns the first reason. Fails if that is a stand-in and not the manifests.
-pub(in crate::scenario::steps) async fn explain_crashes(world: &mut World, run: &Run) -> Step<Option<Failure>> {
+pub(in crate::scenario::steps) async fn explain_crashes(
+    world: &mut World,
+    run: &Run,
+) -> Step<Option<Failure>> {
     let mut first = None;
     for member in run.view().members {
         let (pod, server) = (run.deployment.pod(&member), run.deployment.server(&member)?);
         let sidecar = member.blocked_sidecar.iter().filter(|name| !server.left_out.contains(name));
-        let obstacle = [&member.container].into_iter().chain(sidecar).find_map(|name| obstacle(&pod.json, name));
-        let Some((obstacle, object)) = obstacle.zip(run.plan.set.get(&server.role.id.workload)) else { continue };
+        let obstacle = [&member.container]
+            .into_iter()
+            .chain(sidecar)
+            .find_map(|name| obstacle(&pod.json, name));
+        let Some((obstacle, object)) = obstacle.zip(run.plan.set.get(&server.role.id.workload))
+        else {
+            continue;
+        };
         let failure = world.stage.not_started(object, &member.pod, &obstacle).await;
         let Some(cause) = failure.cause().filter(|_| failure.is_violation()) else {
             if member.answers() {
@@ -112,9 +155,18 @@ pub(in crate::scenario::steps) async fn explain_crashes(world: &mut World, run: 
             }
             return Err(failure);
         };
-        let log = if cause.last_words.is_empty() { String::new() } else { format!("; its log: {}", cause.last_words.join(" / ")) };
+        let log = if cause.last_words.is_empty() {
+            String::new()
+        } else {
+            format!("; its log: {}", cause.last_words.join(" / "))
+        };
         let (text, place) = (format!("{}{log}", cause.text), failure.places().first().cloned());
-        run.observation.borrow_mut().crashes.push(Crash { pod: member.pod, container: member.container, text, place });
+        run.observation.borrow_mut().crashes.push(Crash {
+            pod: member.pod,
+            container: member.container,
+            text,
+            place,
+        });
         first.get_or_insert(failure);
     }
     Ok(first)
@@ -126,7 +178,9 @@ async fn finish(world: &mut World, run: &Run) -> Step<(Observation, Checked)> {
         world.heal().await?;
     }
     let compared = Box::pin(run.finish()).await?;
-    if world.stage.case.tagged_event().is_some() && run.observation.borrow().after.as_ref().is_some_and(|after| after.problems.is_empty()) {
+    if world.stage.case.tagged_event().is_some()
+        && run.observation.borrow().after.as_ref().is_some_and(|after| after.problems.is_empty())
+    {
         Box::pin(run.try_connections()).await?;
     }
     world.stage.evidence().timeline("comparison", serde_json::to_value(&compared)?);
@@ -163,29 +217,45 @@ pub(in crate::scenario::steps) async fn observed_findings(world: &mut World) -> 
 /// Completes the observation and judges it. Fails with the worst findings.
 pub(in crate::scenario::steps) async fn judge(world: &mut World, run: &Run) -> Step {
     let (observation, checked) = finish(world, run).await?;
-    let rules::Diagnosis { mut findings, causes, race } = world.diagnose(&run.plan, &observation, &checked.symptoms).await;
+    let rules::Diagnosis { mut findings, causes, race } =
+        world.diagnose(&run.plan, &observation, &checked.symptoms).await;
     // The test client can do without a Service, and an application cannot.
     for refusal in &world.stage.refused {
-        findings.extend(rules::refused_service(&Index::of(&run.plan.set), &run.plan.redis.server.id.workload, &refusal.key));
+        findings.extend(rules::refused_service(
+            &Index::of(&run.plan.set),
+            &run.plan.redis.server.id.workload,
+            &refusal.key,
+        ));
     }
     let worst = findings.iter().map(|finding| finding.severity).max().unwrap_or(Severity::Warning);
     let decisive = || findings.iter().filter(|finding| finding.severity == worst);
-    let seen = checked.symptoms.iter().find(|symptom| symptom.severity == worst).map(|symptom| symptom.text.as_str());
-    let message = decisive().map(|finding| finding.text.as_str()).chain(seen).collect::<Vec<_>>().join("\n");
+    let seen = checked
+        .symptoms
+        .iter()
+        .find(|symptom| symptom.severity == worst)
+        .map(|symptom| symptom.text.as_str());
+    let message =
+        decisive().map(|finding| finding.text.as_str()).chain(seen).collect::<Vec<_>>().join("\n");
     let places = decisive().filter_map(|finding| finding.place.clone());
     let is_timeout = decisive().all(rules::is_unexplained) && has_only_timeouts(&checked);
     let verdict = match worst {
-        Severity::Error if is_timeout => Err(Failure::violated(message).standing_at(places).due_to(Some(Circumstance::Timeout))),
+        Severity::Error if is_timeout => {
+            Err(Failure::violated(message).standing_at(places).due_to(Some(Circumstance::Timeout)))
+        }
         Severity::Error => Err(Failure::violated(message).standing_at(places)),
         Severity::Untested => Err(Failure::skipped(message).standing_at(places)),
         Severity::Warning => Ok(()),
     };
     let Some(event) = world.stage.case.tagged_event() else {
-        let is_of_another_event = |events: &[Event]| events.iter().any(|event| Some(*event) != observation.event);
+        let is_of_another_event =
+            |events: &[Event]| events.iter().any(|event| Some(*event) != observation.event);
         decisive()
             .filter(|finding| verdict.is_ok() && !is_of_another_event(&finding.events))
             .for_each(|finding| world.stage.note(&finding.text));
-        checked.down_ms.into_iter().for_each(|ms| world.stage.note(format!("clients could not write for {ms} ms")));
+        checked
+            .down_ms
+            .into_iter()
+            .for_each(|ms| world.stage.note(format!("clients could not write for {ms} ms")));
         let errors = findings.iter().filter(|finding| finding.severity == Severity::Error);
         return verdict.map_err(|failure| failure.with_findings(errors.cloned().collect()));
     };
@@ -199,10 +269,16 @@ pub(in crate::scenario::steps) async fn judge(world: &mut World, run: &Run) -> S
     }
 
     // A stand-in may be why it does not start.
-    let fate = if (checked.fate, worst) == (Fate::NeverStarts, Severity::Untested) { Fate::NotTried } else { checked.fate };
+    let fate = if (checked.fate, worst) == (Fate::NeverStarts, Severity::Untested) {
+        Fate::NotTried
+    } else {
+        checked.fate
+    };
     let empty = world.empty_result(event, fate);
     world.engine.result = Some(Survival {
-        reason: (fate == Fate::NotTried).then(|| observation.skipped.clone().unwrap_or_else(|| "no master accepts writes".into())),
+        reason: (fate == Fate::NotTried).then(|| {
+            observation.skipped.clone().unwrap_or_else(|| "no master accepts writes".into())
+        }),
         acknowledged: checked.acknowledged,
         lost: checked.lost,
         down_ms: checked.down_ms,
@@ -211,10 +287,17 @@ pub(in crate::scenario::steps) async fn judge(world: &mut World, run: &Run) -> S
         details: Details {
             in_flight: checked.in_flight,
             failovers: checked.failovers,
-            faults_left_out: observation.faults_left_out.clone().filter(|_| observation.skipped.is_none()),
+            faults_left_out: observation
+                .faults_left_out
+                .clone()
+                .filter(|_| observation.skipped.is_none()),
             recovered: checked.recovered,
             rollback: observation.upgrade.as_ref().and_then(|upgrade| upgrade.rollback.clone()),
-            restarted: observation.upgrade.as_ref().map(|upgrade| upgrade.restarted.clone()).unwrap_or_default(),
+            restarted: observation
+                .upgrade
+                .as_ref()
+                .map(|upgrade| upgrade.restarted.clone())
+                .unwrap_or_default(),
             clients: Some(observation.route.to_string()).filter(|route| !route.is_empty()),
             capacity: observation.capacity.clone().filter(|_| observation.skipped.is_none()),
             doubt: race.filter(|_| fate <= Fate::Waits).map(|_| Doubt::Race),
@@ -264,19 +347,33 @@ fn result_of(world: &mut World, result: &ScenarioResult) -> Option<Survival> {
         _ if world.engine.result.is_some() => return world.engine.result.take(),
         Outcome::Failed { message, .. } => {
             let place = result.manifests.first().cloned();
-            survival.details.findings.push(rules::failed_start(survival.redis.clone(), message.clone(), place.clone()));
-            (survival.fate, survival.causes) = (Fate::NeverStarts, vec![Cause { text: message.clone(), place }]);
+            survival.details.findings.push(rules::failed_start(
+                survival.redis.clone(),
+                message.clone(),
+                place.clone(),
+            ));
+            (survival.fate, survival.causes) =
+                (Fate::NeverStarts, vec![Cause { text: message.clone(), place }]);
         }
-        Outcome::Unsupported { capability, reason } => survival.reason = Some(format!("{capability}: {reason}")),
-        Outcome::Skipped { reason } | Outcome::Broken { message: reason, .. } => survival.reason = Some(reason.clone()),
-        Outcome::Passed => survival.reason = world.engine.impossible.take().or_else(|| Some("nothing happened".into())),
+        Outcome::Unsupported { capability, reason } => {
+            survival.reason = Some(format!("{capability}: {reason}"))
+        }
+        Outcome::Skipped { reason } | Outcome::Broken { message: reason, .. } => {
+            survival.reason = Some(reason.clone())
+        }
+        Outcome::Passed => {
+            survival.reason =
+                world.engine.impossible.take().or_else(|| Some("nothing happened".into()))
+        }
     }
     Some(survival)
 }
 
 /// What replaces a failure that the limit of open files may have caused.
 fn lacks_files(outcome: &Outcome) -> Option<Failure> {
-    let (Outcome::Failed { message, .. } | Outcome::Broken { message, .. }) = outcome else { return None };
+    let (Outcome::Failed { message, .. } | Outcome::Broken { message, .. }) = outcome else {
+        return None;
+    };
     open_files::as_cause(message).map(|doubt| Failure::broken(format!("{doubt}. Seen: {message}")))
 }
 
@@ -284,29 +381,56 @@ fn lacks_files(outcome: &Outcome) -> Option<Failure> {
 fn blame_remarks(error: &mut Finding, refused: &[Refusal], remarks: &[String]) {
     let is_unexplained = rules::is_unexplained(error);
     let is_missed = |Refusal { key, place, .. }: &&Refusal| {
-        let is_named = error.text.to_lowercase().contains(&format!("{} \"{}\"", key.kind.to_lowercase(), key.name));
+        let is_named = error.text.to_lowercase().contains(&format!(
+            "{} \"{}\"",
+            key.kind.to_lowercase(),
+            key.name
+        ));
         is_unexplained || is_named && error.place.as_ref() != Some(place)
     };
     if let Some(Refusal { key, place, reason }) = refused.iter().find(is_missed) {
-        error.evidence.insert(0, std::mem::replace(&mut error.text, format!("The API server refuses {key}: {reason}")));
+        error.evidence.insert(
+            0,
+            std::mem::replace(&mut error.text, format!("The API server refuses {key}: {reason}")),
+        );
         error.place = Some(place.clone());
         rules::blame_refusal(error);
     }
-    let is_in_file = |remark: &str| error.place.as_ref().is_some_and(|place| remark.contains(&format!("{}:", place.file.display())));
-    let is_twice = |remark: &str| remark.contains(" is defined again at ") || remark.contains(" is given twice: ");
-    let twice: Vec<String> = remarks.iter().filter(|remark| is_twice(remark) && (is_unexplained || is_in_file(remark))).cloned().collect();
+    let is_in_file = |remark: &str| {
+        error
+            .place
+            .as_ref()
+            .is_some_and(|place| remark.contains(&format!("{}:", place.file.display())))
+    };
+    let is_twice = |remark: &str| {
+        remark.contains(" is defined again at ") || remark.contains(" is given twice: ")
+    };
+    let twice: Vec<String> = remarks
+        .iter()
+        .filter(|remark| is_twice(remark) && (is_unexplained || is_in_file(remark)))
+        .cloned()
+        .collect();
     error.evidence.extend(twice);
 }
 
 /// Fails if a start script called a tool that the stand-in for its image lacks. It may then have chosen the wrong role.
 pub(super) fn needs_all_tools(observation: &Observation, plan: &Plan) -> Step {
     for server in plan.roles.servers() {
-        for container in plan.set.get(&server.id.workload).and_then(Workload::of).iter().flat_map(Workload::containers) {
+        for container in plan
+            .set
+            .get(&server.id.workload)
+            .and_then(Workload::of)
+            .iter()
+            .flat_map(Workload::containers)
+        {
             let image = container.json["image"].as_str().unwrap_or_default();
-            let logs =
-                observation.logs.iter().filter(|log| log.container == container.name() && log.pod.starts_with(&server.id.workload.name));
+            let logs = observation.logs.iter().filter(|log| {
+                log.container == container.name() && log.pod.starts_with(&server.id.workload.name)
+            });
             let lines = logs.flat_map(|log| &log.lines).map(String::as_str);
-            if let Some(lack) = StandIn::applied(&plan.applied, image).and_then(|stand_in| stand_in.lacks_program(lines)) {
+            if let Some(lack) = StandIn::applied(&plan.applied, image)
+                .and_then(|stand_in| stand_in.lacks_program(lines))
+            {
                 let place = container.workload.object.place_of(&container.pointer);
                 return Err(Failure::skipped(lack.at(&place)).held_against(Some(lack.record)));
             }

@@ -58,7 +58,9 @@ impl Engine {
         let run = self.run.take()?;
         match run.stop_clients().await.and(run.stop_observing().await) {
             Ok(observed) => self.observed = observed,
-            Err(error) => evidence.timeline("clients", serde_json::json!({ "error": error.to_string() })),
+            Err(error) => {
+                evidence.timeline("clients", serde_json::json!({ "error": error.to_string() }))
+            }
         }
         self.ledger = run.ledger(true);
         if !self.ledger.writes.is_empty() {
@@ -78,7 +80,9 @@ pub(super) async fn recovered_run(world: &mut World) -> Step<Rc<Run>> {
     if world.engine.is_after_event
         && let Some(symptom) = run.recovery_error().await?
     {
-        return Err(world.with_findings(&run, Failure::violated(&symptom.text), vec![symptom]).await);
+        return Err(world
+            .with_findings(&run, Failure::violated(&symptom.text), vec![symptom])
+            .await);
     }
     Ok(run)
 }
@@ -102,7 +106,9 @@ async fn inject_faults(world: &mut World, event: Event, faults: Inject) -> Step 
     world.engine.is_after_event = true;
     // The table of `verify PATH` has a row for an event that cannot happen. A guarantee of the user's must not pass without it.
     match &run.observation.borrow().skipped {
-        Some(reason) if world.stage.case.tagged_event().is_none() => Err(Failure::skipped(format!("{event} cannot happen: {reason}"))),
+        Some(reason) if world.stage.case.tagged_event().is_none() => {
+            Err(Failure::skipped(format!("{event} cannot happen: {reason}")))
+        }
         _ => Ok(()),
     }
 }
@@ -138,7 +144,11 @@ declare!(its_last_fault_happens: InjectsFault, InjectsEndOfEvent);
 async fn its_last_fault_happens(world: &mut World, event: String) -> Step {
     let event: Event = event.parse().map_err(Failure::broken)?;
     let fault = injectors::parts(event).map_or(injectors::whole(event), |[_, last]| last);
-    if world.engine.impossible.is_some() { Ok(()) } else { inject_faults(world, event, fault).await }
+    if world.engine.impossible.is_some() {
+        Ok(())
+    } else {
+        inject_faults(world, event, fault).await
+    }
 }
 
 /// Reads back all acknowledged writes. A loss fails only if the manifests promise to keep the data. After an event, Redis must also recover.
@@ -164,17 +174,27 @@ declare!(no_write_is_lost: ChecksWrites);
 #[then("no write that was acknowledged before or during the event is lost")]
 async fn no_write_is_lost(world: &mut World) -> Step {
     let run = world.engine.run.clone().filter(|run| run.observation.borrow().event.is_some());
-    let run = run.ok_or_else(|| Failure::broken("this step needs an event: When \"power-cut\" happens to it"))?;
+    let run = run.ok_or_else(|| {
+        Failure::broken("this step needs an event: When \"power-cut\" happens to it")
+    })?;
     if run.observation.borrow().shards.iter().all(|shard| shard.read_back.is_none()) {
         judge::judge(world, &run).await?;
     }
     let checked = survival::check::check(&run.observation.borrow());
     let seen = match checked.in_flight.filter(|writes| writes.lost > 0) {
         Some(writes) => {
-            let allowed = writes.allowed_by.map(|setting| format!(", as {setting} allows")).unwrap_or_default();
-            format!("the last {} acknowledged writes are lost ({} ms){allowed}", writes.lost, writes.lost_ms)
+            let allowed = writes
+                .allowed_by
+                .map(|setting| format!(", as {setting} allows"))
+                .unwrap_or_default();
+            format!(
+                "the last {} acknowledged writes are lost ({} ms){allowed}",
+                writes.lost, writes.lost_ms
+            )
         }
-        None if checked.lost > 0 => format!("{} of {} acknowledged writes are lost", checked.lost, checked.acknowledged),
+        None if checked.lost > 0 => {
+            format!("{} of {} acknowledged writes are lost", checked.lost, checked.acknowledged)
+        }
         None => return Box::pin(later_loss::qualify_deletions(world)).await,
     };
     Err(diagnose::lost(world, &run, seen).await)

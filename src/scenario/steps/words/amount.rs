@@ -47,9 +47,16 @@ impl Quantity {
             ("%" | "percent", _) => Some(Self::Percent(number)),
             ("m", _) if is_time => Some(Self::Time(number * 60.0)),
             // `10k` may count anything.
-            (_, Some(size)) if suffix.contains(['b', 'B', 'i']) || units == Units::Compose && !suffix.is_empty() => Some(Self::Size(size)),
+            (_, Some(size))
+                if suffix.contains(['b', 'B', 'i'])
+                    || units == Units::Compose && !suffix.is_empty() =>
+            {
+                Some(Self::Size(size))
+            }
             (_, Some(size)) => Some(Self::Plain(size)),
-            (_, None) => crate::base::time::duration(text).ok().map(|time| Self::Time(time.as_secs_f64())),
+            (_, None) => {
+                crate::base::time::duration(text).ok().map(|time| Self::Time(time.as_secs_f64()))
+            }
         }
     }
 }
@@ -59,7 +66,8 @@ fn split(text: &str) -> Option<(f64, &str)> {
     if let Some(number) = text.parse::<f64>().ok().filter(|number| number.is_finite()) {
         return Some((number, ""));
     }
-    let (number, unit) = text.split_at(text.find(|letter: char| letter.is_ascii_alphabetic() || letter == '%')?);
+    let (number, unit) =
+        text.split_at(text.find(|letter: char| letter.is_ascii_alphabetic() || letter == '%')?);
     Some((number.trim().parse().ok()?, unit))
 }
 
@@ -88,7 +96,9 @@ fn size(text: &str, units: Units) -> Option<f64> {
     if (unit, units) == ("m", Units::Kubernetes) {
         return Some(number / 1000.0);
     }
-    let (power, rest) = (1..).zip(["k", "m", "g", "t"]).find_map(|(power, prefix)| Some((power, lower.strip_prefix(prefix)?)))?;
+    let (power, rest) = (1..)
+        .zip(["k", "m", "g", "t"])
+        .find_map(|(power, prefix)| Some((power, lower.strip_prefix(prefix)?)))?;
     match rest {
         "" if units != Units::Compose => Some(number * 1000_f64.powi(power)),
         "" | "b" | "i" | "ib" => Some(number * 1024_f64.powi(power)),
@@ -101,9 +111,13 @@ fn whole(number: f64) -> Option<String> {
 }
 
 fn with_size_suffix(bytes: f64, units: Units) -> Option<String> {
-    let suffixes = if units == Units::Kubernetes { ["Gi", "Mi", "Ki", ""] } else { ["gb", "mb", "kb", ""] };
-    let mut sizes = [3, 2, 1, 0].into_iter().map(|power| bytes / 1024_f64.powi(power)).zip(suffixes);
-    sizes.find(|(number, _)| number.fract() == 0.0).map(|(number, suffix)| format!("{number:.0}{suffix}"))
+    let suffixes =
+        if units == Units::Kubernetes { ["Gi", "Mi", "Ki", ""] } else { ["gb", "mb", "kb", ""] };
+    let mut sizes =
+        [3, 2, 1, 0].into_iter().map(|power| bytes / 1024_f64.powi(power)).zip(suffixes);
+    sizes
+        .find(|(number, _)| number.fract() == 0.0)
+        .map(|(number, suffix)| format!("{number:.0}{suffix}"))
 }
 
 /// `7.2.4`.
@@ -122,7 +136,11 @@ impl FromStr for Value {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        if text.starts_with(['"', '\'']) { Ok(Self::text(unquoted(text))) } else { Self { text: text.into(), is_number: true }.bound() }
+        if text.starts_with(['"', '\'']) {
+            Ok(Self::text(unquoted(text)))
+        } else {
+            Self { text: text.into(), is_number: true }.bound()
+        }
     }
 }
 
@@ -140,10 +158,16 @@ impl Value {
     /// The same as the end of a range, which must be a number.
     pub(super) fn bound(self) -> Result<Self, String> {
         // A kept value is read again once it is known.
-        if self.text.starts_with("${") && self.text.ends_with('}') && self.text[2..].starts_with(char::is_lowercase) {
+        if self.text.starts_with("${")
+            && self.text.ends_with('}')
+            && self.text[2..].starts_with(char::is_lowercase)
+        {
             return Ok(self);
         }
-        if self.is_time() || size(&self.text, Units::Redis).is_some() || version(&self.text).is_some() {
+        if self.is_time()
+            || size(&self.text, Units::Redis).is_some()
+            || version(&self.text).is_some()
+        {
             return Ok(Self { is_number: true, ..self });
         }
         Err(format!("{self} is no number; write one such as 3, 8gb or 2 minutes"))
@@ -152,11 +176,13 @@ impl Value {
     /// Both ends of a range.
     pub(super) fn up_to(self, high: Self) -> Result<(Self, Self), String> {
         let (low, high) = (self.bound()?, high.bound()?);
-        if low.text != "0" && (low.has_unit() != high.has_unit() || low.is_time() != high.is_time()) {
+        if low.text != "0" && (low.has_unit() != high.has_unit() || low.is_time() != high.is_time())
+        {
             return Err(format!("{low} and {high} are not of one kind; give both a unit"));
         }
         // `500m` to `2` are cores.
-        let is_above = |units| high.compare(&low.text, Unit::Size(1.0), units) == Ok(Ordering::Greater);
+        let is_above =
+            |units| high.compare(&low.text, Unit::Size(1.0), units) == Ok(Ordering::Greater);
         if is_above(Units::Redis) && is_above(Units::Kubernetes) {
             return Err(format!("{low} is above {high}; write the lower end first"));
         }
@@ -178,13 +204,19 @@ impl Value {
 
     /// The amount as Redis or Kubernetes takes it in a value with this unit. `None` unless that is a whole number.
     pub(in crate::scenario::steps) fn spelled(&self, unit: Unit, units: Units) -> Option<String> {
-        match (Quantity::of(&self.text, units, matches!(unit, Unit::Time(_) | Unit::UnknownTime))?, unit) {
+        match (
+            Quantity::of(&self.text, units, matches!(unit, Unit::Time(_) | Unit::UnknownTime))?,
+            unit,
+        ) {
             (Quantity::Plain(_) | Quantity::Percent(_), _) if units == Units::Kubernetes => {
                 Some(self.text.replace(' ', "").replace("percent", "%"))
             }
             (Quantity::Size(bytes), Unit::Size(1.0)) => with_size_suffix(bytes, units),
-            (Quantity::Size(amount), Unit::Size(factor)) | (Quantity::Time(amount), Unit::Time(factor)) => whole(amount / factor),
-            (Quantity::Plain(number), _) | (Quantity::Percent(number), Unit::Percent) => whole(number),
+            (Quantity::Size(amount), Unit::Size(factor))
+            | (Quantity::Time(amount), Unit::Time(factor)) => whole(amount / factor),
+            (Quantity::Plain(number), _) | (Quantity::Percent(number), Unit::Percent) => {
+                whole(number)
+            }
             _ => None,
         }
     }
@@ -195,7 +227,12 @@ impl Value {
     }
 
     /// The unit that [`Self::compare`] assumes for a bare number: `seconds` or `bytes`.
-    pub(in crate::scenario::steps) fn assumed_unit(&self, seen: &str, unit: Unit, units: Units) -> Option<&'static str> {
+    pub(in crate::scenario::steps) fn assumed_unit(
+        &self,
+        seen: &str,
+        unit: Unit,
+        units: Units,
+    ) -> Option<&'static str> {
         let is_bare = split(seen).is_some_and(|(_, suffix)| suffix.is_empty());
         if !is_bare || !matches!(unit, Unit::Unknown | Unit::UnknownTime) {
             return None;
@@ -209,9 +246,15 @@ impl Value {
     }
 
     /// How what was seen stands to this value. The error says why the two cannot be compared, and what to write.
-    pub(in crate::scenario::steps) fn compare(&self, seen: &str, unit: Unit, units: Units) -> Result<Ordering, &'static str> {
+    pub(in crate::scenario::steps) fn compare(
+        &self,
+        seen: &str,
+        unit: Unit,
+        units: Units,
+    ) -> Result<Ordering, &'static str> {
         use Quantity::{Percent, Plain, Size, Time};
-        const NO_NUMBER: &str = "it is not a number; compare a field of it or its length, or write the text in quotes";
+        const NO_NUMBER: &str =
+            "it is not a number; compare a field of it or its length, or write the text in quotes";
         if let (Ok(seen), Ok(wanted)) = (seen.parse::<i128>(), self.text.parse::<i128>()) {
             return Ok(seen.cmp(&wanted));
         }
@@ -220,20 +263,33 @@ impl Value {
             seen.resize(wanted.len(), 0);
             return Ok(seen.cmp(&wanted));
         }
-        let is_time = matches!(unit, Unit::Time(_) | Unit::UnknownTime) || self.is_time() || seconds(seen).is_some();
+        let is_time = matches!(unit, Unit::Time(_) | Unit::UnknownTime)
+            || self.is_time()
+            || seconds(seen).is_some();
         let has_suffix = split(seen).is_some_and(|(_, suffix)| !suffix.is_empty());
-        let both = Quantity::of(seen, units, is_time).zip(Quantity::of(&self.text, units, is_time)).ok_or(NO_NUMBER)?;
+        let both = Quantity::of(seen, units, is_time)
+            .zip(Quantity::of(&self.text, units, is_time))
+            .ok_or(NO_NUMBER)?;
         let (seen, wanted) = match (both, unit) {
-            ((Plain(seen) | Size(seen), Plain(wanted)) | (Size(seen), Size(wanted)) | (Time(seen), Time(wanted)), _) => (seen, wanted),
-            ((Percent(seen), Percent(wanted)), _) | ((Plain(seen), Percent(wanted)), Unit::Percent) => (seen, wanted),
+            (
+                (Plain(seen) | Size(seen), Plain(wanted))
+                | (Size(seen), Size(wanted))
+                | (Time(seen), Time(wanted)),
+                _,
+            ) => (seen, wanted),
+            ((Percent(seen), Percent(wanted)), _)
+            | ((Plain(seen), Percent(wanted)), Unit::Percent) => (seen, wanted),
             ((Time(seen) | Percent(seen), Plain(0.0)), _) => (seen, 0.0),
             // In Kubernetes, a share of the pods is no number of pods.
             ((Percent(seen), Plain(wanted)), _) if units != Units::Kubernetes => (seen, wanted),
             ((Plain(seen), Size(wanted)), _) if has_suffix => (seen, wanted),
-            ((Plain(seen), Time(wanted)), Unit::Time(factor)) | ((Plain(seen), Size(wanted)), Unit::Size(factor)) => {
-                (seen * factor, wanted)
+            ((Plain(seen), Time(wanted)), Unit::Time(factor))
+            | ((Plain(seen), Size(wanted)), Unit::Size(factor)) => (seen * factor, wanted),
+            ((Plain(seen), Time(wanted) | Size(wanted)), Unit::Unknown | Unit::UnknownTime)
+                if seen >= 0.0 =>
+            {
+                (seen, wanted)
             }
-            ((Plain(seen), Time(wanted) | Size(wanted)), Unit::Unknown | Unit::UnknownTime) if seen >= 0.0 => (seen, wanted),
             ((Plain(_), _), Unit::Unknown | Unit::UnknownTime | Unit::Plain) => {
                 return Err("it has no known unit; write the number without a unit");
             }
@@ -286,8 +342,13 @@ mod tests {
         #[case] wanted: &str,
         #[case] expected: Option<Ordering>,
     ) {
-        let unit = Meaning::of_command(&name.to_uppercase()).unwrap_or_else(|| Meaning::of_setting(name)).unit;
-        assert_eq!(wanted.parse::<Value>().expect("a number").compare(seen, unit, units).ok(), expected);
+        let unit = Meaning::of_command(&name.to_uppercase())
+            .unwrap_or_else(|| Meaning::of_setting(name))
+            .unit;
+        assert_eq!(
+            wanted.parse::<Value>().expect("a number").compare(seen, unit, units).ok(),
+            expected
+        );
     }
 
     proptest! {

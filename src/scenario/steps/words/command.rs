@@ -55,7 +55,10 @@ pub(in crate::scenario::steps) enum Layout {
 }
 
 const LAYOUTS: &[(&str, Layout)] = &[
-    ("CONFIG|GET HGETALL HSCAN PUBSUB|NUMSUB PUBSUB|SHARDNUMSUB ZPOPMAX ZPOPMIN ZSCAN", Layout::Pairs),
+    (
+        "CONFIG|GET HGETALL HSCAN PUBSUB|NUMSUB PUBSUB|SHARDNUMSUB ZPOPMAX ZPOPMIN ZSCAN",
+        Layout::Pairs,
+    ),
     ("ACL|USERS HKEYS HVALS KEYS PUBSUB|CHANNELS SCAN SSCAN", Layout::Unordered),
     ("XAUTOCLAIM XCLAIM XRANGE XREAD XREADGROUP XREVRANGE", Layout::Entries),
     ("ROLE", Layout::Record(0)),
@@ -67,7 +70,8 @@ const CURSORS: &[(&str, usize)] = &[("SCAN", 1), ("HSCAN SSCAN ZSCAN", 2)];
 const FLAT_LISTS: &str = "ACL|LIST ACL|USERS HGETALL HKEYS HMGET HPTTL HTTL HVALS KEYS LRANGE MGET ROLE SDIFF SINTER SMEMBERS SMISMEMBER SUNION \
     ZRANGE ZRANGEBYSCORE ZREVRANGE";
 /// With 0 they say that they did nothing.
-const CONDITIONAL: &str = "COPY EXPIRE EXPIREAT HSETNX LPUSHX MOVE MSETNX PEXPIRE PEXPIREAT RENAMENX RPUSHX SETNX SMOVE";
+const CONDITIONAL: &str =
+    "COPY EXPIRE EXPIREAT HSETNX LPUSHX MOVE MSETNX PEXPIRE PEXPIREAT RENAMENX RPUSHX SETNX SMOVE";
 /// Redis names the fields of their replies; an application names those of any other.
 const REPORTS: &str = "ACL CLIENT CLUSTER CONFIG INFO MEMORY SENTINEL XINFO";
 /// The commands of Redis 8.2 and its Sentinel. A server says "unknown command" to a disabled one as to a mistyped one.
@@ -81,11 +85,16 @@ impl FromStr for Command {
     type Err = String;
 
     fn from_str(line: &str) -> Result<Self, String> {
-        let command = Self(split(line).map_err(|remedy| format!("{line:?} is not a command; {remedy}"))?);
+        let command =
+            Self(split(line).map_err(|remedy| format!("{line:?} is not a command; {remedy}"))?);
         if command.0.is_empty() {
             return Err("the command is empty; write one such as \"PING\"".into());
         }
-        if command.scope() == Some(Scope::Prelude) { Err(command.does_not_last()) } else { Ok(command) }
+        if command.scope() == Some(Scope::Prelude) {
+            Err(command.does_not_last())
+        } else {
+            Ok(command)
+        }
     }
 }
 
@@ -97,7 +106,8 @@ impl fmt::Display for Command {
 
 /// The script without its redirections of standard error, and with one word for each `$(…)`.
 fn simplified(script: &str) -> String {
-    let mut script = script.replace("2>/dev/null", "").replace("2> /dev/null", "").replace("2>&1", "");
+    let mut script =
+        script.replace("2>/dev/null", "").replace("2> /dev/null", "").replace("2>&1", "");
     while let Some(start) = script.rfind("$(") {
         let Some(length) = script[start..].find(')') else { break };
         script.replace_range(start..=start + length, "…");
@@ -112,8 +122,12 @@ impl Command {
             return None;
         }
         let script = simplified(script);
-        let words = shlex::split(&script).filter(|_| !script.contains(['|', ';', '&', '>', '(']))?;
-        let words = words.into_iter().skip_while(|word| !Self::has_cli(word)).skip_while(|word| !Self::is_name(word));
+        let words =
+            shlex::split(&script).filter(|_| !script.contains(['|', ';', '&', '>', '(']))?;
+        let words = words
+            .into_iter()
+            .skip_while(|word| !Self::has_cli(word))
+            .skip_while(|word| !Self::is_name(word));
         Some(Self(words.map(String::into_bytes).collect())).filter(|command| !command.0.is_empty())
     }
 
@@ -142,7 +156,10 @@ impl Command {
 
     /// In capitals; empty beyond the last word.
     fn word(&self, index: usize) -> String {
-        self.0.get(index).map(|word| String::from_utf8_lossy(word).to_uppercase()).unwrap_or_default()
+        self.0
+            .get(index)
+            .map(|word| String::from_utf8_lossy(word).to_uppercase())
+            .unwrap_or_default()
     }
 
     pub(in crate::scenario::steps) fn name(&self) -> String {
@@ -168,7 +185,10 @@ impl Command {
     }
 
     pub(in crate::scenario::steps) fn replacing(&self, placeholder: &str, text: &str) -> Self {
-        let replaced = |word: &Vec<u8>| str::from_utf8(word).map_or_else(|_| word.clone(), |word| word.replace(placeholder, text).into());
+        let replaced = |word: &Vec<u8>| {
+            str::from_utf8(word)
+                .map_or_else(|_| word.clone(), |word| word.replace(placeholder, text).into())
+        };
         Self(self.0.iter().map(replaced).collect())
     }
 
@@ -224,10 +244,13 @@ impl Command {
 
     /// The key, if the reply is empty only when the key holds nothing.
     pub(in crate::scenario::steps) fn listed_key(&self) -> Option<String> {
-        let is_listing =
-            self.is("HSCAN LRANGE SMEMBERS SSCAN XRANGE XREVRANGE ZRANGE ZREVRANGE ZSCAN") && !self.has_option("BYLEX BYSCORE MATCH");
+        let is_listing = self
+            .is("HSCAN LRANGE SMEMBERS SSCAN XRANGE XREVRANGE ZRANGE ZREVRANGE ZSCAN")
+            && !self.has_option("BYLEX BYSCORE MATCH");
         let is_from_start = ["", "0", "-", "+"].contains(&self.word(2).as_str());
-        let has_all_scores = self.is("ZRANGE ZRANGEBYSCORE") && is_among("-INF 0", &self.word(2)) && is_among("+INF INF", &self.word(3));
+        let has_all_scores = self.is("ZRANGE ZRANGEBYSCORE")
+            && is_among("-INF 0", &self.word(2))
+            && is_among("+INF INF", &self.word(3));
         self.words().into_iter().nth(1).filter(|_| is_listing && is_from_start || has_all_scores)
     }
 
@@ -239,7 +262,10 @@ impl Command {
     /// Whether this reply is no error, and yet says that the command did not get what it asked for.
     pub(in crate::scenario::steps) fn is_declined_by(&self, reply: &str) -> bool {
         if self.scope() == Some(Scope::LastWrite) {
-            return reply.split_whitespace().zip(1..).any(|(got, index)| got.parse::<u64>().ok() < self.word(index).parse().ok());
+            return reply
+                .split_whitespace()
+                .zip(1..)
+                .any(|(got, index)| got.parse::<u64>().ok() < self.word(index).parse().ok());
         }
         if self.is("SET ACL|DRYRUN") {
             return reply != "OK" && !(self.is("SET") && self.has_option("GET"));
@@ -250,7 +276,9 @@ impl Command {
     /// The setting, if it is a `CONFIG GET` for exactly one.
     pub(in crate::scenario::steps) fn setting(&self) -> Option<String> {
         let is_for_one = self.is("CONFIG|GET") && self.0.len() == 3;
-        is_for_one.then(|| self.word(2).to_lowercase()).filter(|name| !name.contains(['*', '?', '[']))
+        is_for_one
+            .then(|| self.word(2).to_lowercase())
+            .filter(|name| !name.contains(['*', '?', '[']))
     }
 
     /// Of its reply, or of each item of it.
@@ -264,6 +292,8 @@ impl Command {
         if let ("HGET", [_, _, field]) = (self.name().as_str(), &self.words()[..]) {
             return Meaning::of_field(field);
         }
-        Meaning::of_command(&self.with_subcommand()).or_else(|| Meaning::of_command(&self.name())).unwrap_or(Meaning::UNKNOWN)
+        Meaning::of_command(&self.with_subcommand())
+            .or_else(|| Meaning::of_command(&self.name()))
+            .unwrap_or(Meaning::UNKNOWN)
     }
 }

@@ -5,7 +5,10 @@ pub(super) fn split(line: &str) -> Result<Vec<Vec<u8>>, &'static str> {
     let mut words = Vec::new();
     let mut rest = line.as_bytes().trim_ascii_start();
     while !rest.is_empty() {
-        let end = rest.iter().position(|byte| byte.is_ascii_whitespace() || b"\"'".contains(byte)).unwrap_or(rest.len());
+        let end = rest
+            .iter()
+            .position(|byte| byte.is_ascii_whitespace() || b"\"'".contains(byte))
+            .unwrap_or(rest.len());
         let mut word = rest[..end].to_vec();
         rest = &rest[end..];
         if let [quote @ (b'"' | b'\''), inside @ ..] = rest {
@@ -23,7 +26,9 @@ fn quoted<'l>(quote: u8, mut rest: &'l [u8], word: &mut Vec<u8>) -> Result<&'l [
         let (byte, taken) = match rest {
             [] => return Err("close its quotes"),
             [first, next, ..] if *first == quote && !next.is_ascii_whitespace() => {
-                return Err("a closing quote must end its argument; put an argument with quotes, such as JSON, in single quotes");
+                return Err(
+                    "a closing quote must end its argument; put an argument with quotes, such as JSON, in single quotes",
+                );
             }
             [first, after @ ..] if *first == quote => return Ok(after),
             [b'\\', letter, after @ ..] if quote == b'"' => escaped(*letter, after),
@@ -38,7 +43,10 @@ fn quoted<'l>(quote: u8, mut rest: &'l [u8], word: &mut Vec<u8>) -> Result<&'l [
 /// The byte that an escape stands for, and the length of the escape.
 fn escaped(letter: u8, after: &[u8]) -> (u8, usize) {
     let digits = after.get(..2).filter(|digits| digits.iter().all(u8::is_ascii_hexdigit));
-    match (letter, digits.and_then(|digits| u8::from_str_radix(&String::from_utf8_lossy(digits), 16).ok())) {
+    match (
+        letter,
+        digits.and_then(|digits| u8::from_str_radix(&String::from_utf8_lossy(digits), 16).ok()),
+    ) {
         (b'x', Some(byte)) => (byte, 4),
         (b'n', _) => (b'\n', 2),
         (b'r', _) => (b'\r', 2),

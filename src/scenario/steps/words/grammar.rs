@@ -22,8 +22,13 @@ pub(crate) struct Type {
 }
 
 /// Verbs that agree with their subject.
-const VERBS: [(&str, &str); 5] =
-    [("is", "(?:is|are)"), ("has", "(?:has|have)"), ("does", "(?:does|do)"), ("contains", "contains?"), ("matches", "match(?:es)?")];
+const VERBS: [(&str, &str); 5] = [
+    ("is", "(?:is|are)"),
+    ("has", "(?:has|have)"),
+    ("does", "(?:does|do)"),
+    ("contains", "contains?"),
+    ("matches", "match(?:es)?"),
+];
 
 /// The types that steps may use.
 #[derive(Clone, Copy, Debug)]
@@ -44,8 +49,12 @@ impl Grammar {
 
     fn translated(self, expression: &str, group: &str) -> String {
         let piece = |(text, parameter): (&str, Option<&str>)| {
-            let words = text.split(' ').map(|word| VERBS.iter().find(|(verb, _)| *verb == word).map_or(word, |(_, both)| *both));
-            let parameter = parameter.and_then(|name| self.find(name)).map(|kind| format!("({group}{})", self.pattern(kind)));
+            let words = text.split(' ').map(|word| {
+                VERBS.iter().find(|(verb, _)| *verb == word).map_or(word, |(_, both)| *both)
+            });
+            let parameter = parameter
+                .and_then(|name| self.find(name))
+                .map(|kind| format!("({group}{})", self.pattern(kind)));
             words.collect::<Vec<_>>().join(" ") + &parameter.unwrap_or_default()
         };
         pieces(expression).map(piece).collect()
@@ -59,9 +68,19 @@ impl Grammar {
         }
         let mut compiled = COMPILED.lock().unwrap_or_else(PoisonError::into_inner);
         if !compiled.contains_key(expression) {
-            compiled.insert(expression.to_owned(), Regex::new(&format!("^{}$", self.translated(expression, ""))).ok()?);
+            compiled.insert(
+                expression.to_owned(),
+                Regex::new(&format!("^{}$", self.translated(expression, ""))).ok()?,
+            );
         }
-        Some(compiled[expression].captures(text)?.iter().skip(1).map(|group| group.map_or("", |group| group.as_str())).collect())
+        Some(
+            compiled[expression]
+                .captures(text)?
+                .iter()
+                .skip(1)
+                .map(|group| group.map_or("", |group| group.as_str()))
+                .collect(),
+        )
     }
 
     /// The parameters of the text, if it has this form.
@@ -70,13 +89,22 @@ impl Grammar {
     }
 
     /// Each `{string}` within the form of a parameter, with the kind that it names. Fails if any parameter of the text is not valid.
-    pub(crate) fn strings_in_forms(self, expression: &str, text: &str) -> Result<Vec<(Option<&'static str>, String)>, String> {
+    pub(crate) fn strings_in_forms(
+        self,
+        expression: &str,
+        text: &str,
+    ) -> Result<Vec<(Option<&'static str>, String)>, String> {
         let mut found = Vec::new();
         for (name, argument) in self.parameters(expression, text) {
             let Some(kind) = self.find(name) else { continue };
             (kind.validate)(argument)?;
-            let Some(form) = kind.forms.iter().find(|form| self.arguments(form, argument).is_some()) else { continue };
-            let named = kind.named.iter().find(|(naming, _)| naming == form).map(|(_, named)| *named);
+            let Some(form) =
+                kind.forms.iter().find(|form| self.arguments(form, argument).is_some())
+            else {
+                continue;
+            };
+            let named =
+                kind.named.iter().find(|(naming, _)| naming == form).map(|(_, named)| *named);
             let strings = self.parameters(form, argument).filter(|(name, _)| *name == "string");
             found.extend(strings.map(|(_, string)| (named, unquoted(string))));
             found.extend(self.strings_in_forms(form, argument)?);
@@ -85,12 +113,22 @@ impl Grammar {
     }
 
     /// The type and the text of each parameter.
-    fn parameters<'t>(self, expression: &'t str, text: &'t str) -> impl Iterator<Item = (&'t str, &'t str)> {
-        pieces(expression).filter_map(|(_, name)| name).zip(self.arguments(expression, text).unwrap_or_default())
+    fn parameters<'t>(
+        self,
+        expression: &'t str,
+        text: &'t str,
+    ) -> impl Iterator<Item = (&'t str, &'t str)> {
+        pieces(expression)
+            .filter_map(|(_, name)| name)
+            .zip(self.arguments(expression, text).unwrap_or_default())
     }
 
     /// The expression with a form in place of each parameter that has forms. `choose` gets the parameter's number and its forms.
-    pub(crate) fn spelled(self, expression: &str, mut choose: impl FnMut(usize, &[&'static str]) -> &'static str) -> String {
+    pub(crate) fn spelled(
+        self,
+        expression: &str,
+        mut choose: impl FnMut(usize, &[&'static str]) -> &'static str,
+    ) -> String {
         let (mut text, mut number) = (String::new(), 0);
         for (before, name) in pieces(expression) {
             text.push_str(before);
@@ -108,13 +146,18 @@ impl Grammar {
 
     /// The forms of each parameter that has forms.
     pub(crate) fn choices(self, expression: &str) -> Vec<&'static [&'static str]> {
-        pieces(expression).filter_map(|(_, name)| Some(self.find(name?)?.forms)).filter(|forms| !forms.is_empty()).collect()
+        pieces(expression)
+            .filter_map(|(_, name)| Some(self.find(name?)?.forms))
+            .filter(|forms| !forms.is_empty())
+            .collect()
     }
 }
 
 /// Each plain text of an expression, with the name of the parameter after it.
 fn pieces(expression: &str) -> impl Iterator<Item = (&str, Option<&str>)> {
-    expression.split('}').map(|piece| piece.split_once('{').map_or((piece, None), |(text, name)| (text, Some(name))))
+    expression
+        .split('}')
+        .map(|piece| piece.split_once('{').map_or((piece, None), |(text, name)| (text, Some(name))))
 }
 
 /// A `{string}` of a step, in which `\"` is a quote.

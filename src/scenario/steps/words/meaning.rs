@@ -40,24 +40,39 @@ const BYTES: Unit = Unit::Size(1.0);
 
 const VALUE: Meaning = Meaning { nothing: Nothing::Nil, ..Meaning::UNKNOWN };
 const COUNT: Meaning = Meaning { unit: Unit::Plain, nothing: Nothing::Below(1), ..VALUE };
-const EXPIRY: Meaning =
-    Meaning { nothing: Nothing::NoKey("-2"), specials: &[("-1", "the key never expires"), ("-2", NO_SUCH_KEY)], ..VALUE };
+const EXPIRY: Meaning = Meaning {
+    nothing: Nothing::NoKey("-2"),
+    specials: &[("-1", "the key never expires"), ("-2", NO_SUCH_KEY)],
+    ..VALUE
+};
 const SETTING: Meaning = Meaning { nothing: Nothing::Never, choices: "yes no", ..VALUE };
-const LIMIT: Meaning =
-    Meaning { nothing: Nothing::Unset("0"), specials: &[("0", "there is no limit"), ("0B", "there is no limit")], ..VALUE };
+const LIMIT: Meaning = Meaning {
+    nothing: Nothing::Unset("0"),
+    specials: &[("0", "there is no limit"), ("0B", "there is no limit")],
+    ..VALUE
+};
 const SWITCH: Meaning = Meaning { specials: &[("0", "it is off")], ..LIMIT };
 const ROLES: &str = "master slave sentinel";
-const POLICIES: &str =
-    "noeviction allkeys-lru allkeys-lfu allkeys-lrm allkeys-random volatile-lru volatile-lfu volatile-lrm volatile-random volatile-ttl";
+const POLICIES: &str = "noeviction allkeys-lru allkeys-lfu allkeys-lrm allkeys-random volatile-lru volatile-lfu volatile-lrm volatile-random volatile-ttl";
 
 const COMMANDS: &[(&str, Meaning)] = &[
-    ("EXISTS HEXISTS SISMEMBER SMISMEMBER SCRIPT|EXISTS BF.EXISTS", Meaning { choices: "0 1", ..COUNT }),
+    (
+        "EXISTS HEXISTS SISMEMBER SMISMEMBER SCRIPT|EXISTS BF.EXISTS",
+        Meaning { choices: "0 1", ..COUNT },
+    ),
     ("DBSIZE HLEN LLEN PFCOUNT SCARD TOUCH XLEN ZCARD ZCOUNT ZLEXCOUNT SLOWLOG|LEN", COUNT),
     ("STRLEN HSTRLEN", Meaning { unit: BYTES, ..COUNT }),
     ("TTL HTTL", Meaning { unit: SECONDS, ..EXPIRY }),
     ("PTTL HPTTL", Meaning { unit: MILLISECONDS, ..EXPIRY }),
     ("EXPIRETIME PEXPIRETIME HEXPIRETIME HPEXPIRETIME", Meaning { unit: Unit::Plain, ..EXPIRY }),
-    ("TYPE", Meaning { nothing: Nothing::NoKey("none"), choices: "none string list set zset hash stream vectorset ReJSON-RL", ..VALUE }),
+    (
+        "TYPE",
+        Meaning {
+            nothing: Nothing::NoKey("none"),
+            choices: "none string list set zset hash stream vectorset ReJSON-RL",
+            ..VALUE
+        },
+    ),
     ("ROLE", Meaning { choices: ROLES, ..Meaning::UNKNOWN }),
     ("MEMORY|USAGE", Meaning { unit: BYTES, ..VALUE }),
     ("OBJECT|IDLETIME", Meaning { unit: SECONDS, ..VALUE }),
@@ -76,15 +91,42 @@ const NAMES: &[(&str, Meaning)] = &[
          sentinel-user",
         Meaning { nothing: Nothing::Unset(""), ..VALUE },
     ),
-    ("port tls-port min-replicas-to-write min-slaves-to-write", Meaning { nothing: Nothing::Unset("0"), ..VALUE }),
-    ("maxmemory maxmemory-clients maxmemory-human redis-memory-max-bytes redis-config-maxmemory", Meaning { unit: BYTES, ..LIMIT }),
+    (
+        "port tls-port min-replicas-to-write min-slaves-to-write",
+        Meaning { nothing: Nothing::Unset("0"), ..VALUE },
+    ),
+    (
+        "maxmemory maxmemory-clients maxmemory-human redis-memory-max-bytes redis-config-maxmemory",
+        Meaning { unit: BYTES, ..LIMIT },
+    ),
     ("timeout repl-backlog-ttl", Meaning { unit: SECONDS, ..LIMIT }),
     ("tcp-keepalive min-replicas-max-lag min-slaves-max-lag", Meaning { unit: SECONDS, ..SWITCH }),
-    ("latency-monitor-threshold busy-reply-threshold lua-time-limit", Meaning { unit: MILLISECONDS, ..SWITCH }),
+    (
+        "latency-monitor-threshold busy-reply-threshold lua-time-limit",
+        Meaning { unit: MILLISECONDS, ..SWITCH },
+    ),
     ("auto-aof-rewrite-percentage", Meaning { unit: Unit::Percent, ..SWITCH }),
-    ("slowlog-log-slower-than", Meaning { unit: MICROSECONDS, nothing: Nothing::Unset("-1"), specials: &[("-1", "it is off")], ..VALUE }),
-    ("master-last-io-seconds-ago", Meaning { unit: SECONDS, specials: &[("-1", "the link is down")], ..SETTING }),
-    ("avg-ttl", Meaning { unit: MILLISECONDS, specials: &[("0", "no key expires, or Redis has sampled none yet")], ..SETTING }),
+    (
+        "slowlog-log-slower-than",
+        Meaning {
+            unit: MICROSECONDS,
+            nothing: Nothing::Unset("-1"),
+            specials: &[("-1", "it is off")],
+            ..VALUE
+        },
+    ),
+    (
+        "master-last-io-seconds-ago",
+        Meaning { unit: SECONDS, specials: &[("-1", "the link is down")], ..SETTING },
+    ),
+    (
+        "avg-ttl",
+        Meaning {
+            unit: MILLISECONDS,
+            specials: &[("0", "no key expires, or Redis has sampled none yet")],
+            ..SETTING
+        },
+    ),
     (
         "cluster-node-timeout failover-timeout inactive info-refresh last-hello-message last-ok-ping-reply last-ping-reply last-ping-sent \
          master-link-down-time role-reported-time",
@@ -107,12 +149,18 @@ const NAMES: &[(&str, Meaning)] = &[
     ("appendfsync", Meaning { choices: "always everysec no", ..SETTING }),
     ("loglevel", Meaning { choices: "debug verbose notice warning nothing", ..SETTING }),
     ("tls-auth-clients", Meaning { choices: "yes no optional", ..SETTING }),
-    ("enable-debug-command enable-module-command enable-protected-configs", Meaning { choices: "yes no local", ..SETTING }),
+    (
+        "enable-debug-command enable-module-command enable-protected-configs",
+        Meaning { choices: "yes no local", ..SETTING },
+    ),
     ("oom-score-adj sanitize-dump-payload supervised", Meaning { choices: "", ..SETTING }),
     ("role role-reported", Meaning { choices: ROLES, ..SETTING }),
     ("master-link-status", Meaning { choices: "up down", ..SETTING }),
     ("cluster-state", Meaning { choices: "ok fail", ..SETTING }),
-    ("aof-last-bgrewrite-status aof-last-write-status rdb-last-bgsave-status", Meaning { choices: "ok err", ..SETTING }),
+    (
+        "aof-last-bgrewrite-status aof-last-write-status rdb-last-bgsave-status",
+        Meaning { choices: "ok err", ..SETTING },
+    ),
 ];
 
 /// The unit that a word in a name gives. The first row that fits counts.
@@ -133,10 +181,12 @@ const UNIT_WORDS: &[(&str, Unit)] = &[
 ];
 
 /// Whole names that have a unit by a standard or by custom.
-const UNIT_NAMES: &[(&str, Unit)] = &[("expires-in ratelimit-reset access-control-max-age", SECONDS), ("content-length", BYTES)];
+const UNIT_NAMES: &[(&str, Unit)] =
+    &[("expires-in ratelimit-reset access-control-max-age", SECONDS), ("content-length", BYTES)];
 
 /// Words of a name that suggest a time, and no unit.
-const TIME_WORDS: &str = "after age delay duration expiry interval keepalive lag lifetime period time timeout ttl";
+const TIME_WORDS: &str =
+    "after age delay duration expiry interval keepalive lag lifetime period time timeout ttl";
 
 /// Whether the name is one of these, which have spaces between them.
 pub(super) fn is_among(names: &str, name: &str) -> bool {
@@ -159,7 +209,9 @@ impl Meaning {
     pub(in crate::scenario::steps) fn of_setting(name: &str) -> Self {
         let name = dashed(name);
         let inner = name.rsplit('.').next().unwrap_or_default();
-        row_of(NAMES, &name).or_else(|| row_of(NAMES, inner)).unwrap_or_else(|| Self { unit: Self::of_resource(&name).unit, ..SETTING })
+        row_of(NAMES, &name)
+            .or_else(|| row_of(NAMES, inner))
+            .unwrap_or_else(|| Self { unit: Self::of_resource(&name).unit, ..SETTING })
     }
 
     /// Of a field that Redis names, in the reply to this command.
@@ -179,7 +231,11 @@ impl Meaning {
     }
 
     pub(in crate::scenario::steps) fn of_header(name: &str) -> Self {
-        if is_among("age retry-after ttl", &name.to_lowercase()) { Self { unit: SECONDS, ..VALUE } } else { Self::of_field(name) }
+        if is_among("age retry-after ttl", &name.to_lowercase()) {
+            Self { unit: SECONDS, ..VALUE }
+        } else {
+            Self::of_field(name)
+        }
     }
 
     /// Of a field that an application names.
@@ -190,7 +246,8 @@ impl Meaning {
 
     /// What a number such as a `TTL` of -1 means. It lies in no range.
     pub(in crate::scenario::steps) fn special(self, seen: &str) -> Option<&'static str> {
-        let listed = self.specials.iter().find(|(number, _)| *number == seen).map(|(_, meaning)| *meaning);
+        let listed =
+            self.specials.iter().find(|(number, _)| *number == seen).map(|(_, meaning)| *meaning);
         let is_negative_time = matches!(self.unit, Unit::Time(_)) && seen.starts_with('-');
         listed.or(is_negative_time.then_some("a negative time stands for never"))
     }
@@ -207,7 +264,10 @@ fn unit_in(name: &str) -> Option<Unit> {
     // `US_SESSION_TTL` and `MS_GRAPH_TTL` begin with no unit.
     let has_prefix = words.len() > 1 && words[0].len() <= 2;
     let candidates = if has_prefix { &words[1..] } else { &words[..] };
-    let named = UNIT_WORDS.iter().find(|(names, _)| candidates.iter().any(|word| is_among(names, word))).map(|(_, unit)| *unit);
+    let named = UNIT_WORDS
+        .iter()
+        .find(|(names, _)| candidates.iter().any(|word| is_among(names, word)))
+        .map(|(_, unit)| *unit);
     let is_time = words.iter().any(|word| is_among(TIME_WORDS, word));
     named.or_else(|| row_of(UNIT_NAMES, &name)).or(is_time.then_some(Unit::UnknownTime))
 }

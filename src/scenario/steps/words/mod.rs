@@ -37,7 +37,10 @@ pub(crate) static GRAMMAR: Grammar = Grammar(&[
     plain::<Duration>(Duration::NAME, Duration::REGEX),
     plain::<Value>(
         "value",
-        concat!(quoted!(), "|-?[0-9][0-9.]*(?:[A-Za-z%]*| (?:ms|s|seconds?|minutes?|hours?|days?|bytes?|percent|[kKmMgGtT]i?[bB]))"),
+        concat!(
+            quoted!(),
+            "|-?[0-9][0-9.]*(?:[A-Za-z%]*| (?:ms|s|seconds?|minutes?|hours?|days?|bytes?|percent|[kKmMgGtT]i?[bB]))"
+        ),
     ),
     Victim::TYPE,
     Fault::TYPE,
@@ -59,7 +62,9 @@ const fn plain<T: FromStr<Err: ToString>>(name: &'static str, pattern: &'static 
         forms: &[],
         named: &[],
         pattern,
-        validate: |text| text.parse::<T>().map(drop).map_err(|error| format!("{text}: {}", error.to_string())),
+        validate: |text| {
+            text.parse::<T>().map(drop).map_err(|error| format!("{text}: {}", error.to_string()))
+        },
     }
 }
 
@@ -378,7 +383,12 @@ impl Check {
     pub(super) fn new(part: Part, subject: Subject, comparison: Comparison, wait: Wait) -> Self {
         match (part, comparison) {
             (Part::Field(outer), Comparison::HasAt(value, inner)) if outer.starts_with('/') => {
-                Self { part: Part::Whole, subject, comparison: Comparison::HasAt(value, format!("{outer}{inner}")), wait }
+                Self {
+                    part: Part::Whole,
+                    subject,
+                    comparison: Comparison::HasAt(value, format!("{outer}{inner}")),
+                    wait,
+                }
             }
             (part, comparison) => Self { part, subject, comparison, wait },
         }
@@ -387,29 +397,56 @@ impl Check {
     /// `None` for any other step, and for one with a bad parameter.
     pub(super) fn of_step(text: &str) -> Option<Self> {
         let mut next = GRAMMAR.read(Self::EXPRESSION, text)?;
-        Some(Self::new(next.parse().ok()?, next.parse().ok()?, next.parse().ok()?, next.parse().ok()?))
+        Some(Self::new(
+            next.parse().ok()?,
+            next.parse().ok()?,
+            next.parse().ok()?,
+            next.parse().ok()?,
+        ))
     }
 
     /// Fails for parameters that make no sense together.
     pub(super) fn validate(&self) -> Result<(), String> {
         const AMBIGUOUS: &str = "the unit m is ambiguous here; write minutes or mb";
-        let is_of_answers = matches!(self.subject, Subject::Answers(which) if which != Which::Number);
-        let is_about_whole = self.comparison.is_about_status() || matches!(self.comparison, Comparison::HasAt(..));
+        let is_of_answers =
+            matches!(self.subject, Subject::Answers(which) if which != Which::Number);
+        let is_about_whole =
+            self.comparison.is_about_status() || matches!(self.comparison, Comparison::HasAt(..));
         let has_pointer = matches!(self.looks_at(), Part::Field(name) if name.starts_with('/'));
         let problem = match (&self.part, &self.comparison) {
             _ if self.subject == Subject::Reading(Reading::Container) && !has_pointer => {
                 "name a field by its JSON pointer, such as: the field \"/image\" of the Redis container"
             }
-            (Part::Header(_) | Part::Duration, _) if !is_of_answers => "only an answer has a header or a duration",
-            (_, comparison) if comparison.is_about_status() && !is_of_answers => "only an answer has a status; compare the value instead",
-            (Part::Field(_), Comparison::HasAt(..)) => "`has … at` continues a JSON pointer; write the field like /items/0",
-            (part, _) if *part != Part::Whole && is_about_whole => "this comparison is about the whole answer; leave the part out",
-            (_, Comparison::Range(low, high)) if is_of_answers && low.iter().chain(high).any(Value::is_ambiguous) => AMBIGUOUS,
-            (_, Comparison::Is(value) | Comparison::IsNot(value)) if is_of_answers && value.is_ambiguous() => AMBIGUOUS,
-            (Part::Duration, Comparison::Range(low, high)) if low.iter().chain(high).all(|end| end.is_time() || end.text == "0") => {
+            (Part::Header(_) | Part::Duration, _) if !is_of_answers => {
+                "only an answer has a header or a duration"
+            }
+            (_, comparison) if comparison.is_about_status() && !is_of_answers => {
+                "only an answer has a status; compare the value instead"
+            }
+            (Part::Field(_), Comparison::HasAt(..)) => {
+                "`has … at` continues a JSON pointer; write the field like /items/0"
+            }
+            (part, _) if *part != Part::Whole && is_about_whole => {
+                "this comparison is about the whole answer; leave the part out"
+            }
+            (_, Comparison::Range(low, high))
+                if is_of_answers && low.iter().chain(high).any(Value::is_ambiguous) =>
+            {
+                AMBIGUOUS
+            }
+            (_, Comparison::Is(value) | Comparison::IsNot(value))
+                if is_of_answers && value.is_ambiguous() =>
+            {
+                AMBIGUOUS
+            }
+            (Part::Duration, Comparison::Range(low, high))
+                if low.iter().chain(high).all(|end| end.is_time() || end.text == "0") =>
+            {
                 return Ok(());
             }
-            (Part::Duration, _) => "a duration needs a limit with a unit, such as: is at most 100 ms",
+            (Part::Duration, _) => {
+                "a duration needs a limit with a unit, such as: is at most 100 ms"
+            }
             (_, Comparison::Is(_) | Comparison::IsNot(_) | Comparison::Range(..)) => return Ok(()),
             _ if self.part == Part::Length || self.subject == Subject::Answers(Which::Number) => {
                 "this is a number; write such as: is at least 1"
@@ -427,19 +464,26 @@ impl Check {
 
     /// Makes the pointer of its field begin at `parent`.
     pub(super) fn look_below(&mut self, parent: &str) {
-        if let (Part::Field(pointer), _) | (_, Comparison::HasAt(_, pointer)) = (&mut self.part, &mut self.comparison) {
+        if let (Part::Field(pointer), _) | (_, Comparison::HasAt(_, pointer)) =
+            (&mut self.part, &mut self.comparison)
+        {
             pointer.insert_str(0, parent);
         }
     }
 
     /// The part that is compared.
     pub(super) fn looks_at(&self) -> Part {
-        if let Comparison::HasAt(_, pointer) = &self.comparison { Part::Field(pointer.clone()) } else { self.part.clone() }
+        if let Comparison::HasAt(_, pointer) = &self.comparison {
+            Part::Field(pointer.clone())
+        } else {
+            self.part.clone()
+        }
     }
 
     /// Whether it asks if its whole subject exists.
     pub(super) fn is_about_existence(&self) -> bool {
-        self.part == Part::Whole && matches!(self.comparison, Comparison::Present | Comparison::Absent)
+        self.part == Part::Whole
+            && matches!(self.comparison, Comparison::Present | Comparison::Absent)
     }
 }
 
@@ -454,7 +498,9 @@ impl FromStr for Duration {
     fn from_str(text: &str) -> Result<Self, String> {
         const LONGEST: f64 = 86_400.0;
         let seconds = amount::seconds(text).filter(|seconds| (0.0..=LONGEST).contains(seconds));
-        seconds.map(|seconds| Self(time::Duration::from_secs_f64(seconds))).ok_or_else(|| "write a time of at most a day".to_owned())
+        seconds
+            .map(|seconds| Self(time::Duration::from_secs_f64(seconds)))
+            .ok_or_else(|| "write a time of at most a day".to_owned())
     }
 }
 
@@ -468,10 +514,15 @@ mod tests {
     fn example(expression: &str, picks: &mut impl Iterator<Item = usize>, text: &str) -> String {
         let mut spelled = expression.to_owned();
         while !GRAMMAR.choices(&spelled).is_empty() {
-            spelled = GRAMMAR.spelled(&spelled, |_, forms| forms[picks.next().unwrap_or(0) % forms.len()]);
+            spelled = GRAMMAR
+                .spelled(&spelled, |_, forms| forms[picks.next().unwrap_or(0) % forms.len()]);
         }
         let string = format!("\"/{}\"", text.replace('"', "\\\""));
-        spelled.replace("{int}", "3").replace("{value}", "8gb").replace("{duration}", "2 seconds").replace("{string}", &string)
+        spelled
+            .replace("{int}", "3")
+            .replace("{value}", "8gb")
+            .replace("{duration}", "2 seconds")
+            .replace("{string}", &string)
     }
 
     proptest! {
@@ -512,7 +563,11 @@ mod tests {
     #[case("{comparison}", "is between 1 and 2 minutes", "give both a unit")]
     #[case("{comparison}", "contains \"\"", "cannot fail")]
     #[case("{wait}", " within 25 hours", "at most a day")]
-    fn a_bad_parameter_is_refused_with_the_remedy(#[case] expression: &str, #[case] text: &str, #[case] expected: &str) {
+    fn a_bad_parameter_is_refused_with_the_remedy(
+        #[case] expression: &str,
+        #[case] text: &str,
+        #[case] expected: &str,
+    ) {
         let error = GRAMMAR.strings_in_forms(expression, text).expect_err("refused");
         assert!(error.contains(expected), "{error}");
     }
@@ -520,8 +575,13 @@ mod tests {
     #[test]
     fn has_at_continues_a_pointer_but_not_a_name() {
         let check = |text: &str| Check::of_step(text).expect("a check");
-        assert_eq!(check(r#"the field "/a" of the answer has "x" at "/b""#), check(r#"the answer has "x" at "/a/b""#));
-        let error = check(r#"the field "a" of the answer has "x" at "/b""#).validate().expect_err("refused");
+        assert_eq!(
+            check(r#"the field "/a" of the answer has "x" at "/b""#),
+            check(r#"the answer has "x" at "/a/b""#)
+        );
+        let error = check(r#"the field "a" of the answer has "x" at "/b""#)
+            .validate()
+            .expect_err("refused");
         assert!(error.contains("continues a JSON pointer"), "{error}");
     }
 
@@ -529,6 +589,9 @@ mod tests {
     fn verbs_may_be_plural() {
         let check = |text| Check::of_step(text).map(|check| check.comparison);
         assert_eq!(check("2 of the answers have status 200"), Some(Comparison::Status(200)));
-        assert_eq!(check("2 of the answers do not contain \"a\""), Some(Comparison::Lacks("a".into())));
+        assert_eq!(
+            check("2 of the answers do not contain \"a\""),
+            Some(Comparison::Lacks("a".into()))
+        );
     }
 }

@@ -4,7 +4,11 @@ use super::World;
 use crate::base::assumption::{Assumption, Effect, Kind};
 
 /// `phrase` stands beside the tick, such as `apart by chance`. `reason` is a sentence without a full stop.
-pub(in crate::scenario::steps) fn add(world: &mut World, phrase: impl Into<String>, reason: impl Into<String>) {
+pub(in crate::scenario::steps) fn add(
+    world: &mut World,
+    phrase: impl Into<String>,
+    reason: impl Into<String>,
+) {
     if world.recommendations.is_beyond_the_guarantee() {
         world.stage.note(reason.into());
     } else {

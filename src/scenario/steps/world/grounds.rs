@@ -1,7 +1,9 @@
 //! What the steps of a scenario say about the grounds of their checks. The runner reads it before the scenario passes.
 
 use super::World;
-use crate::{base::assumption::Assumption, manifest::ObjectKey, scenario::steps::Step, survival::run::peers};
+use crate::{
+    base::assumption::Assumption, manifest::ObjectKey, scenario::steps::Step, survival::run::peers,
+};
 use std::sync::{
     Arc,
     atomic::{AtomicBool, Ordering},
@@ -110,8 +112,10 @@ impl World {
             return Ok(Vec::new());
         }
         let (roles, redis) = (self.stage.roles()?, self.stage.redis()?);
-        let servers = peers(&roles, &redis.role).into_iter().filter(|(_, is_sentinel)| !is_sentinel);
-        let mut others: Vec<ObjectKey> = servers.map(|(server, _)| server.id.workload.clone()).collect();
+        let servers =
+            peers(&roles, &redis.role).into_iter().filter(|(_, is_sentinel)| !is_sentinel);
+        let mut others: Vec<ObjectKey> =
+            servers.map(|(server, _)| server.id.workload.clone()).collect();
         others.retain(|other| *other != redis.workload);
         others.dedup();
         Ok(others)
@@ -121,7 +125,10 @@ impl World {
     pub(in crate::scenario::steps) fn asks_one_workload(&mut self) -> Step {
         let asked = self.stage.redis()?.workload.name;
         for other in self.other_redis()? {
-            let why = format!("was not checked, only {asked}; add a scenario with: Given Redis \"{}\" runs", other.name);
+            let why = format!(
+                "was not checked, only {asked}; add a scenario with: Given Redis \"{}\" runs",
+                other.name
+            );
             self.not_asked(format!("Redis {}", other.name), &why);
         }
         Ok(())

@@ -49,7 +49,9 @@ pub struct World {
 
 impl fmt::Debug for World {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("World").field("guarantee", &self.stage.case.guarantee).finish_non_exhaustive()
+        f.debug_struct("World")
+            .field("guarantee", &self.stage.case.guarantee)
+            .finish_non_exhaustive()
     }
 }
 
@@ -96,15 +98,22 @@ impl World {
 
     /// The failure of a step, in the light of what the run assumed.
     pub(crate) fn explained(&self, failure: Failure) -> Failure {
-        let is_of_start =
-            self.has_only_files() || self.stage.case.scenario.steps.get(self.step).is_some_and(|step| Property::StartsRedis.is_of(step));
+        let is_of_start = self.has_only_files()
+            || self
+                .stage
+                .case
+                .scenario
+                .steps
+                .get(self.step)
+                .is_some_and(|step| Property::StartsRedis.is_of(step));
         self.stage.blame_exporter(assumed::hold_failure(&self.stage, failure, is_of_start))
     }
 
     /// Whether an exporter crashes here that another attempt would leave out.
     pub(crate) async fn has_crashing_exporter(&mut self) -> bool {
         self.stage.find_crashing_exporters().await.unwrap_or_else(|failure| {
-            self.evidence().timeline("exporters", serde_json::json!({ "error": failure.to_string() }));
+            self.evidence()
+                .timeline("exporters", serde_json::json!({ "error": failure.to_string() }));
             false
         })
     }
@@ -159,11 +168,13 @@ impl World {
     /// Takes the target down, and keeps the outcome unless that fails; what went wrong before counts more.
     pub async fn leave(&mut self, outcome: Outcome) -> Outcome {
         match (self.down().await, &outcome) {
-            (Err(failure), Outcome::Passed | Outcome::Unsupported { .. } | Outcome::Skipped { .. }) => {
-                failure.at("taking the scenario down".into())
-            }
+            (
+                Err(failure),
+                Outcome::Passed | Outcome::Unsupported { .. } | Outcome::Skipped { .. },
+            ) => failure.at("taking the scenario down".into()),
             (Err(failure), Outcome::Failed { .. } | Outcome::Broken { .. }) => {
-                self.evidence().timeline("down", serde_json::json!({ "error": failure.to_string() }));
+                self.evidence()
+                    .timeline("down", serde_json::json!({ "error": failure.to_string() }));
                 outcome
             }
             (Ok(()), _) => outcome,

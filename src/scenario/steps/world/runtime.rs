@@ -69,11 +69,16 @@ impl World {
     /// The run for the applied manifests, started at the first call. Fails if no master accepts writes by then.
     pub(in crate::scenario::steps) async fn run(&mut self) -> Step<Rc<Run>> {
         let Some(mut run) = self.engine.run.clone() else {
-            let limit = if self.stage.case.tests_one_redis() { None } else { Some(self.stage.start_limit()?) };
+            let limit = if self.stage.case.tests_one_redis() {
+                None
+            } else {
+                Some(self.stage.start_limit()?)
+            };
             return Box::pin(start(self, limit)).await;
         };
         // An upgrade changes the manifests itself.
-        let is_current = Arc::ptr_eq(&run.plan.set, &self.stage.set()?) || self.stage.case.injected().any(Event::changes_manifests);
+        let is_current = Arc::ptr_eq(&run.plan.set, &self.stage.set()?)
+            || self.stage.case.injected().any(Event::changes_manifests);
         let (plan, client) = if is_current && self.data.has_client(&run.deployment.client) {
             (None, None)
         } else {
@@ -94,43 +99,81 @@ impl World {
         if self.engine.run.is_some() {
             return await_ready(self, limit).await;
         }
-        Box::pin(self.first_start_by(async move |world: &mut Self| await_ready(world, limit).await)).await
+        Box::pin(self.first_start_by(async move |world: &mut Self| await_ready(world, limit).await))
+            .await
     }
 
     /// A Service follows its ready pods a moment later.
-    pub(in crate::scenario::steps) async fn service_answers(&mut self, run: &Run, limit: Duration) -> Step {
+    pub(in crate::scenario::steps) async fn service_answers(
+        &mut self,
+        run: &Run,
+        limit: Duration,
+    ) -> Step {
         let Some(service) = run.service().await? else {
-            self.stage.note(format!("no Service leads to {}: clients connect to its pod", run.plan.redis.server.id.workload));
+            self.stage.note(format!(
+                "no Service leads to {}: clients connect to its pod",
+                run.plan.redis.server.id.workload
+            ));
             return Ok(());
         };
         let poll = || async {
-            let reply = run.deployment.client.command_within(&service, &["PING"], Limits::THROUGH_SERVICE).await?;
+            let reply = run
+                .deployment
+                .client
+                .command_within(&service, &["PING"], Limits::THROUGH_SERVICE)
+                .await?;
             // The login may be forbidden to send PING.
-            Ok(if reply.is_pong() || reply.to_string().contains("NOPERM") { Look::Ready(()) } else { Look::NotYet(reply.to_string()) })
+            Ok(if reply.is_pong() || reply.to_string().contains("NOPERM") {
+                Look::Ready(())
+            } else {
+                Look::NotYet(reply.to_string())
+            })
         };
-        Until::within(limit.max(Duration::from_secs(5))).every(Duration::from_millis(5)).met(format!("PONG from {service}"), poll).await
+        Until::within(limit.max(Duration::from_secs(5)))
+            .every(Duration::from_millis(5))
+            .met(format!("PONG from {service}"), poll)
+            .await
     }
 
     /// The run, once the servers of a set that can fail over know each other. An earlier fault would say nothing about the set.
     pub(in crate::scenario::steps) async fn steady_run(&mut self) -> Step<Rc<Run>> {
         let run = self.run().await?;
-        if !run.has_faults() && matches!(run.view().topology(), Topology::Sentinel | Topology::Cluster) {
+        if !run.has_faults()
+            && matches!(run.view().topology(), Topology::Sentinel | Topology::Cluster)
+        {
             let settling = run.await_steady_state().await?;
             if !settling.problems.is_empty() {
-                return Err(diagnose::unhealthy(self, &run, "the deployment is not healthy before any fault", settling).await.blocked());
+                return Err(diagnose::unhealthy(
+                    self,
+                    &run,
+                    "the deployment is not healthy before any fault",
+                    settling,
+                )
+                .await
+                .blocked());
             }
         }
         Ok(run)
     }
 
     /// Fails with the findings for the problems that a wait ended with.
-    pub(in crate::scenario::steps) async fn is_settled(&mut self, run: &Run, what: &str, settling: Settling) -> Step {
-        if settling.problems.is_empty() { Ok(()) } else { Err(diagnose::unhealthy(self, run, what, settling).await) }
+    pub(in crate::scenario::steps) async fn is_settled(
+        &mut self,
+        run: &Run,
+        what: &str,
+        settling: Settling,
+    ) -> Step {
+        if settling.problems.is_empty() {
+            Ok(())
+        } else {
+            Err(diagnose::unhealthy(self, run, what, settling).await)
+        }
     }
 
     /// The address and login of the master, in this database.
     pub(crate) async fn endpoint(&mut self, database: u64) -> Step<Endpoint> {
-        let database = u32::try_from(database).map_err(|_| Failure::broken(format!("{database} is no database number")))?;
+        let database = u32::try_from(database)
+            .map_err(|_| Failure::broken(format!("{database} is no database number")))?;
         let run = self.run().await?;
         if run.has_faults() {
             run.poll().await?;
@@ -152,7 +195,10 @@ impl World {
         let mut masters = self.every_master().await?.into_iter();
         let first = masters.next().ok_or_else(|| Failure::broken("no master accepts writes"))?;
         for other in masters {
-            self.not_asked(format!("master {}", other.name), &format!("was not asked, only {}", first.name));
+            self.not_asked(
+                format!("master {}", other.name),
+                &format!("was not asked, only {}", first.name),
+            );
         }
         Ok(first)
     }
@@ -171,12 +217,21 @@ impl World {
 async fn start(world: &mut World, limit: Option<Duration>) -> Step<Rc<Run>> {
     world.stage.has_images_for_redis()?;
     let plan = deploy::plan(world)?;
-    let mut servers = peers(&plan.roles, &plan.redis).into_iter().filter_map(|(server, _)| plan.set.get(&server.id.workload));
+    let mut servers = peers(&plan.roles, &plan.redis)
+        .into_iter()
+        .filter_map(|(server, _)| plan.set.get(&server.id.workload));
     if let Some((place, reason)) = servers.find_map(Object::obstacle) {
         return Err(Failure::skipped(reason).standing_at([place]));
     }
-    let workloads = peers(&plan.roles, &plan.redis).iter().map(|(server, _)| server.id.workload.clone()).collect();
-    let (missing_tool, target, client) = (world.stage.missing_tool(workloads).await?, world.stage.target().await?, world.client().await?);
+    let workloads = peers(&plan.roles, &plan.redis)
+        .iter()
+        .map(|(server, _)| server.id.workload.clone())
+        .collect();
+    let (missing_tool, target, client) = (
+        world.stage.missing_tool(workloads).await?,
+        world.stage.target().await?,
+        world.client().await?,
+    );
     // A scenario that applies the manifests in a `When` step tests its own order.
     let chooses_order = !world.fault.has_acted_before(world.step);
     let started = async move {
@@ -203,7 +258,11 @@ async fn start(world: &mut World, limit: Option<Duration>) -> Step<Rc<Run>> {
 
 async fn await_ready(world: &mut World, limit: Option<Duration>) -> Step {
     let (began, limit) = (Instant::now(), limit.map_or_else(|| world.stage.start_limit(), Ok)?);
-    let run = if world.engine.run.is_some() { world.run().await? } else { Box::pin(start(world, Some(limit))).await? };
+    let run = if world.engine.run.is_some() {
+        world.run().await?
+    } else {
+        Box::pin(start(world, Some(limit))).await?
+    };
     let settling = run.await_goal(Goal::Ready, Some(limit.saturating_sub(began.elapsed()))).await?;
     if !settling.problems.is_empty() {
         return Err(diagnose::unhealthy(world, &run, &run.readiness(), settling).await);
@@ -214,13 +273,22 @@ async fn await_ready(world: &mut World, limit: Option<Duration>) -> Step {
 
 /// Fails if another container keeps a pod out of its Services.
 async fn sidecars_run(world: &mut World, run: &Run) -> Step {
-    if run.view().members.iter().all(|member| member.blocked_sidecar.is_none() && !member.is_unready_after_restart()) {
+    if run
+        .view()
+        .members
+        .iter()
+        .all(|member| member.blocked_sidecar.is_none() && !member.is_unready_after_restart())
+    {
         return Ok(());
     }
     run.await_sidecars().await?;
     for member in run.view().members.iter().filter(|member| !member.is_sentinel) {
         let workload = &run.deployment.server(member)?.role.id.workload;
-        if let Some(without) = member.blocked_sidecar.as_ref().and_then(|name| run.plan.applied.left_out(workload, name)) {
+        if let Some(without) = member
+            .blocked_sidecar
+            .as_ref()
+            .and_then(|name| run.plan.applied.left_out(workload, name))
+        {
             return Err(obstacles::missing_image(without, &without.container));
         }
     }
@@ -230,8 +298,11 @@ async fn sidecars_run(world: &mut World, run: &Run) -> Step {
 async fn instances(world: &mut World, are_sentinels: bool) -> Step<Vec<Instance>> {
     let run = world.run().await?;
     let mut members = run.poll().await?.members;
-    members.retain(|member| member.is_sentinel == are_sentinels && !member.terminating && !member.ip.is_empty());
-    let (wanted, what) = (run.expected_pods(are_sentinels), if are_sentinels { "Sentinels" } else { "Redis" });
+    members.retain(|member| {
+        member.is_sentinel == are_sentinels && !member.terminating && !member.ip.is_empty()
+    });
+    let (wanted, what) =
+        (run.expected_pods(are_sentinels), if are_sentinels { "Sentinels" } else { "Redis" });
     if members.len() != wanted {
         return Err(Failure::broken(format!("{} of {wanted} {what} are running", members.len())));
     }

@@ -22,7 +22,12 @@ fn samples(letters: &str) -> Vec<Sample> {
 }
 
 fn listener(before: &str, after: &str) -> Listener {
-    Listener { before: samples(before), after: samples(after), last_exit: Some(1), ..Listener::default() }
+    Listener {
+        before: samples(before),
+        after: samples(after),
+        last_exit: Some(1),
+        ..Listener::default()
+    }
 }
 
 #[rstest]
@@ -39,7 +44,11 @@ fn listener(before: &str, after: &str) -> Listener {
 #[case("......", "", "not tested: it neither blocked nor subscribed")]
 #[case("dddddd", "", "not tested: it does not start")]
 #[case("bbbbbb", "..", "not tested: Redis did not answer")]
-fn it_must_listen_steadily_as_before(#[case] before: &str, #[case] after: &str, #[case] expected: &str) {
+fn it_must_listen_steadily_as_before(
+    #[case] before: &str,
+    #[case] after: &str,
+    #[case] expected: &str,
+) {
     let result = Listening::default().check(&listener(before, after)).to_string();
     assert!(result.starts_with(expected), "{result}");
 }
@@ -48,7 +57,11 @@ fn it_must_listen_steadily_as_before(#[case] before: &str, #[case] after: &str, 
 fn a_worker_whose_reads_are_refused_is_not_busy() {
     let listening = Listening { errors: [("NOGROUP".into(), 30)].into(), ..Listening::default() };
     assert_eq!(listening.check(&listener("bbbbbb", "pppppppp")), Listens::Never);
-    assert_eq!(listening.check(&listener("bbbbbb", "bpbpbpbp")).verdict(), None, "the errors are those of another client");
+    assert_eq!(
+        listening.check(&listener("bbbbbb", "bpbpbpbp")).verdict(),
+        None,
+        "the errors are those of another client"
+    );
 }
 
 #[test]
@@ -61,7 +74,11 @@ fn a_subscriber_that_may_be_in_a_long_job_does_not_pass() {
 #[case(Restart::Never, 1, false)]
 #[case(Restart::OnFailure, 0, false)]
 #[case(Restart::OnFailure, 1, true)]
-fn a_restart_counts_only_if_the_manifests_ask_for_it(#[case] restart: Restart, #[case] code: i32, #[case] listens: bool) {
+fn a_restart_counts_only_if_the_manifests_ask_for_it(
+    #[case] restart: Restart,
+    #[case] code: i32,
+    #[case] listens: bool,
+) {
     let listener = Listener { restart, last_exit: Some(code), ..listener("bbbbbb", "rrrrrr") };
     assert_eq!(Listening::default().check(&listener).verdict(), Some(listens));
 }
@@ -90,7 +107,13 @@ fn each_recorded_verdict_agrees_with_a_real_job() {
         let (did_job, listening): (BTreeMap<String, bool>, Listening) =
             serde_json::from_slice(&fs::read(&path).expect("a recording")).expect("JSON");
         for listener in &listening.workloads {
-            assert_eq!(listening.check(listener).verdict(), Some(did_job[&listener.key().name]), "{}: {}", path.display(), listener.key());
+            assert_eq!(
+                listening.check(listener).verdict(),
+                Some(did_job[&listener.key().name]),
+                "{}: {}",
+                path.display(),
+                listener.key()
+            );
             seen += 1;
         }
     }

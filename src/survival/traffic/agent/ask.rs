@@ -26,7 +26,9 @@ impl Sessions {
             (Some((own, connection)), _) if is_same(&own, address) => (own, vec![Ok(connection)]),
             _ => (address.clone(), Vec::new()),
         };
-        let connecting: Vec<_> = (open.len()..question.connections).map(|_| connect(&address, question.limits)).collect();
+        let connecting: Vec<_> = (open.len()..question.connections)
+            .map(|_| connect(&address, question.limits))
+            .collect();
         open.extend(join_all(connecting).await);
         let mut exchanges = Vec::new();
         for connection in &mut open {
@@ -34,7 +36,8 @@ impl Sessions {
         }
         let outcomes = join_all(exchanges).await;
         if let Session::Keep(name) | Session::Resume(name) = &question.session
-            && let (Some(Ok(connection)), Some(Outcome::Reply(_) | Outcome::Error(_))) = (open.pop(), outcomes.last())
+            && let (Some(Ok(connection)), Some(Outcome::Reply(_) | Outcome::Error(_))) =
+                (open.pop(), outcomes.last())
         {
             self.0.lock().await.insert(name.clone(), (address, connection));
         }
@@ -49,7 +52,8 @@ impl Sessions {
 }
 
 fn is_same(one: &Address, other: &Address) -> bool {
-    (&one.host, one.port, one.db, &one.username, &one.password) == (&other.host, other.port, other.db, &other.username, &other.password)
+    (&one.host, one.port, one.db, &one.username, &one.password)
+        == (&other.host, other.port, other.db, &other.username, &other.password)
 }
 
 async fn outcome(connection: &mut Result<Connection, Lost>, question: &Question) -> Outcome {
@@ -70,7 +74,9 @@ async fn exchange(connection: &mut Connection, question: &Question) -> Result<Tr
     let mut words: Vec<Vec<u8>> = question.command.iter().map(|word| word.0.clone()).collect();
     // Any reply will do: after an error, the server goes on in RESP 2.
     send(connection, &["HELLO", if question.wants_types { "3" } else { "2" }]).await?;
-    let Some(cursor) = question.cursor.filter(|cursor| *cursor < words.len()) else { return send(connection, &words).await };
+    let Some(cursor) = question.cursor.filter(|cursor| *cursor < words.len()) else {
+        return send(connection, &words).await;
+    };
     let mut items = Vec::new();
     loop {
         let reply = send(connection, &words).await?;

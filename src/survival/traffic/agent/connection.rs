@@ -74,22 +74,31 @@ impl Connection {
     /// SELECT, INFO server.
     pub(super) async fn to(address: &Address, limits: Limits) -> Result<Self, Lost> {
         // Until TLS stands no command can have been carried out, whatever keeps it from standing.
-        let refused = |why: &dyn std::fmt::Display| Lost::NotSent(format!("{NOT_SENT} {address:?}: {why}"));
+        let refused =
+            |why: &dyn std::fmt::Display| Lost::NotSent(format!("{NOT_SENT} {address:?}: {why}"));
         let deadline = Instant::now() + limits.connect();
         let connected = async {
             let found = lookup_host((address.host.as_str(), address.port)).await;
-            let found: Vec<SocketAddr> = found.map_err(|error| refused(&format_args!("{UNRESOLVED}: {error}")))?.collect();
+            let found: Vec<SocketAddr> =
+                found.map_err(|error| refused(&format_args!("{UNRESOLVED}: {error}")))?.collect();
             TcpStream::connect(found.as_slice()).await.map_err(|error| refused(&error))
         };
         let late = |what: &str| refused(&format_args!("{what} {:?}", limits.connect()));
         let socket = timeout_at(deadline, connected).await.map_err(|_| late(UNANSWERED))??;
         let prepared = socket.set_nodelay(true).and_then(|()| socket.peer_addr());
         let peer = prepared.map_err(|error| refused(&error))?;
-        let stream = match timeout_at(deadline, Stream::over(socket, address.tls.as_ref(), &address.host)).await {
-            Ok(stream) => stream.map_err(|why| refused(&why))?,
-            // Redis takes the first words of TLS for a command whose end it waits for.
-            Err(_) => return Err(late("no answer to a TLS handshake (the server may not speak TLS) within")),
-        };
+        let stream =
+            match timeout_at(deadline, Stream::over(socket, address.tls.as_ref(), &address.host))
+                .await
+            {
+                Ok(stream) => stream.map_err(|why| refused(&why))?,
+                // Redis takes the first words of TLS for a command whose end it waits for.
+                Err(_) => {
+                    return Err(late(
+                        "no answer to a TLS handshake (the server may not speak TLS) within",
+                    ));
+                }
+            };
         let mut connection = Self {
             stream,
             received: Vec::with_capacity(4096),
@@ -118,7 +127,9 @@ impl Connection {
             commands.push(vec!["INFO", "server"]);
         }
         let replies = self.all(&commands).await.map_err(|lost| match lost {
-            Lost::Unknown(why) if !self.stream.is_refused() => Lost::Unknown(format!("{why} (handshake)")),
+            Lost::Unknown(why) if !self.stream.is_refused() => {
+                Lost::Unknown(format!("{why} (handshake)"))
+            }
             Lost::NotSent(why) | Lost::Unknown(why) => Lost::NotSent(format!("{why} (handshake)")),
         })?;
         for (command, reply) in commands.iter().zip(replies) {
@@ -128,7 +139,12 @@ impl Connection {
                 ("INFO", reply) if is_unavailable(&reply) => {}
                 (_, Value::Error(text)) => return Err(Lost::NotSent(text)),
                 ("AUTH" | "SELECT", Value::Status(_)) => {}
-                (name, other) => return Err(Lost::Unknown(format!("{name} was answered by {}: this is not Redis", other.to_json()))),
+                (name, other) => {
+                    return Err(Lost::Unknown(format!(
+                        "{name} was answered by {}: this is not Redis",
+                        other.to_json()
+                    )));
+                }
             }
         }
         Ok(())
@@ -146,9 +162,13 @@ impl Connection {
     /// Encodes a command under the name that it has on this server. A disabled command keeps its name, so that Redis' error names it.
     pub(super) fn encode<A: AsRef<[u8]>>(&self, args: &[A], into: &mut Vec<u8>) {
         let command = args.first().filter(|_| !self.renamed.is_empty());
-        match command.and_then(|command| self.renamed.get(&String::from_utf8_lossy(command.as_ref()).to_ascii_uppercase())) {
+        match command.and_then(|command| {
+            self.renamed.get(&String::from_utf8_lossy(command.as_ref()).to_ascii_uppercase())
+        }) {
             Some(name) if !name.is_empty() => {
-                let args: Vec<&[u8]> = std::iter::once(name.as_bytes()).chain(args[1..].iter().map(AsRef::as_ref)).collect();
+                let args: Vec<&[u8]> = std::iter::once(name.as_bytes())
+                    .chain(args[1..].iter().map(AsRef::as_ref))
+                    .collect();
                 resp::encode(&args, into);
             }
             _ => resp::encode(args, into),
@@ -189,12 +209,17 @@ impl Connection {
     /// Sends bytes; an error before the first byte went means that nothing was sent.
     pub(super) async fn send(&mut self, packed: &[u8]) -> Result<(), Lost> {
         let before = self.stream.left();
-        let failed = match timeout_at(Instant::now() + self.answer, self.stream.send(packed)).await {
+        let failed = match timeout_at(Instant::now() + self.answer, self.stream.send(packed)).await
+        {
             Ok(Ok(())) => return Ok(()),
             Ok(Err(error)) => format!("the connection broke while sending: {error}"),
             Err(_) => format!("not sent within {:?}", self.answer),
         };
-        Err(if self.stream.left() == before { Lost::NotSent(failed) } else { Lost::Unknown(failed) })
+        Err(if self.stream.left() == before {
+            Lost::NotSent(failed)
+        } else {
+            Lost::Unknown(failed)
+        })
     }
 
     /// Reads one reply.
@@ -203,7 +228,11 @@ impl Connection {
     }
 
     /// Reads one reply with this parser.
-    pub(super) async fn read<T>(&mut self, parse: fn(&[u8]) -> resp::Parsed<T>, deadline: Instant) -> Result<T, Lost> {
+    pub(super) async fn read<T>(
+        &mut self,
+        parse: fn(&[u8]) -> resp::Parsed<T>,
+        deadline: Instant,
+    ) -> Result<T, Lost> {
         loop {
             match parse(&self.received) {
                 Ok(Some((value, taken))) => {
@@ -215,10 +244,19 @@ impl Connection {
             }
             let partly = if self.received.is_empty() { "" } else { " in the middle of a reply" };
             match timeout_at(deadline, self.stream.receive(&mut self.received)).await {
-                Ok(Ok(0)) => return Err(Lost::Unknown(format!("the connection was closed{partly}"))),
+                Ok(Ok(0)) => {
+                    return Err(Lost::Unknown(format!("the connection was closed{partly}")));
+                }
                 Ok(Ok(_)) => {}
-                Ok(Err(error)) => return Err(Lost::Unknown(format!("the connection broke{partly}: {error}"))),
-                Err(_) => return Err(Lost::Unknown(format!("no answer within {:?}{partly}", self.answer))),
+                Ok(Err(error)) => {
+                    return Err(Lost::Unknown(format!("the connection broke{partly}: {error}")));
+                }
+                Err(_) => {
+                    return Err(Lost::Unknown(format!(
+                        "no answer within {:?}{partly}",
+                        self.answer
+                    )));
+                }
             }
         }
     }

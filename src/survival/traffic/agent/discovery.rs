@@ -38,9 +38,16 @@ pub(super) async fn connect(address: &Address, limits: Limits) -> Result<Connect
 }
 
 /// The first success, or all errors. The first attempt is chosen at random, because an isolated server keeps naming an old master.
-async fn race<T>(mut attempts: Vec<impl Future<Output = Result<T, String>>>, login: &Address, limits: Limits) -> Result<T, String> {
-    let (all, head_start) = (attempts.len(), if login.tls.is_some() { HEAD_START_OVER_TLS } else { HEAD_START });
-    attempts.rotate_left(usize::try_from(RandomState::new().hash_one(all) % (all.max(1) as u64)).unwrap_or_default());
+async fn race<T>(
+    mut attempts: Vec<impl Future<Output = Result<T, String>>>,
+    login: &Address,
+    limits: Limits,
+) -> Result<T, String> {
+    let (all, head_start) =
+        (attempts.len(), if login.tls.is_some() { HEAD_START_OVER_TLS } else { HEAD_START });
+    attempts.rotate_left(
+        usize::try_from(RandomState::new().hash_one(all) % (all.max(1) as u64)).unwrap_or_default(),
+    );
     let (mut running, mut delay) = (FuturesUnordered::new(), Duration::ZERO);
     for attempt in attempts {
         running.push(async move {
@@ -68,14 +75,21 @@ async fn race<T>(mut attempts: Vec<impl Future<Output = Result<T, String>>>, log
 }
 
 /// Asks these hosts until one has an answer. A headless Service stands for all its addresses.
-async fn ask_any<T, F>(hosts: &[(String, u16)], login: &Address, limits: Limits, ask: impl Fn(Address) -> F) -> Result<T, String>
+async fn ask_any<T, F>(
+    hosts: &[(String, u16)],
+    login: &Address,
+    limits: Limits,
+    ask: impl Fn(Address) -> F,
+) -> Result<T, String>
 where
     F: Future<Output = Result<T, String>>,
 {
     let (mut attempts, ask) = (Vec::new(), &ask);
     for (host, port) in hosts {
         attempts.push(async move {
-            let addresses = resolved(login.at(host, *port), limits).await.map_err(|why| format!("{host}:{port}: {UNRESOLVED}: {why}"))?;
+            let addresses = resolved(login.at(host, *port), limits)
+                .await
+                .map_err(|why| format!("{host}:{port}: {UNRESOLVED}: {why}"))?;
             let attempts: Vec<F> = addresses.into_iter().map(ask).collect();
             race(attempts, login, limits).await
         });
@@ -87,7 +101,11 @@ async fn resolved(mut address: Address, limits: Limits) -> std::io::Result<Vec<A
     if let Some(tls) = &mut address.tls {
         tls.trust.name.get_or_insert_with(|| address.host.clone());
     }
-    let found = timeout_at(Instant::now() + limits.connect(), lookup_host((address.host.clone(), address.port))).await??;
+    let found = timeout_at(
+        Instant::now() + limits.connect(),
+        lookup_host((address.host.clone(), address.port)),
+    )
+    .await??;
     Ok(found.map(|peer| address.at(&peer.ip().to_string(), peer.port())).collect())
 }
 
@@ -101,15 +119,25 @@ fn announced(login: &Address, host: &str, port: u16) -> Address {
 }
 
 /// Host and port of the master, from the first Sentinel that knows one.
-async fn master(name: &str, at: &[(String, u16)], login: &Address, limits: Limits) -> Result<(String, u16), Lost> {
+async fn master(
+    name: &str,
+    at: &[(String, u16)],
+    login: &Address,
+    limits: Limits,
+) -> Result<(String, u16), Lost> {
     let named = ask_any(at, login, limits, |sentinel| async move {
-        named_by(&sentinel, name, limits).await.map_err(|why| format!("{}:{} {why}", sentinel.host, sentinel.port))
+        named_by(&sentinel, name, limits)
+            .await
+            .map_err(|why| format!("{}:{} {why}", sentinel.host, sentinel.port))
     });
     named.await.map_err(|why| Lost::NotSent(format!("no Sentinel names the master {name}: {why}")))
 }
 
 async fn named_by(sentinel: &Address, name: &str, limits: Limits) -> Result<(String, u16), String> {
-    let answer = Connection::to(sentinel, limits).await?.command(&["SENTINEL", "get-master-addr-by-name", name]).await?;
+    let answer = Connection::to(sentinel, limits)
+        .await?
+        .command(&["SENTINEL", "get-master-addr-by-name", name])
+        .await?;
     let named = match answer.array() {
         Some([host, port]) => host.text().zip(port.text().and_then(|port| port.parse().ok())),
         _ => None,
@@ -124,38 +152,63 @@ async fn is_master(connection: &mut Connection) -> Result<(), Lost> {
         reply = connection.command(&["INFO", "replication"]).await;
     }
     let seen = match reply {
-        Ok(Value::Array(role)) if role.first().and_then(Value::text).as_deref() == Some("master") => return Ok(()),
+        Ok(Value::Array(role))
+            if role.first().and_then(Value::text).as_deref() == Some("master") =>
+        {
+            return Ok(());
+        }
         Ok(Value::Bytes(info)) if info.text().contains("role:master") => return Ok(()),
         Ok(Value::Bytes(_)) => "it is a replica".to_owned(),
         // A replica will answer the write with READONLY.
         Ok(reply) if is_unavailable(&reply) => return Ok(()),
         other => other.map_or_else(String::from, |role| role.to_json().to_string()),
     };
-    Err(Lost::NotSent(format!("{} is not the master that the Sentinels call it: {seen}", connection.peer)))
+    Err(Lost::NotSent(format!(
+        "{} is not the master that the Sentinels call it: {seen}",
+        connection.peer
+    )))
 }
 
 /// A connection to the cluster node that owns the key.
-async fn owner(key: &str, seeds: &[(String, u16)], login: &Address, limits: Limits) -> Result<Connection, Lost> {
-    ask_any(seeds, login, limits, |seed| follow_redirects(seed, key, limits)).await.map_err(Lost::NotSent)
+async fn owner(
+    key: &str,
+    seeds: &[(String, u16)],
+    login: &Address,
+    limits: Limits,
+) -> Result<Connection, Lost> {
+    ask_any(seeds, login, limits, |seed| follow_redirects(seed, key, limits))
+        .await
+        .map_err(Lost::NotSent)
 }
 
-async fn follow_redirects(mut node: Address, key: &str, limits: Limits) -> Result<Connection, String> {
+async fn follow_redirects(
+    mut node: Address,
+    key: &str,
+    limits: Limits,
+) -> Result<Connection, String> {
     for _ in 0..=MAX_REDIRECTS {
         let mut connection = Connection::to(&node, limits).await?;
         let error = match connection.command(&["GET", key]).await? {
-            Value::Error(error) if !error.starts_with("WRONGTYPE") && !error.starts_with("ASK") => error,
+            Value::Error(error) if !error.starts_with("WRONGTYPE") && !error.starts_with("ASK") => {
+                error
+            }
             _ => return Ok(connection),
         };
         let (host, port) = redirect(&error).ok_or(error)?;
         // An empty host means the host that answered.
-        node = if host.is_empty() { node.at(&node.host, port) } else { announced(&node, &host, port) };
+        node =
+            if host.is_empty() { node.at(&node.host, port) } else { announced(&node, &host, port) };
     }
-    Err(format!("MOVED more than {MAX_REDIRECTS} times: the nodes disagree on the owner of the slot"))
+    Err(format!(
+        "MOVED more than {MAX_REDIRECTS} times: the nodes disagree on the owner of the slot"
+    ))
 }
 
 /// Host and port in `MOVED 3999 10.0.0.1:6379`.
 fn redirect(error: &str) -> Option<(String, u16)> {
-    let error = redis::parse_redis_value(format!("-{error}\r\n").as_bytes()).and_then(redis::Value::extract_error).err()?;
+    let error = redis::parse_redis_value(format!("-{error}\r\n").as_bytes())
+        .and_then(redis::Value::extract_error)
+        .err()?;
     let (host, port) = error.redirect_node()?.0.rsplit_once(':')?;
     Some((host.to_owned(), port.parse().ok()?))
 }

@@ -42,7 +42,9 @@ async fn batches(fill: &Fill, keys: &mut u64) -> Result<(), Lost> {
     }
     let mut command = Vec::new();
     connection.encode(&words, &mut command);
-    let numbers: Vec<usize> = (0..command.len()).filter(|&at| command[at] == 0xff && command[at..].starts_with(PLACEHOLDER)).collect();
+    let numbers: Vec<usize> = (0..command.len())
+        .filter(|&at| command[at] == 0xff && command[at..].starts_with(PLACEHOLDER))
+        .collect();
     let mut first = fill.batches.start;
     while first < fill.batches.end {
         let (round, mut packed) = (first..fill.batches.end.min(first + DEPTH), Vec::new());

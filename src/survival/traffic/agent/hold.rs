@@ -21,7 +21,9 @@ pub(super) async fn run(
     sink: &Sink,
     mut stopped: watch::Receiver<bool>,
 ) -> Result<(), OutputClosed> {
-    let opened = async { Ok::<_, String>((connect(address, limits).await?, connect(address, limits).await?)) };
+    let opened = async {
+        Ok::<_, String>((connect(address, limits).await?, connect(address, limits).await?))
+    };
     let (mut deaf, mut watcher) = match opened.await {
         Ok(pair) => pair,
         Err(reason) => return sink.say(What::Failed { reason }).await,
@@ -49,10 +51,17 @@ impl From<Lost> for Refused {
     }
 }
 
-async fn ask(deaf: &mut Connection, watcher: &mut Connection, bytes: u64, held: &mut u64) -> Result<(), Refused> {
+async fn ask(
+    deaf: &mut Connection,
+    watcher: &mut Connection,
+    bytes: u64,
+    held: &mut u64,
+) -> Result<(), Refused> {
     let id = match deaf.command(&["CLIENT", "ID"]).await? {
         Value::Int(id) => id.to_string(),
-        other => return Err(Refused::ByRedis(format!("CLIENT ID was answered by {}", other.to_json()))),
+        other => {
+            return Err(Refused::ByRedis(format!("CLIENT ID was answered by {}", other.to_json())));
+        }
     };
     // What is asked for comes back: no key that could be evicted, and no script, whose garbage would be memory of the server as well.
     let mut command = Vec::new();
@@ -70,8 +79,16 @@ async fn ask(deaf: &mut Connection, watcher: &mut Connection, bytes: u64, held: 
 async fn kept(watcher: &mut Connection, id: &str) -> Result<u64, Refused> {
     let list = match watcher.command(&["CLIENT", "LIST", "ID", id]).await? {
         Value::Bytes(list) => list.text(),
-        other => return Err(Refused::ByRedis(format!("CLIENT LIST was answered by {}", other.to_json()))),
+        other => {
+            return Err(Refused::ByRedis(format!(
+                "CLIENT LIST was answered by {}",
+                other.to_json()
+            )));
+        }
     };
-    let omem = list.split_whitespace().find_map(|field| field.strip_prefix("omem=")).and_then(|omem| omem.parse().ok());
+    let omem = list
+        .split_whitespace()
+        .find_map(|field| field.strip_prefix("omem="))
+        .and_then(|omem| omem.parse().ok());
     omem.ok_or_else(|| Refused::Broken("Redis has closed the connection".into()))
 }

@@ -80,7 +80,9 @@ fn requests() -> mpsc::Receiver<Result<Request, String>> {
     std::thread::spawn(move || {
         for line in std::io::stdin().lock().lines() {
             let request = match line {
-                Ok(line) => serde_json::from_str(&line).map_err(|error| format!("not a request: {error}")),
+                Ok(line) => {
+                    serde_json::from_str(&line).map_err(|error| format!("not a request: {error}"))
+                }
                 Err(error) => Err(format!("cannot read requests: {error}")),
             };
             if sender.blocking_send(request).is_err() {
@@ -120,14 +122,18 @@ async fn serve(mut requests: mpsc::Receiver<Result<Request, String>>, output: Si
                 {
                     stop.send_replace(true);
                 }
-                if matches!(op, Op::Write(_) | Op::Hold { .. } | Op::Observe { .. } | Op::Relay { .. }) {
+                if matches!(
+                    op,
+                    Op::Write(_) | Op::Hold { .. } | Op::Observe { .. } | Op::Relay { .. }
+                ) {
                     stops.insert(id, stop);
                 }
                 let (sink, relays) = (output.of(id), relays.clone());
                 let sessions = sessions.clone();
                 tasks.spawn(async move {
                     // The only error is that nobody listens any more; then the whole agent ends.
-                    let _ = answer(Request { id, op }, &sink, clock, stopped, &relays, &sessions).await;
+                    let _ =
+                        answer(Request { id, op }, &sink, clock, stopped, &relays, &sessions).await;
                 });
             }
         }
@@ -158,11 +164,19 @@ async fn answer(
         Op::Fill(fill) => sink.say(What::Tally(fill::run(&fill).await)).await?,
         Op::Write(plan) => writer::run(plan, sink, clock, stopped).await?,
         Op::Stop { .. } => {}
-        Op::ReadBack { address, databases, limits } => read_back::run(address, databases, limits, sink).await?,
-        Op::Hold { address, bytes, limits } => hold::run(&address, bytes, limits, sink, stopped).await?,
-        Op::Observe { servers, every_ms, limits } => observe::run(servers, every_ms, limits, sink, clock, stopped).await?,
+        Op::ReadBack { address, databases, limits } => {
+            read_back::run(address, databases, limits, sink).await?
+        }
+        Op::Hold { address, bytes, limits } => {
+            hold::run(&address, bytes, limits, sink, stopped).await?
+        }
+        Op::Observe { servers, every_ms, limits } => {
+            observe::run(servers, every_ms, limits, sink, clock, stopped).await?
+        }
         Op::Http(call) => sink.say(http::call(call).await).await?,
-        Op::Relay { address, limits } => relays.run(request.id, address, limits, sink, stopped).await?,
+        Op::Relay { address, limits } => {
+            relays.run(request.id, address, limits, sink, stopped).await?
+        }
         Op::Send { relay, bytes } => {
             if let Err(reason) = relays.send(relay, &bytes.0).await {
                 sink.say(What::Failed { reason }).await?;
@@ -173,12 +187,19 @@ async fn answer(
 }
 
 /// Waits for tasks side by side; that one of them panicked is reported, and the others go on.
-async fn ended(mut tasks: JoinSet<Result<(), OutputClosed>>, who: &str, sink: &Sink) -> Result<(), OutputClosed> {
+async fn ended(
+    mut tasks: JoinSet<Result<(), OutputClosed>>,
+    who: &str,
+    sink: &Sink,
+) -> Result<(), OutputClosed> {
     let mut result = Ok(());
     while let Some(ended) = tasks.join_next().await {
         result = result.and(match ended {
             Ok(ended) => ended,
-            Err(panic) => sink.say(What::Failed { reason: format!("{who} ended before its time: {panic}") }).await,
+            Err(panic) => {
+                sink.say(What::Failed { reason: format!("{who} ended before its time: {panic}") })
+                    .await
+            }
         });
     }
     result

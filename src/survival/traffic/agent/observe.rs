@@ -34,7 +34,14 @@ pub(super) async fn run(
 ) -> Result<(), OutputClosed> {
     let mut looking = JoinSet::new();
     for (number, server) in servers.into_iter().enumerate() {
-        let look = || Look { number, server: server.clone(), limits, connection: None, sink: sink.clone(), clock };
+        let look = || Look {
+            number,
+            server: server.clone(),
+            limits,
+            connection: None,
+            sink: sink.clone(),
+            clock,
+        };
         if server.sentinel_of.is_some() {
             looking.spawn(look().listen(stopped.clone()));
         }
@@ -53,7 +60,11 @@ struct Look {
 }
 
 impl Look {
-    async fn until(mut self, mut stopped: watch::Receiver<bool>, every: Duration) -> Result<(), OutputClosed> {
+    async fn until(
+        mut self,
+        mut stopped: watch::Receiver<bool>,
+        every: Duration,
+    ) -> Result<(), OutputClosed> {
         let mut turns = interval(every);
         turns.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut known: Option<Observed> = None;
@@ -78,7 +89,12 @@ impl Look {
             match &mut known {
                 Some(known) if known.standing == standing => known.until_ns = asked,
                 known => {
-                    let new = Observed { server: self.number, standing, from_ns: answered, until_ns: answered };
+                    let new = Observed {
+                        server: self.number,
+                        standing,
+                        from_ns: answered,
+                        until_ns: answered,
+                    };
                     if let Some(old) = known.replace(new) {
                         self.sink.say(What::Observed(old)).await?;
                     }
@@ -101,7 +117,14 @@ impl Look {
             loop {
                 turns.tick().await;
                 let Some(mut connection) = connect(&server, limits).await else { continue };
-                let say = |channel, message| sink.say(What::Published { server: number, channel, message, at_ns: clock.now() });
+                let say = |channel, message| {
+                    sink.say(What::Published {
+                        server: number,
+                        channel,
+                        message,
+                        at_ns: clock.now(),
+                    })
+                };
                 match connection.command(&[SUBSCRIBE, "*"]).await {
                     Ok(Value::Array(_)) => {
                         while let Some((channel, message)) = next(&mut connection).await {
@@ -138,7 +161,9 @@ impl Look {
 /// By its address, or by its name: a pod that was recreated has another address.
 async fn connect(server: &Server, limits: Limits) -> Option<Connection> {
     let address = &server.address;
-    let Some(host) = server.name.clone() else { return discovery::connect(address, limits).await.ok() };
+    let Some(host) = server.name.clone() else {
+        return discovery::connect(address, limits).await.ok();
+    };
     let anew = Address { host, ..address.clone() };
     let (known, anew) = (discovery::connect(address, limits), discovery::connect(&anew, limits));
     select_ok([known.boxed(), anew.boxed()]).await.ok().map(|(connection, _)| connection)
@@ -161,7 +186,8 @@ async fn next(connection: &mut Connection) -> Option<(String, String)> {
 }
 
 async fn sentinel(connection: &mut Connection, master: &str) -> Option<Standing> {
-    let address = connection.command(&["SENTINEL", "get-master-addr-by-name", master]).await.ok()?;
+    let address =
+        connection.command(&["SENTINEL", "get-master-addr-by-name", master]).await.ok()?;
     let names = match address.array() {
         Some([host, port]) => format!("{}:{}", host.text()?, port.text()?),
         _ => "nobody".into(),
@@ -178,9 +204,10 @@ async fn redis(connection: &mut Connection) -> Option<Standing> {
             Value::Error(refuses) => Standing::Master { refuses: refuses.clone() },
             _ => Standing::Writable,
         }),
-        ("slave", [_, host, port, state, ..]) => {
-            Some(Standing::Replica { of: format!("{}:{}", host.text()?, port.int()?), linked: state.text()? == "connected" })
-        }
+        ("slave", [_, host, port, state, ..]) => Some(Standing::Replica {
+            of: format!("{}:{}", host.text()?, port.int()?),
+            linked: state.text()? == "connected",
+        }),
         _ => None,
     }
 }

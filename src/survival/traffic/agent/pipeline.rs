@@ -25,7 +25,9 @@ pub(super) async fn run(pipeline: Pipeline) -> Tally {
     while let Some(ended) = running.join_next().await {
         match ended {
             Ok(part) => counts.add(part),
-            Err(panic) => counts.unknown(1, &format!("a connection's task ended before its time: {panic}")),
+            Err(panic) => {
+                counts.unknown(1, &format!("a connection's task ended before its time: {panic}"))
+            }
         }
     }
     counts.hits.sort_unstable();
@@ -90,7 +92,8 @@ fn args(pipeline: &Pipeline, number: u64) -> Vec<Vec<u8>> {
 
 /// The length of a number's value: lengths that follow one another have nothing to do with each other, and are the same in every run.
 fn length(pipeline: &Pipeline, number: u64) -> usize {
-    let mixed = usize::try_from(number.wrapping_mul(0x9E37_79B9_7F4A_7C15) >> 33).unwrap_or_default();
+    let mixed =
+        usize::try_from(number.wrapping_mul(0x9E37_79B9_7F4A_7C15) >> 33).unwrap_or_default();
     pipeline.load.value_bytes + mixed % (pipeline.load.value_spread + 1)
 }
 

@@ -17,16 +17,27 @@ const PAGE: &str = "500";
 const AGAIN: Duration = Duration::from_millis(200);
 
 /// Says what is at each key; a key that cannot be read makes the whole reading fail.
-pub(super) async fn run(address: Address, databases: Vec<Wanted>, limits: Limits, sink: &Sink) -> Result<(), OutputClosed> {
+pub(super) async fn run(
+    address: Address,
+    databases: Vec<Wanted>,
+    limits: Limits,
+    sink: &Sink,
+) -> Result<(), OutputClosed> {
     for wanted in databases {
         let address = Address { db: wanted.db, ..address.clone() };
         let connection = match reach(&address, limits).await {
             Ok(connection) => connection,
-            Err(timed_out) => return sink.say(What::Failed { reason: timed_out.to_string() }).await,
+            Err(timed_out) => {
+                return sink.say(What::Failed { reason: timed_out.to_string() }).await;
+            }
         };
         match database(connection, wanted, sink).await {
             Ok(said) => said?,
-            Err(reason) => return sink.say(What::Failed { reason: format!("reading back {address:?}: {reason}") }).await,
+            Err(reason) => {
+                return sink
+                    .say(What::Failed { reason: format!("reading back {address:?}: {reason}") })
+                    .await;
+            }
         }
     }
     Ok(())
@@ -41,11 +52,18 @@ async fn reach(address: &Address, limits: Limits) -> Result<Connection, TimedOut
             Err(lost) => Look::NotYet(lost.into()),
         })
     };
-    Until::within(limits.connect()).every(AGAIN).met(format!("a connection to {address:?}"), open).await
+    Until::within(limits.connect())
+        .every(AGAIN)
+        .met(format!("a connection to {address:?}"), open)
+        .await
 }
 
 /// The error is why there is no answer; the whole reading is then worth nothing.
-async fn database(mut connection: Connection, wanted: Wanted, sink: &Sink) -> Result<Result<(), OutputClosed>, String> {
+async fn database(
+    mut connection: Connection,
+    wanted: Wanted,
+    sink: &Sink,
+) -> Result<Result<(), OutputClosed>, String> {
     let mut keys = wanted.keys;
     keys.extend(unlisted(&mut connection, &keys, &wanted.matching).await?);
     for keys in keys.chunks(BATCH) {
@@ -70,7 +88,9 @@ async fn database(mut connection: Connection, wanted: Wanted, sink: &Sink) -> Re
                 Some(other) => There::Other { of_type: other.to_owned() },
                 None => return Err(unread(&["TYPE", key], &of_type)),
             };
-            if let Err(nobody) = sink.say(What::Found(Found { db: wanted.db, key: key.clone(), there })).await {
+            if let Err(nobody) =
+                sink.say(What::Found(Found { db: wanted.db, key: key.clone(), there })).await
+            {
                 return Ok(Err(nobody));
             }
         }
@@ -79,7 +99,11 @@ async fn database(mut connection: Connection, wanted: Wanted, sink: &Sink) -> Re
 }
 
 /// Keys that fit one of the patterns and are not in `known`, in order; none if SCAN is unavailable.
-async fn unlisted(connection: &mut Connection, known: &[String], patterns: &[String]) -> Result<BTreeSet<String>, String> {
+async fn unlisted(
+    connection: &mut Connection,
+    known: &[String],
+    patterns: &[String],
+) -> Result<BTreeSet<String>, String> {
     let known: BTreeSet<&str> = known.iter().map(String::as_str).collect();
     let mut found = BTreeSet::new();
     for pattern in patterns {
@@ -90,10 +114,14 @@ async fn unlisted(connection: &mut Connection, known: &[String], patterns: &[Str
             if is_unavailable(&reply) {
                 return Ok(found);
             }
-            let (Some(next), Some(keys)) = (part(&reply, 0).and_then(Value::text), part(&reply, 1).and_then(Value::array)) else {
+            let (Some(next), Some(keys)) =
+                (part(&reply, 0).and_then(Value::text), part(&reply, 1).and_then(Value::array))
+            else {
                 return Err(unread(&command, &reply));
             };
-            found.extend(keys.iter().filter_map(Value::text).filter(|key| !known.contains(key.as_str())));
+            found.extend(
+                keys.iter().filter_map(Value::text).filter(|key| !known.contains(key.as_str())),
+            );
             if next == "0" {
                 break;
             }
@@ -123,7 +151,11 @@ async fn stream(connection: &mut Connection, key: &str) -> Result<There, String>
     if read.as_ref().is_err_and(|reason| reason.contains("NOGROUP")) {
         read = entries_and_groups(connection, key).await;
     }
-    if read.as_ref().is_err_and(|reason| reason.contains("ERR no such key")) { Ok(There::Nothing) } else { read }
+    if read.as_ref().is_err_and(|reason| reason.contains("ERR no such key")) {
+        Ok(There::Nothing)
+    } else {
+        read
+    }
 }
 
 async fn entries_and_groups(connection: &mut Connection, key: &str) -> Result<There, String> {
@@ -139,7 +171,11 @@ async fn entries_and_groups(connection: &mut Connection, key: &str) -> Result<Th
         };
         let last_delivered = last.parse().map_err(|error| format!("{error}"))?;
         let pending = pages(connection, &["XPENDING", key, &name], &[PAGE], |_| ()).await?;
-        groups.push(Group { name, last_delivered, pending: pending.into_iter().map(|(id, ())| id).collect() });
+        groups.push(Group {
+            name,
+            last_delivered,
+            pending: pending.into_iter().map(|(id, ())| id).collect(),
+        });
     }
     Ok(There::Stream { entries, groups })
 }
@@ -157,7 +193,8 @@ async fn pages<T>(
         let page = array(connection, &[before, &[from.as_str(), "+"], after].concat()).await?;
         let Some(last) = page.last().and_then(entry_id) else { return Ok(entries) };
         for entry in &page {
-            entries.push((entry_id(entry).ok_or_else(|| unread(&before[..2], entry))?, wanted(entry)));
+            entries
+                .push((entry_id(entry).ok_or_else(|| unread(&before[..2], entry))?, wanted(entry)));
         }
         from = format!("({last}");
     }
@@ -181,9 +218,12 @@ pub(super) fn entry_id(entry: &Value) -> Option<EntryId> {
 
 /// Our writers use one field named `value`; anything else is kept whole, so that it equals nothing of ours.
 fn content(entry: &Value) -> Content {
-    let fields = entry.array().and_then(|entry| entry.get(1)).and_then(Value::array).unwrap_or_default();
+    let fields =
+        entry.array().and_then(|entry| entry.get(1)).and_then(Value::array).unwrap_or_default();
     match fields {
-        [name, Value::Bytes(value)] if name.text().as_deref() == Some("value") => Content::of(&value.0),
+        [name, Value::Bytes(value)] if name.text().as_deref() == Some("value") => {
+            Content::of(&value.0)
+        }
         other => Content::of(format!("{other:?}").as_bytes()),
     }
 }

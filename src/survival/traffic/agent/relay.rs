@@ -45,7 +45,9 @@ impl Relays {
             };
             match read {
                 Ok(0) => break None,
-                Ok(length) => sink.say(What::Received { bytes: Bytes(buffer[..length].to_vec()) }).await?,
+                Ok(length) => {
+                    sink.say(What::Received { bytes: Bytes(buffer[..length].to_vec()) }).await?
+                }
                 Err(error) => break Some(format!("the connection broke: {error}")),
             }
         };
@@ -74,5 +76,14 @@ async fn open(mut address: Address, limits: Limits) -> Result<Connection, Lost> 
         let master = connect(&address, limits).await?.peer;
         address = address.at(&master.ip().to_string(), master.port());
     }
-    Connection::to(&Address { password: None, db: 0, renamed: [("INFO".into(), String::new())].into(), ..address }, limits).await
+    Connection::to(
+        &Address {
+            password: None,
+            db: 0,
+            renamed: [("INFO".into(), String::new())].into(),
+            ..address
+        },
+        limits,
+    )
+    .await
 }

@@ -48,7 +48,9 @@ fn tree(bytes: &[u8], depth: usize) -> Parsed<Tree> {
         return Ok(leaf(bytes)?.map(|(value, taken)| (Tree::Leaf(value), taken)));
     };
     let Some((line, mut at)) = line(bytes)? else { return Ok(None) };
-    let Some(length) = length(line, LONGEST_ARRAY, bytes)? else { return Ok(Some((Tree::Leaf(Value::Nil), at))) };
+    let Some(length) = length(line, LONGEST_ARRAY, bytes)? else {
+        return Ok(Some((Tree::Leaf(Value::Nil), at)));
+    };
     if depth == DEEPEST_TREE {
         return Err(garbage(bytes));
     }
@@ -69,7 +71,9 @@ fn tree(bytes: &[u8], depth: usize) -> Parsed<Tree> {
 
 /// A scalar of RESP 3 becomes what Redis sends for it in RESP 2.
 fn leaf(bytes: &[u8]) -> Parsed {
-    let Some(kind @ (b'_' | b'#' | b',' | b'(' | b'=')) = bytes.first() else { return parse(bytes) };
+    let Some(kind @ (b'_' | b'#' | b',' | b'(' | b'=')) = bytes.first() else {
+        return parse(bytes);
+    };
     let Some((line, after)) = line(bytes)? else { return Ok(None) };
     match (kind, line) {
         (b'_', b"") => Ok(Some((Value::Nil, after))),
@@ -103,7 +107,9 @@ fn value(bytes: &[u8], depth: usize) -> Parsed {
 }
 
 fn string(bytes: &[u8], line: &[u8], after: usize) -> Parsed {
-    let Some(length) = length(line, LONGEST_STRING, bytes)? else { return Ok(Some((Value::Nil, after))) };
+    let Some(length) = length(line, LONGEST_STRING, bytes)? else {
+        return Ok(Some((Value::Nil, after)));
+    };
     let end = after + length;
     let Some(tail) = bytes.get(end..end + 2) else { return Ok(None) };
     if tail != b"\r\n" {
@@ -113,7 +119,9 @@ fn string(bytes: &[u8], line: &[u8], after: usize) -> Parsed {
 }
 
 fn array(bytes: &[u8], line: &[u8], after: usize, depth: usize) -> Parsed {
-    let Some(length) = length(line, LONGEST_ARRAY, bytes)? else { return Ok(Some((Value::Nil, after))) };
+    let Some(length) = length(line, LONGEST_ARRAY, bytes)? else {
+        return Ok(Some((Value::Nil, after)));
+    };
     if depth == DEEPEST {
         return Err(garbage(bytes));
     }
@@ -189,7 +197,10 @@ mod tests {
     #[case::nil("$-1\r\n", Value::Nil)]
     #[case::nil_array("*-1\r\n", Value::Nil)]
     #[case::array("*3\r\n:1\r\n$1\r\nx\r\n*1\r\n$-1\r\n", Value::Array(vec![Value::Int(1), bytes("x"), Value::Array(vec![Value::Nil])]))]
-    fn a_whole_reply_is_read_and_every_part_of_it_waits_for_more(#[case] wire: &str, #[case] expected: Value) {
+    fn a_whole_reply_is_read_and_every_part_of_it_waits_for_more(
+        #[case] wire: &str,
+        #[case] expected: Value,
+    ) {
         let wire = wire.as_bytes();
         assert_eq!(parse(wire), Ok(Some((expected, wire.len()))));
         for end in 0..wire.len() {

@@ -24,18 +24,31 @@ pub(super) fn client_config(tls: &TlsSettings) -> Result<ClientConfig, String> {
     }
     let provider = crate::base::tls::provider();
     let (algorithms, keys) = (provider.signature_verification_algorithms, provider.key_provider);
-    let builder = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions().map_err(|error| error.to_string())?;
+    let builder = ClientConfig::builder_with_provider(provider)
+        .with_safe_default_protocol_versions()
+        .map_err(|error| error.to_string())?;
     let builder = match tls.verify {
         Verify::Full => builder.with_root_certificates(roots),
-        verify => builder.dangerous().with_custom_certificate_verifier(Arc::new(AnyHostName { verify, trusted, roots, algorithms })),
+        verify => builder.dangerous().with_custom_certificate_verifier(Arc::new(AnyHostName {
+            verify,
+            trusted,
+            roots,
+            algorithms,
+        })),
     };
     let mut config = match &tls.identity {
         None => builder.with_no_client_auth(),
         Some((chain, key)) => {
-            let key = PrivateKeyDer::from_pem_slice(key.as_bytes()).map_err(|_| "the TLS client key is not an unencrypted PEM key")?;
-            let key = keys.load_private_key(key).map_err(|error| format!("the TLS client key cannot be used: {error}"))?;
+            let key = PrivateKeyDer::from_pem_slice(key.as_bytes())
+                .map_err(|_| "the TLS client key is not an unencrypted PEM key")?;
+            let key = keys
+                .load_private_key(key)
+                .map_err(|error| format!("the TLS client key cannot be used: {error}"))?;
             // `with_client_auth_cert` refuses X.509 v1, which Redis accepts.
-            builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(CertifiedKey::new(certificates(chain), key))))
+            builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(CertifiedKey::new(
+                certificates(chain),
+                key,
+            ))))
         }
     };
     // Each connection is judged by the certificate that the server has now.
@@ -45,7 +58,9 @@ pub(super) fn client_config(tls: &TlsSettings) -> Result<ClientConfig, String> {
 
 /// The readable certificates of a bundle: a placeholder in one Secret must not hide the others.
 fn certificates(pem: &str) -> Vec<CertificateDer<'static>> {
-    pem.split_inclusive("-----END CERTIFICATE-----").filter_map(|one| CertificateDer::from_pem_slice(one.as_bytes()).ok()).collect()
+    pem.split_inclusive("-----END CERTIFICATE-----")
+        .filter_map(|one| CertificateDer::from_pem_slice(one.as_bytes()).ok())
+        .collect()
 }
 
 /// Verifies a server that is reached by its IP address.
@@ -69,12 +84,23 @@ impl ServerCertVerifier for AnyHostName {
         if self.verify == Verify::Nothing {
             return Ok(ServerCertVerified::assertion());
         }
-        let signed = ParsedCertificate::try_from(certificate)
-            .and_then(|parsed| verify_server_cert_signed_by_trust_anchor(&parsed, &self.roots, chain, now, self.algorithms.all));
+        let signed = ParsedCertificate::try_from(certificate).and_then(|parsed| {
+            verify_server_cert_signed_by_trust_anchor(
+                &parsed,
+                &self.roots,
+                chain,
+                now,
+                self.algorithms.all,
+            )
+        });
         match signed {
-            Err(expired @ Error::InvalidCertificate(CertificateError::ExpiredContext { .. })) => Err(expired),
+            Err(expired @ Error::InvalidCertificate(CertificateError::ExpiredContext { .. })) => {
+                Err(expired)
+            }
             // Unlike OpenSSL, rustls refuses X.509 v1 and `CA:TRUE` for a server. They pass if the certificate itself is trusted.
-            Err(error) if !self.trusted.iter().any(|trusted| trusted[..] == certificate[..]) => Err(error),
+            Err(error) if !self.trusted.iter().any(|trusted| trusted[..] == certificate[..]) => {
+                Err(error)
+            }
             _ => Ok(ServerCertVerified::assertion()),
         }
     }
@@ -88,13 +114,20 @@ impl ServerCertVerifier for AnyHostName {
         // rustls reads the key of an X.509 v1 certificate only as that of a trust anchor.
         let mut store = RootCertStore::empty();
         store.add(certificate.clone())?;
-        let key = store.roots.first().and_then(|anchor| public_key(&anchor.subject_public_key_info));
+        let key =
+            store.roots.first().and_then(|anchor| public_key(&anchor.subject_public_key_info));
         let (kind, key) = key.ok_or(CertificateError::BadEncoding)?;
-        let of_scheme = self.algorithms.mapping.iter().filter(|(scheme, _)| *scheme == signed.scheme);
+        let of_scheme =
+            self.algorithms.mapping.iter().filter(|(scheme, _)| *scheme == signed.scheme);
         let is_valid = of_scheme.flat_map(|(_, algorithms)| *algorithms).any(|algorithm| {
-            algorithm.public_key_alg_id().as_ref() == kind && algorithm.verify_signature(key, message, signed.signature()).is_ok()
+            algorithm.public_key_alg_id().as_ref() == kind
+                && algorithm.verify_signature(key, message, signed.signature()).is_ok()
         });
-        if is_valid { Ok(HandshakeSignatureValid::assertion()) } else { Err(CertificateError::BadSignature.into()) }
+        if is_valid {
+            Ok(HandshakeSignatureValid::assertion())
+        } else {
+            Err(CertificateError::BadSignature.into())
+        }
     }
 
     fn verify_tls13_signature(
@@ -120,8 +153,12 @@ fn public_key(info: &[u8]) -> Option<(&[u8], &[u8])> {
 /// The content of the first DER element, and what follows it.
 fn der_element(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
     match bytes {
-        [_, length @ 0..=0x7f, rest @ ..] | [_, 0x81, length, rest @ ..] => rest.split_at_checked(usize::from(*length)),
-        [_, 0x82, high, low, rest @ ..] => rest.split_at_checked(usize::from(u16::from_be_bytes([*high, *low]))),
+        [_, length @ 0..=0x7f, rest @ ..] | [_, 0x81, length, rest @ ..] => {
+            rest.split_at_checked(usize::from(*length))
+        }
+        [_, 0x82, high, low, rest @ ..] => {
+            rest.split_at_checked(usize::from(u16::from_be_bytes([*high, *low])))
+        }
         _ => None,
     }
 }

@@ -5,7 +5,10 @@ use sha2::{Digest, Sha256};
 /// The token of a write: unique by seed and number, with a checksum over both.
 pub(crate) fn token(seed: u64, number: u64) -> String {
     let digest = Sha256::digest(format!("{seed:016x}.{number}"));
-    format!("{seed:016x}.{number}.{:02x}{:02x}{:02x}{:02x}", digest[0], digest[1], digest[2], digest[3])
+    format!(
+        "{seed:016x}.{number}.{:02x}{:02x}{:02x}{:02x}",
+        digest[0], digest[1], digest[2], digest[3]
+    )
 }
 
 /// Letters of a value that are its own; longer ones repeat them.
@@ -18,8 +21,10 @@ pub(crate) fn value(template: &str, seed: u64, number: u64, bytes: usize) -> Vec
     // By a linear congruence, eight at a time: cheap, and nothing that a server could store once for all.
     let mut state = seed ^ number.wrapping_mul(0x9e37_79b9_7f4a_7c15);
     while value.len() < bytes.min(letters + OWN) {
-        state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        let eight = ((state ^ state >> 32) & 0x0f0f_0f0f_0f0f_0f0f) + u64::from_ne_bytes(*b"aaaaaaaa");
+        state =
+            state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+        let eight =
+            ((state ^ state >> 32) & 0x0f0f_0f0f_0f0f_0f0f) + u64::from_ne_bytes(*b"aaaaaaaa");
         value.extend_from_slice(&eight.to_ne_bytes()[..(bytes - value.len()).min(8)]);
     }
     while value.len() < bytes {
@@ -45,7 +50,11 @@ mod tests {
         let value = String::from_utf8(value(r#"{"token":"{}"}"#, 7, 42, 0)).expect("text");
         assert_eq!(number_in(&value, 7), Some(42));
         assert_eq!(number_in(&value, 8), None);
-        assert_eq!(number_in(&value.replace(".42.", ".43."), 7), None, "the checksum is of another number");
+        assert_eq!(
+            number_in(&value.replace(".42.", ".43."), 7),
+            None,
+            "the checksum is of another number"
+        );
     }
 
     #[test]

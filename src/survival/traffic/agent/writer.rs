@@ -9,7 +9,9 @@ use super::{
     output::{OutputClosed, Sink},
     read_back::entry_id,
     value,
-    wire::{Address, Answer, Content, EntryId, Fate, Place, Value, What, WriteKind, WritePlan, Written},
+    wire::{
+        Address, Answer, Content, EntryId, Fate, Place, Value, What, WriteKind, WritePlan, Written,
+    },
 };
 use std::{
     collections::HashMap,
@@ -34,14 +36,27 @@ const BREATH: Duration = Duration::from_millis(5);
 const DEEP_BREATH: Duration = Duration::from_millis(50);
 
 /// Runs the plan; returns when every writer has ended and every record has been said.
-pub(super) async fn run(plan: WritePlan, sink: &Sink, clock: Clock, stopped: watch::Receiver<bool>) -> Result<(), OutputClosed> {
+pub(super) async fn run(
+    plan: WritePlan,
+    sink: &Sink,
+    clock: Clock,
+    stopped: watch::Receiver<bool>,
+) -> Result<(), OutputClosed> {
     // A key belongs to one writer, so that the order of its writes is the order of their answers.
-    let writers = plan.keys.map_or(u64::from(plan.writers), |keys| keys.min(u64::from(plan.writers))).max(1);
+    let writers =
+        plan.keys.map_or(u64::from(plan.writers), |keys| keys.min(u64::from(plan.writers))).max(1);
     let plan = Arc::new(plan);
     let connections = Arc::new(AtomicU64::new(0));
     let mut running = JoinSet::new();
     for number in 0..writers {
-        let writer = Writer::new(Arc::clone(&plan), number, writers, Arc::clone(&connections), sink.clone(), clock);
+        let writer = Writer::new(
+            Arc::clone(&plan),
+            number,
+            writers,
+            Arc::clone(&connections),
+            sink.clone(),
+            clock,
+        );
         running.spawn(writer.run(stopped.clone()));
     }
     ended(running, "a writer", sink).await
@@ -76,7 +91,14 @@ struct Next {
 }
 
 impl Writer {
-    fn new(plan: Arc<WritePlan>, number: u64, writers: u64, numbers: Arc<AtomicU64>, sink: Sink, clock: Clock) -> Self {
+    fn new(
+        plan: Arc<WritePlan>,
+        number: u64,
+        writers: u64,
+        numbers: Arc<AtomicU64>,
+        sink: Sink,
+        clock: Clock,
+    ) -> Self {
         let is_costly = plan.address.tls.is_some() || plan.address.route.is_some();
         let mut breath = interval(if is_costly { DEEP_BREATH } else { BREATH });
         breath.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -105,7 +127,11 @@ impl Writer {
                     _ = stopped.changed() => break,
                 }
             }
-            let Some(place) = usize::try_from(step % places).ok().and_then(|place| plan.places.get(place)) else { break };
+            let Some(place) =
+                usize::try_from(step % places).ok().and_then(|place| plan.places.get(place))
+            else {
+                break;
+            };
             let acknowledged = self.write(write, place, step / places).await?;
             if !acknowledged {
                 self.breath.reset();
@@ -132,7 +158,17 @@ impl Writer {
         }
         let acknowledged = fate == Fate::Acknowledged;
         let writer = u32::try_from(self.number).unwrap_or(u32::MAX);
-        let written = Written { write, writer, db: place.db, key, kind, fate, sent_ns, answered_ns, connection };
+        let written = Written {
+            write,
+            writer,
+            db: place.db,
+            key,
+            kind,
+            fate,
+            sent_ns,
+            answered_ns,
+            connection,
+        };
         self.sink.say(What::Written(written)).await?;
         Ok(acknowledged)
     }
@@ -156,18 +192,25 @@ impl Writer {
     fn next(&mut self, write: u64, db: u32, key: &str, to_stream: bool) -> Next {
         let value = value::value(&self.plan.template, self.plan.seed, write, self.plan.value_bytes);
         if !to_stream {
-            return Next { kind: WriteKind::Set { content: Content::of(&value) }, args: vec![b"SET".to_vec(), key.into(), value] };
+            return Next {
+                kind: WriteKind::Set { content: Content::of(&value) },
+                args: vec![b"SET".to_vec(), key.into(), value],
+            };
         }
         let stream = self.streams.entry((db, key.to_owned())).or_default();
         let group = GROUP.to_owned();
         let words = |words: &[&str]| words.iter().map(|word| word.as_bytes().to_vec()).collect();
         if !stream.has_group {
-            return Next { kind: WriteKind::Group { group }, args: words(&["XGROUP", "CREATE", key, GROUP, "0", "MKSTREAM"]) };
+            return Next {
+                kind: WriteKind::Group { group },
+                args: words(&["XGROUP", "CREATE", key, GROUP, "0", "MKSTREAM"]),
+            };
         }
         let step = stream.step;
         stream.step = (step + 1) % 6;
         if step == 4 {
-            let args = words(&["XREADGROUP", "GROUP", GROUP, "worker", "COUNT", "3", "STREAMS", key, ">"]);
+            let args =
+                words(&["XREADGROUP", "GROUP", GROUP, "worker", "COUNT", "3", "STREAMS", key, ">"]);
             return Next { kind: WriteKind::Deliver { group, entries: Vec::new() }, args };
         }
         if step == 5 && !stream.delivered.is_empty() {
@@ -186,16 +229,28 @@ impl Writer {
         match (kind, fate) {
             (WriteKind::Group { .. }, Fate::Acknowledged) => stream.has_group = true,
             // An earlier attempt whose fate was unknown did make it.
-            (WriteKind::Group { .. }, Fate::Refused { reason }) if reason.starts_with("BUSYGROUP") => stream.has_group = true,
+            (WriteKind::Group { .. }, Fate::Refused { reason })
+                if reason.starts_with("BUSYGROUP") =>
+            {
+                stream.has_group = true
+            }
             // The data is gone, so the group is made again.
-            (_, Fate::Refused { reason }) if reason.starts_with("NOGROUP") => *stream = Stream::default(),
-            (WriteKind::Deliver { entries, .. }, Fate::Acknowledged) => stream.delivered.clone_from(entries),
+            (_, Fate::Refused { reason }) if reason.starts_with("NOGROUP") => {
+                *stream = Stream::default()
+            }
+            (WriteKind::Deliver { entries, .. }, Fate::Acknowledged) => {
+                stream.delivered.clone_from(entries)
+            }
             _ => {}
         }
     }
 
     /// Sends a command over the writer's connection to the database, which is recreated where there is none or it has ended.
-    async fn send(&mut self, db: u32, args: &[Vec<u8>]) -> Result<(Answer, Option<u64>), OutputClosed> {
+    async fn send(
+        &mut self,
+        db: u32,
+        args: &[Vec<u8>],
+    ) -> Result<(Answer, Option<u64>), OutputClosed> {
         let mut open = self.connections.remove(&db);
         if open.as_mut().is_some_and(|(connection, _)| connection.is_stale()) {
             open = None;
@@ -210,7 +265,14 @@ impl Writer {
                 };
                 let number = self.numbers.fetch_add(1, Ordering::Relaxed);
                 let (peer, run_id) = (connection.peer.to_string(), connection.run_id.clone());
-                self.sink.say(What::Connected { connection: number, peer, run_id, at_ns: self.clock.now() }).await?;
+                self.sink
+                    .say(What::Connected {
+                        connection: number,
+                        peer,
+                        run_id,
+                        at_ns: self.clock.now(),
+                    })
+                    .await?;
                 (connection, number)
             }
         };
@@ -235,9 +297,15 @@ fn fate_of(kind: WriteKind, answer: Answer) -> (WriteKind, Fate) {
         Answer::Unknown(reason) => return (kind, Fate::Unknown { reason }),
         Answer::Value(value) => value,
     };
-    let unexpected = |value: &Value| Fate::Unknown { reason: format!("an answer that this command never gives: {value:?}") };
+    let unexpected = |value: &Value| Fate::Unknown {
+        reason: format!("an answer that this command never gives: {value:?}"),
+    };
     match (kind, value) {
-        (kind @ (WriteKind::Set { .. } | WriteKind::Group { .. }), Value::Status(ok)) if ok == "OK" => (kind, Fate::Acknowledged),
+        (kind @ (WriteKind::Set { .. } | WriteKind::Group { .. }), Value::Status(ok))
+            if ok == "OK" =>
+        {
+            (kind, Fate::Acknowledged)
+        }
         (WriteKind::Add { content, .. }, Value::Bytes(id)) => match id.text().parse() {
             Ok(entry) => (WriteKind::Add { content, entry: Some(entry) }, Fate::Acknowledged),
             Err(_) => (WriteKind::Add { content, entry: None }, unexpected(&Value::Bytes(id))),
@@ -250,7 +318,9 @@ fn fate_of(kind: WriteKind, answer: Answer) -> (WriteKind, Fate) {
             let fate = if usize::try_from(done).is_ok_and(|done| done == entries.len()) {
                 Fate::Acknowledged
             } else {
-                Fate::Refused { reason: format!("{done} of {} entries were pending", entries.len()) }
+                Fate::Refused {
+                    reason: format!("{done} of {} entries were pending", entries.len()),
+                }
             };
             (WriteKind::Acknowledge { group, entries }, fate)
         }

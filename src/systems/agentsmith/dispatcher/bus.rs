@@ -31,7 +31,8 @@ impl Bus {
     /// Nothing is connected yet.
     pub(crate) fn new(settings: Settings) -> anyhow::Result<Self> {
         // Not the address itself: it may hold a password.
-        let client = Client::open(settings.redis_url.as_str()).context("REDIS_URL is no address of a Redis")?;
+        let client = Client::open(settings.redis_url.as_str())
+            .context("REDIS_URL is no address of a Redis")?;
         Ok(Self { client, settings, connection: Mutex::new(State::Never) })
     }
 
@@ -49,7 +50,10 @@ impl Bus {
     pub(crate) async fn begin(&self, job: &str, steps: u32) -> anyhow::Result<()> {
         let stream = self.stream(job);
         let mut transaction = redis::pipe();
-        transaction.atomic().xadd(&stream, "*", &[("kind", "submitted"), ("steps", &steps.to_string())]).ignore();
+        transaction
+            .atomic()
+            .xadd(&stream, "*", &[("kind", "submitted"), ("steps", &steps.to_string())])
+            .ignore();
         if let Some(time) = self.settings.time_to_live {
             transaction.expire(&stream, i64::try_from(time.as_secs()).unwrap_or(i64::MAX)).ignore();
         }
@@ -62,7 +66,12 @@ impl Bus {
     /// Takes the entries that are not taken yet, which stay pending until the end; returns whether there still is such a stream.
     pub(crate) async fn take(&self, job: &str) -> anyhow::Result<bool> {
         let mut take = redis::cmd("XREADGROUP");
-        take.arg("GROUP").arg(&self.settings.group).arg("dispatcher").arg("STREAMS").arg(self.stream(job)).arg(">");
+        take.arg("GROUP")
+            .arg(&self.settings.group)
+            .arg("dispatcher")
+            .arg("STREAMS")
+            .arg(self.stream(job))
+            .arg(">");
         match self.query::<redis::Value>(&take).await {
             Ok(answer) => Ok(!matches!(answer, redis::Value::Nil)),
             Err(error) if error.to_string().contains("NOGROUP") => Ok(false),
@@ -73,7 +82,13 @@ impl Bus {
     /// Adds an entry to a stream if there still is one, and returns whether there is: a stream that was lost is not begun again.
     pub(crate) async fn add(&self, job: &str, kind: &str, step: u32) -> anyhow::Result<bool> {
         let mut add = redis::cmd("XADD");
-        add.arg(self.stream(job)).arg("NOMKSTREAM").arg("*").arg("kind").arg(kind).arg("step").arg(step);
+        add.arg(self.stream(job))
+            .arg("NOMKSTREAM")
+            .arg("*")
+            .arg("kind")
+            .arg(kind)
+            .arg("step")
+            .arg(step);
         let id: Option<String> = self.query(&add).await?;
         Ok(id.is_some())
     }
@@ -99,7 +114,11 @@ impl Bus {
         let error: anyhow::Error = match answer {
             Ok(Ok(value)) => return Ok(value),
             // An error of Redis' own says nothing against the connection.
-            Ok(Err(error)) if error.kind() != redis::ErrorKind::Io && !error.is_unrecoverable_error() => return Err(error.into()),
+            Ok(Err(error))
+                if error.kind() != redis::ErrorKind::Io && !error.is_unrecoverable_error() =>
+            {
+                return Err(error.into());
+            }
             Ok(Err(error)) => error.into(),
             Err(_) => anyhow!("Redis did not answer within {ANSWER:?}"),
         };
@@ -111,7 +130,9 @@ impl Bus {
         let mut state = self.connection.lock().await;
         match &*state {
             State::Connected(connection) => return Ok(connection.clone()),
-            State::Broken if !self.settings.reconnect => bail!("the connection broke, and RECONNECT is false"),
+            State::Broken if !self.settings.reconnect => {
+                bail!("the connection broke, and RECONNECT is false")
+            }
             State::Never | State::Broken => {}
         }
         let connection = timeout(ANSWER, self.client.get_multiplexed_async_connection())

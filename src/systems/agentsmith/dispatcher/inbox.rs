@@ -17,12 +17,22 @@ pub(super) async fn listen(jobs: Arc<Jobs>, settings: Settings) {
     }
 }
 
-async fn take_jobs(jobs: &Arc<Jobs>, settings: &Settings, has_listened: &mut bool) -> anyhow::Result<Infallible> {
+async fn take_jobs(
+    jobs: &Arc<Jobs>,
+    settings: &Settings,
+    has_listened: &mut bool,
+) -> anyhow::Result<Infallible> {
     let config = AsyncConnectionConfig::new().set_response_timeout(Some(2 * BLOCK));
-    let mut connection = Client::open(settings.redis_url.as_str())?.get_multiplexed_async_connection_with_config(&config).await?;
+    let mut connection = Client::open(settings.redis_url.as_str())?
+        .get_multiplexed_async_connection_with_config(&config)
+        .await?;
     *has_listened = true;
     loop {
-        let entry: redis::Value = redis::cmd("BLPOP").arg("inbox").arg(BLOCK.as_secs()).query_async(&mut connection).await?;
+        let entry: redis::Value = redis::cmd("BLPOP")
+            .arg("inbox")
+            .arg(BLOCK.as_secs())
+            .query_async(&mut connection)
+            .await?;
         if entry != redis::Value::Nil {
             jobs.submit(1, Duration::ZERO).await?;
         }

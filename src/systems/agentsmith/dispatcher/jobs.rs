@@ -57,7 +57,11 @@ impl Jobs {
     }
 
     /// Submits a job that takes so long in so many steps.
-    pub(crate) async fn submit(self: &Arc<Self>, steps: u32, time: Duration) -> anyhow::Result<Job> {
+    pub(crate) async fn submit(
+        self: &Arc<Self>,
+        steps: u32,
+        time: Duration,
+    ) -> anyhow::Result<Job> {
         let id = format!("{}-{}", std::process::id(), self.next.fetch_add(1, Ordering::Relaxed));
         self.bus.begin(&id, steps).await?;
         let job = Job { stream: self.bus.stream(&id), id: id.clone(), state: State::Queued };
@@ -83,7 +87,9 @@ impl Jobs {
 
     /// Changes a job that has not ended.
     fn becomes(&self, id: &str, state: State) {
-        if let Some(job) = self.get(id).filter(|job| !matches!(job.state, State::Done | State::Lost)) {
+        if let Some(job) =
+            self.get(id).filter(|job| !matches!(job.state, State::Done | State::Lost))
+        {
             self.keep(Job { state, ..job });
         }
     }
@@ -111,14 +117,20 @@ impl Jobs {
 
     /// Asks until there is an answer, which shows whether the job's stream is there. A job without one is lost and does not go on; one that has
     /// ended meanwhile does not either.
-    async fn goes_on<F: Future<Output = anyhow::Result<bool>>>(&self, id: &str, ask: impl Fn() -> F) -> bool {
+    async fn goes_on<F: Future<Output = anyhow::Result<bool>>>(
+        &self,
+        id: &str,
+        ask: impl Fn() -> F,
+    ) -> bool {
         let mut tick = every(POLL_INTERVAL);
         loop {
             tick.tick().await;
             match ask().await {
                 Ok(true) => return true,
                 Ok(false) => self.becomes(id, State::Lost),
-                Err(error) => eprintln!("{}", serde_json::json!({ "job": id, "redis": causes(&error) })),
+                Err(error) => {
+                    eprintln!("{}", serde_json::json!({ "job": id, "redis": causes(&error) }))
+                }
             }
             if self.get(id).is_none_or(|job| matches!(job.state, State::Done | State::Lost)) {
                 return false;
@@ -135,9 +147,13 @@ pub(crate) async fn watch(jobs: Arc<Jobs>) {
         for job in jobs.list().into_iter().filter(|job| job.state == State::Running) {
             match jobs.bus.has(&job.id).await {
                 // A job that ended between the list and the look has no stream either, and is not running any more.
-                Ok(false) if jobs.get(&job.id).is_some_and(|job| job.state == State::Running) => jobs.becomes(&job.id, State::Lost),
+                Ok(false) if jobs.get(&job.id).is_some_and(|job| job.state == State::Running) => {
+                    jobs.becomes(&job.id, State::Lost)
+                }
                 Ok(_) => {}
-                Err(error) => eprintln!("{}", serde_json::json!({ "job": job.id, "redis": causes(&error) })),
+                Err(error) => {
+                    eprintln!("{}", serde_json::json!({ "job": job.id, "redis": causes(&error) }))
+                }
             }
         }
     }

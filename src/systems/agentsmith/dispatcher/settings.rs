@@ -47,7 +47,10 @@ fn is_on(name: &str) -> anyhow::Result<bool> {
     }
 }
 
-fn number<N: std::str::FromStr<Err: std::error::Error + Send + Sync + 'static>>(name: &str, default: &str) -> anyhow::Result<N> {
+fn number<N: std::str::FromStr<Err: std::error::Error + Send + Sync + 'static>>(
+    name: &str,
+    default: &str,
+) -> anyhow::Result<N> {
     let value = variable(name, default);
     value.parse().with_context(|| format!("{name} is {value:?}, which is no number in its range"))
 }

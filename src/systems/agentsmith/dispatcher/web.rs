@@ -32,10 +32,17 @@ pub(crate) fn routes(jobs: Arc<Jobs>) -> Router {
 }
 
 async fn ready(State(jobs): State<Arc<Jobs>>) -> (StatusCode, &'static str) {
-    if jobs.bus.answers().await { (StatusCode::OK, "connected") } else { (StatusCode::SERVICE_UNAVAILABLE, "Redis does not answer") }
+    if jobs.bus.answers().await {
+        (StatusCode::OK, "connected")
+    } else {
+        (StatusCode::SERVICE_UNAVAILABLE, "Redis does not answer")
+    }
 }
 
-async fn submit(State(jobs): State<Arc<Jobs>>, Json(wanted): Json<Wanted>) -> Result<(StatusCode, Json<Job>), (StatusCode, String)> {
+async fn submit(
+    State(jobs): State<Arc<Jobs>>,
+    Json(wanted): Json<Wanted>,
+) -> Result<(StatusCode, Json<Job>), (StatusCode, String)> {
     match jobs.submit(wanted.steps, Duration::from_millis(wanted.duration_ms)).await {
         Ok(job) => Ok((StatusCode::CREATED, Json(job))),
         Err(error) => Err((StatusCode::SERVICE_UNAVAILABLE, causes(&error))),
@@ -46,6 +53,9 @@ async fn list(State(jobs): State<Arc<Jobs>>) -> Json<Vec<Job>> {
     Json(jobs.list())
 }
 
-async fn job(State(jobs): State<Arc<Jobs>>, Path(id): Path<String>) -> Result<Json<Job>, StatusCode> {
+async fn job(
+    State(jobs): State<Arc<Jobs>>,
+    Path(id): Path<String>,
+) -> Result<Json<Job>, StatusCode> {
     jobs.get(&id).map(Json).ok_or(StatusCode::NOT_FOUND)
 }

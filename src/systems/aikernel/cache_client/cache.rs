@@ -39,7 +39,12 @@ impl Cache {
     pub(crate) fn new(settings: Settings) -> Self {
         let master = Master::new(settings.servers.clone());
         let invalidations = Invalidations::new(settings.invalidation);
-        Self { master, invalidations, statistics: Statistics::new(settings.metrics.clone()), settings }
+        Self {
+            master,
+            invalidations,
+            statistics: Statistics::new(settings.metrics.clone()),
+            settings,
+        }
     }
 
     /// Under which key the thing lies in Redis.
@@ -66,12 +71,16 @@ impl Cache {
         if !self.is_used() {
             return None;
         }
-        let value: Option<Vec<u8>> = self.master.ask(redis::cmd("GET").arg(self.key(thing))).await.ok()?;
+        let value: Option<Vec<u8>> =
+            self.master.ask(redis::cmd("GET").arg(self.key(thing))).await.ok()?;
         match unpacked(&value?) {
             Ok(text) => Some(text),
             // Foreign or damaged: it is replaced by what is put there next.
             Err(error) => {
-                eprintln!("{}", serde_json::json!({ "key": self.key(thing), "unreadable": causes(&error) }));
+                eprintln!(
+                    "{}",
+                    serde_json::json!({ "key": self.key(thing), "unreadable": causes(&error) })
+                );
                 None
             }
         }
@@ -80,9 +89,16 @@ impl Cache {
     /// Loads a thing from behind the cache and puts it there; returns whether Redis has taken it.
     pub(crate) async fn put(&self, thing: Thing) -> (String, Result<(), Away>) {
         let (text, defaults) = (thing.load(), &self.settings.defaults);
-        let value = if defaults.compresses(text.len()) { Cow::Owned(packed(text.as_bytes())) } else { Cow::Borrowed(text.as_bytes()) };
+        let value = if defaults.compresses(text.len()) {
+            Cow::Owned(packed(text.as_bytes()))
+        } else {
+            Cow::Borrowed(text.as_bytes())
+        };
         let mut set = redis::cmd("SET");
-        set.arg(self.key(thing)).arg(value.as_ref()).arg("EX").arg(defaults.time_to_live(thing.kind));
+        set.arg(self.key(thing))
+            .arg(value.as_ref())
+            .arg("EX")
+            .arg(defaults.time_to_live(thing.kind));
         let taken = self.master.ask(&set).await;
         (text, taken)
     }
@@ -95,7 +111,10 @@ impl Cache {
 
 fn packed(bytes: &[u8]) -> Vec<u8> {
     let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
-    encoder.write_all(bytes).and_then(|()| encoder.finish()).expect("memory takes what is written to it")
+    encoder
+        .write_all(bytes)
+        .and_then(|()| encoder.finish())
+        .expect("memory takes what is written to it")
 }
 
 fn unpacked(bytes: &[u8]) -> anyhow::Result<String> {

@@ -62,9 +62,13 @@ impl Invalidations {
             delete.arg(pending.keys().collect::<Vec<_>>());
             // Without a master it stays pending, and so does what has changed again meanwhile.
             if master.ask::<u64>(&delete).await.is_ok() {
-                let is_done =
-                    |key: &String, changed: &Instant| pending.get(key) == Some(changed) && asked.duration_since(*changed) >= LASTS;
-                self.pending.lock().unwrap_or_else(PoisonError::into_inner).retain(|key, changed| !is_done(key, changed));
+                let is_done = |key: &String, changed: &Instant| {
+                    pending.get(key) == Some(changed) && asked.duration_since(*changed) >= LASTS
+                };
+                self.pending
+                    .lock()
+                    .unwrap_or_else(PoisonError::into_inner)
+                    .retain(|key, changed| !is_done(key, changed));
             }
         }
     }

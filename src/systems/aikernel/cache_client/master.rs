@@ -4,8 +4,8 @@ use super::connection_string::Servers;
 use crate::plan::example_server::{causes, every};
 use anyhow::{Context as _, anyhow, bail};
 use redis::{
-    AsyncConnectionConfig, Client, Cmd, ConnectionInfo, FromRedisValue, IntoConnectionInfo as _, RedisConnectionInfo,
-    aio::MultiplexedConnection,
+    AsyncConnectionConfig, Client, Cmd, ConnectionInfo, FromRedisValue, IntoConnectionInfo as _,
+    RedisConnectionInfo, aio::MultiplexedConnection,
 };
 use serde::Serialize;
 use std::{
@@ -84,7 +84,10 @@ impl Master {
                 // Many may have waited for the same answer, and there may be another connection by now.
                 if state.link.as_ref().is_some_and(|now| now.since == link.since) {
                     state.link = None;
-                    eprintln!("{}", serde_json::json!({ "redis": "lost", "reason": error.to_string() }));
+                    eprintln!(
+                        "{}",
+                        serde_json::json!({ "redis": "lost", "reason": error.to_string() })
+                    );
                 }
                 Err(Away)
             }
@@ -109,7 +112,10 @@ impl Master {
                 Ok(connection) => {
                     has_been_there = true;
                     state.link = Some(Link { connection, since: Instant::now() });
-                    println!("{}", serde_json::json!({ "redis": "found", "attempts": state.snapshot.attempts }));
+                    println!(
+                        "{}",
+                        serde_json::json!({ "redis": "found", "attempts": state.snapshot.attempts })
+                    );
                 }
                 Err(error) => {
                     state.snapshot.last_failure_ms = Some(began.elapsed().as_millis());
@@ -141,7 +147,9 @@ async fn find(servers: &Arc<Servers>) -> anyhow::Result<MultiplexedConnection> {
                 Some(name) => timeout(limit, by_sentinel(&servers, &host, port, name)).await,
                 None => timeout(limit, master(&servers, &host, port)).await,
             };
-            found.unwrap_or_else(|_| Err(anyhow!("no connection within {limit:?}"))).with_context(|| format!("{host}:{port}"))
+            found
+                .unwrap_or_else(|_| Err(anyhow!("no connection within {limit:?}")))
+                .with_context(|| format!("{host}:{port}"))
         });
     }
     let mut reasons = Vec::new();
@@ -155,9 +163,18 @@ async fn find(servers: &Arc<Servers>) -> anyhow::Result<MultiplexedConnection> {
 }
 
 /// The master that a Sentinel names.
-async fn by_sentinel(servers: &Servers, host: &str, port: u16, name: &str) -> anyhow::Result<MultiplexedConnection> {
+async fn by_sentinel(
+    servers: &Servers,
+    host: &str,
+    port: u16,
+    name: &str,
+) -> anyhow::Result<MultiplexedConnection> {
     let mut sentinel = connect(servers, host, port, RedisConnectionInfo::default()).await?;
-    let named: Option<(String, u16)> = redis::cmd("SENTINEL").arg("get-master-addr-by-name").arg(name).query_async(&mut sentinel).await?;
+    let named: Option<(String, u16)> = redis::cmd("SENTINEL")
+        .arg("get-master-addr-by-name")
+        .arg(name)
+        .query_async(&mut sentinel)
+        .await?;
     let (host, port) = named.with_context(|| format!("it knows no master {name}"))?;
     master(servers, &host, port).await.with_context(|| format!("it names {host}:{port}"))
 }
@@ -173,10 +190,16 @@ async fn master(servers: &Servers, host: &str, port: u16) -> anyhow::Result<Mult
     Ok(connection)
 }
 
-async fn connect(servers: &Servers, host: &str, port: u16, login: RedisConnectionInfo) -> anyhow::Result<MultiplexedConnection> {
+async fn connect(
+    servers: &Servers,
+    host: &str,
+    port: u16,
+    login: RedisConnectionInfo,
+) -> anyhow::Result<MultiplexedConnection> {
     let server: ConnectionInfo = (host, port).into_connection_info()?.set_redis_settings(login);
     let limit = |milliseconds| Some(Duration::from_millis(milliseconds));
-    let config = AsyncConnectionConfig::new().set_connection_timeout(limit(servers.connect_timeout));
+    let config =
+        AsyncConnectionConfig::new().set_connection_timeout(limit(servers.connect_timeout));
     let config = config.set_response_timeout(limit(servers.sync_timeout));
     Ok(Client::open(server)?.get_multiplexed_async_connection_with_config(&config).await?)
 }

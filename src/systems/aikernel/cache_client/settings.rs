@@ -83,7 +83,8 @@ impl Settings {
         let path = variable("APPSETTINGS", "/app/appsettings.json");
         let text = fs::read_to_string(&path).with_context(|| format!("{path} cannot be read"))?;
         let File { caching: Caching { redis: mut servers, defaults, metrics } } =
-            serde_json::from_str(&text).with_context(|| format!("{path} is not as the document has it"))?;
+            serde_json::from_str(&text)
+                .with_context(|| format!("{path} is not as the document has it"))?;
         if metrics.publish_interval_seconds == 0 {
             bail!("{path}: PublishIntervalSeconds is 0");
         }
@@ -104,7 +105,10 @@ impl Settings {
     }
 }
 
-fn parsed<T: std::str::FromStr<Err: std::error::Error + Send + Sync + 'static>>(name: &str, default: &str) -> anyhow::Result<T> {
+fn parsed<T: std::str::FromStr<Err: std::error::Error + Send + Sync + 'static>>(
+    name: &str,
+    default: &str,
+) -> anyhow::Result<T> {
     let value = variable(name, default);
     value.parse().with_context(|| format!("{name} is {value:?}"))
 }

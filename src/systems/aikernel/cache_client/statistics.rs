@@ -47,8 +47,10 @@ impl Statistics {
         let mut tick = interval(Duration::from_secs(self.settings.publish_interval_seconds));
         loop {
             tick.tick().await;
-            let counts = from_fn(|kind| from_fn(|which| self.counted[kind][which].load(Ordering::Relaxed)));
-            *self.published.lock().unwrap_or_else(PoisonError::into_inner) = Published { at: since_epoch(), counts };
+            let counts =
+                from_fn(|kind| from_fn(|which| self.counted[kind][which].load(Ordering::Relaxed)));
+            *self.published.lock().unwrap_or_else(PoisonError::into_inner) =
+                Published { at: since_epoch(), counts };
         }
     }
 
@@ -63,8 +65,11 @@ fn text(Published { at, counts }: &Published, detailed: bool) -> String {
     let all = |which: usize| counts.iter().map(|kind| kind[which]).sum::<u64>();
     // Not a number as long as nobody has asked for anything.
     let rate = all(0) as f64 / (all(0) + all(1)) as f64;
-    let mut text = format!("# TYPE aikernel_cache_hit_rate gauge\naikernel_cache_hit_rate {rate}\n");
-    for (which, name) in ["aikernel_cache_hits_total", "aikernel_cache_misses_total"].into_iter().enumerate() {
+    let mut text =
+        format!("# TYPE aikernel_cache_hit_rate gauge\naikernel_cache_hit_rate {rate}\n");
+    for (which, name) in
+        ["aikernel_cache_hits_total", "aikernel_cache_misses_total"].into_iter().enumerate()
+    {
         text.push_str(&format!("# TYPE {name} counter\n"));
         if detailed {
             for (kind, counts) in Kind::NAMES.into_iter().zip(counts) {
@@ -90,8 +95,16 @@ mod tests {
         counts[Kind::Search as usize] = [3, 1];
         let published = Published { at: Duration::from_millis(1500), counts };
         let detailed = text(&published, true);
-        assert!(detailed.contains("aikernel_cache_hit_rate 0.75\n") && detailed.contains("hits_total{kind=\"search\"} 3\n"), "{detailed}");
+        assert!(
+            detailed.contains("aikernel_cache_hit_rate 0.75\n")
+                && detailed.contains("hits_total{kind=\"search\"} 3\n"),
+            "{detailed}"
+        );
         let brief = text(&published, false);
-        assert!(brief.contains("aikernel_cache_misses_total 1\n") && brief.contains("timestamp_seconds 1.5\n"), "{brief}");
+        assert!(
+            brief.contains("aikernel_cache_misses_total 1\n")
+                && brief.contains("timestamp_seconds 1.5\n"),
+            "{brief}"
+        );
     }
 }

@@ -50,7 +50,8 @@ impl Seen {
         for change in self.changes.iter_mut().filter(|change| change.thing == thing) {
             let changed = thing.began(change.version);
             let is_old = version < change.version;
-            change.seen = if is_old { None } else { change.seen.or(Some(now.saturating_sub(changed))) };
+            change.seen =
+                if is_old { None } else { change.seen.or(Some(now.saturating_sub(changed))) };
             if is_old && hit {
                 self.stale = self.stale.max(asked.saturating_sub(changed));
             }
@@ -67,8 +68,11 @@ impl Watch {
     /// change until it was seen; until now for one that was not. `stale_ms` is how long the cache kept an old version.
     pub(crate) fn snapshot(&self) -> Value {
         let (seen, now) = (self.seen(), since_epoch());
-        let latency = |change: &Change| change.seen.unwrap_or_else(|| now.saturating_sub(change.thing.began(change.version)));
-        let latencies: Vec<u128> = seen.changes.iter().map(|change| latency(change).as_millis()).collect();
+        let latency = |change: &Change| {
+            change.seen.unwrap_or_else(|| now.saturating_sub(change.thing.began(change.version)))
+        };
+        let latencies: Vec<u128> =
+            seen.changes.iter().map(|change| latency(change).as_millis()).collect();
         json!({ "reads": seen.reads, "hits": seen.hits, "latencies_ms": latencies, "stale_ms": seen.stale.as_millis() })
     }
 }
@@ -80,7 +84,10 @@ fn things() -> impl Iterator<Item = Thing> {
 /// Notifies the cache of each change that this client makes.
 pub(crate) async fn change(cache: Arc<Cache>, part: Part) {
     // Others may have begun before, and of what has changed since they know nothing: so none of the versions is known.
-    let mut own: Vec<(Thing, u128)> = things().map(|thing| (thing, 0)).filter(|(thing, _)| thing.id % part.of == part.number).collect();
+    let mut own: Vec<(Thing, u128)> = things()
+        .map(|thing| (thing, 0))
+        .filter(|(thing, _)| thing.id % part.of == part.number)
+        .collect();
     let mut tick = interval(NOTICED);
     loop {
         tick.tick().await;
@@ -96,7 +103,8 @@ pub(crate) async fn change(cache: Arc<Cache>, part: Part) {
 
 /// Reads all things repeatedly.
 pub(crate) async fn read(cache: Arc<Cache>, watch: Arc<Watch>) {
-    let mut all: Vec<(Thing, u128)> = things().map(|thing| (thing, thing.version(since_epoch()))).collect();
+    let mut all: Vec<(Thing, u128)> =
+        things().map(|thing| (thing, thing.version(since_epoch()))).collect();
     let mut tick = every(READ);
     loop {
         tick.tick().await;
@@ -109,7 +117,13 @@ pub(crate) async fn read(cache: Arc<Cache>, watch: Arc<Watch>) {
             seen.changes.extend(newer.map(|version| Change { thing: *thing, version, seen: None }));
             *known = thing.version(now);
             // A text without a version is nothing new.
-            seen.read(*thing, version_of(&answer.text).unwrap_or_default(), answer.from_cache, asked, now);
+            seen.read(
+                *thing,
+                version_of(&answer.text).unwrap_or_default(),
+                answer.from_cache,
+                asked,
+                now,
+            );
         }
     }
 }
@@ -136,7 +150,8 @@ mod tests {
     #[test]
     fn a_slow_answer_does_not_make_the_cache_stale() {
         let thing = Thing { kind: Kind::Relationship, id: CHANGING };
-        let mut seen = Seen { changes: vec![Change { thing, version: 5, seen: None }], ..Seen::default() };
+        let mut seen =
+            Seen { changes: vec![Change { thing, version: 5, seen: None }], ..Seen::default() };
         let after = |seconds| thing.began(5) + Duration::from_secs(seconds);
         seen.read(thing, 4, true, after(1), after(6));
         seen.read(thing, 4, false, after(6), after(7));

@@ -57,10 +57,15 @@ async fn redis(State(Service { cache, .. }): State<Service>) -> Json<Redis> {
 }
 
 /// A thing, and its key in Redis.
-async fn thing(State(Service { cache, .. }): State<Service>, Path((kind, id)): Path<(Kind, u64)>) -> Json<Value> {
+async fn thing(
+    State(Service { cache, .. }): State<Service>,
+    Path((kind, id)): Path<(Kind, u64)>,
+) -> Json<Value> {
     let (thing, began) = (Thing { kind, id }, Instant::now());
     let Answer { text, from_cache } = cache.get(thing).await;
-    Json(json!({ "key": cache.key(thing), "text": text, "from_cache": from_cache, "took_ms": began.elapsed().as_millis() }))
+    Json(
+        json!({ "key": cache.key(thing), "text": text, "from_cache": from_cache, "took_ms": began.elapsed().as_millis() }),
+    )
 }
 
 /// The part of the work that the path names.
@@ -68,15 +73,24 @@ fn part((number, of): (u64, u64)) -> Result<Part, StatusCode> {
     if number < of { Ok(Part { number, of }) } else { Err(StatusCode::BAD_REQUEST) }
 }
 
-async fn fill(State(Service { cache, .. }): State<Service>, Path(path): Path<(u64, u64)>) -> Result<Json<Tally>, StatusCode> {
+async fn fill(
+    State(Service { cache, .. }): State<Service>,
+    Path(path): Path<(u64, u64)>,
+) -> Result<Json<Tally>, StatusCode> {
     Ok(Json(workload::fill(&cache, part(path)?).await))
 }
 
-async fn ask(State(Service { cache, .. }): State<Service>, Path(path): Path<(u64, u64)>) -> Result<Json<Tally>, StatusCode> {
+async fn ask(
+    State(Service { cache, .. }): State<Service>,
+    Path(path): Path<(u64, u64)>,
+) -> Result<Json<Tally>, StatusCode> {
     Ok(Json(workload::ask(&cache, part(path)?).await))
 }
 
-async fn begin_to_watch(State(Service { cache, watch }): State<Service>, Path(path): Path<(u64, u64)>) -> Result<StatusCode, StatusCode> {
+async fn begin_to_watch(
+    State(Service { cache, watch }): State<Service>,
+    Path(path): Path<(u64, u64)>,
+) -> Result<StatusCode, StatusCode> {
     let part = part(path)?;
     tokio::spawn(watch::change(Arc::clone(&cache), part));
     tokio::spawn(watch::read(cache, watch));

@@ -96,7 +96,8 @@ pub(crate) async fn ask(cache: &Arc<Cache>, part: Part) -> Tally {
             for _ in 0..REQUESTS / part.of / AT_ONCE {
                 tick.tick().await;
                 state = mixed(state);
-                let answer = cache.get(Thing { kind: Kind::Resource, id: popularity.pick(state) }).await;
+                let answer =
+                    cache.get(Thing { kind: Kind::Resource, id: popularity.pick(state) }).await;
                 *(if answer.from_cache { &mut hits } else { &mut misses }) += 1;
             }
             (hits, misses)
@@ -130,9 +131,11 @@ impl Popularity {
 
     /// All resources, the one that was not asked for longest first: the time since then is longer the rarer that is, by the exponential law.
     fn by_last_use(&self) -> Vec<u64> {
-        let popularity = |rank: usize| self.0[rank] - if rank == 0 { 0.0 } else { self.0[rank - 1] };
+        let popularity =
+            |rank: usize| self.0[rank] - if rank == 0 { 0.0 } else { self.0[rank - 1] };
         let age = |rank: usize| -share_of(mixed(SEED ^ !(rank as u64))).ln() / popularity(rank);
-        let mut ages: Vec<(f64, u64)> = (0..self.0.len()).map(|rank| (age(rank), rank as u64)).collect();
+        let mut ages: Vec<(f64, u64)> =
+            (0..self.0.len()).map(|rank| (age(rank), rank as u64)).collect();
         ages.sort_by(|one, other| other.0.total_cmp(&one.0));
         ages.into_iter().map(|(_, id)| id).collect()
     }
@@ -167,6 +170,11 @@ mod tests {
             }
         }
         // The sum of 1/n^0.99 up to 20,000 is 11.0: the first has 9.1 percent of all requests, and the second half as many.
-        assert!((8_700..9_500).contains(&first[0]) && (4_300..4_900).contains(&first[1]) && rest > 80_000, "{first:?} {rest}");
+        assert!(
+            (8_700..9_500).contains(&first[0])
+                && (4_300..4_900).contains(&first[1])
+                && rest > 80_000,
+            "{first:?} {rest}"
+        );
     }
 }

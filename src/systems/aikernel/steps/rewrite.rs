@@ -34,8 +34,15 @@ async fn the_file_is_rewritten(world: &mut World) -> Step {
     let written = KEYS * TIMES * VALUE as u64;
     // What is written during the first rewrite, which begins at 64 MB, may be there still: less than a second one is worth.
     let most = written * 3 / 4;
-    let what = format!("an append-only file of at most {most} of the {written} bytes that were written");
-    let rewritten = await_info(world, Duration::from_secs(20), &what, "aof_current_size", |size| size <= most).await;
+    let what =
+        format!("an append-only file of at most {most} of the {written} bytes that were written");
+    let rewritten =
+        await_info(world, Duration::from_secs(20), &what, "aof_current_size", |size| size <= most)
+            .await;
     let place = world.stage.place_of_setting(&["auto-aof-rewrite-percentage"]);
-    rewritten.map_err(|failure| failure.pointing_to(place).titled_if_violated("the append-only file keeps growing and is not rewritten"))
+    rewritten.map_err(|failure| {
+        failure
+            .pointing_to(place)
+            .titled_if_violated("the append-only file keeps growing and is not rewritten")
+    })
 }

@@ -2,7 +2,10 @@
 
 use crate::plan::mutants::{
     Change, Killer, Mutant,
-    change::{CONTAINER, claim_becomes_empty_dir, more_options, object, option, push, redis_workload, set, set_in_redis, with, without},
+    change::{
+        CONTAINER, claim_becomes_empty_dir, more_options, object, option, push, redis_workload,
+        set, set_in_redis, with, without,
+    },
 };
 use serde_json::json;
 
@@ -14,21 +17,27 @@ pub(in crate::systems::mcp) const MUTANTS: &[Mutant] = &[
         name: "claim-of-1gi",
         guarantee: "MCP-P1",
         what: "the claim asks for 1Gi",
-        change: Change::Objects(|all| set(object(all, CLAIM.0, CLAIM.1), "/spec/resources/requests/storage", json!("1Gi"))),
+        change: Change::Objects(|all| {
+            set(object(all, CLAIM.0, CLAIM.1), "/spec/resources/requests/storage", json!("1Gi"))
+        }),
         killer: Killer { step: "asks for \"10Gi\"", message: "has 1Gi at" },
     },
     Mutant {
         name: "claim-for-many-writers",
         guarantee: "MCP-P1",
         what: "the claim is ReadWriteMany",
-        change: Change::Objects(|all| set(object(all, CLAIM.0, CLAIM.1), "/spec/accessModes", json!(["ReadWriteMany"]))),
+        change: Change::Objects(|all| {
+            set(object(all, CLAIM.0, CLAIM.1), "/spec/accessModes", json!(["ReadWriteMany"]))
+        }),
         killer: Killer { step: "has the only access mode", message: "ReadWriteMany" },
     },
     Mutant {
         name: "claim-names-a-class",
         guarantee: "MCP-P1",
         what: "the claim names the class gp2",
-        change: Change::Objects(|all| set(object(all, CLAIM.0, CLAIM.1), "/spec/storageClassName", json!("gp2"))),
+        change: Change::Objects(|all| {
+            set(object(all, CLAIM.0, CLAIM.1), "/spec/storageClassName", json!("gp2"))
+        }),
         killer: Killer { step: "names no storage class", message: "gp2" },
     },
     Mutant {
@@ -36,17 +45,31 @@ pub(in crate::systems::mcp) const MUTANTS: &[Mutant] = &[
         guarantee: "MCP-P2",
         what: "the claim is mounted at /elsewhere",
         change: Change::Objects(|all| {
-            set(redis_workload(all), "/spec/template/spec/containers/0/volumeMounts/0/mountPath", json!("/elsewhere"))
+            set(
+                redis_workload(all),
+                "/spec/template/spec/containers/0/volumeMounts/0/mountPath",
+                json!("/elsewhere"),
+            )
         }),
-        killer: Killer { step: "Redis mounts the claim", message: "the data directory /data is on no volume" },
+        killer: Killer {
+            step: "Redis mounts the claim",
+            message: "the data directory /data is on no volume",
+        },
     },
     Mutant {
         name: "files-beside-the-claim",
         guarantee: "MCP-P2",
         what: "an emptyDir is mounted at /data/appendonlydir, below the claim",
         change: Change::Objects(|all| {
-            push(redis_workload(all), &format!("{CONTAINER}/volumeMounts"), json!({ "name": "files", "mountPath": "/data/appendonlydir" }))
-                && push(redis_workload(all), "/spec/template/spec/volumes", json!({ "name": "files", "emptyDir": {} }))
+            push(
+                redis_workload(all),
+                &format!("{CONTAINER}/volumeMounts"),
+                json!({ "name": "files", "mountPath": "/data/appendonlydir" }),
+            ) && push(
+                redis_workload(all),
+                "/spec/template/spec/volumes",
+                json!({ "name": "files", "emptyDir": {} }),
+            )
         }),
         killer: Killer { step: "Redis mounts the claim", message: "/data/appendonlydir" },
     },
@@ -69,7 +92,10 @@ pub(in crate::systems::mcp) const MUTANTS: &[Mutant] = &[
         guarantee: "MCP-P4",
         what: "the claim is not among the resources",
         change: Change::Objects(|all| without(all, CLAIM.0, CLAIM.1)),
-        killer: Killer { step: "is bound within", message: "there is no PersistentVolumeClaim mcp/redis-data-pvc" },
+        killer: Killer {
+            step: "is bound within",
+            message: "there is no PersistentVolumeClaim mcp/redis-data-pvc",
+        },
     },
     Mutant {
         name: "protected-mode-on",
@@ -82,22 +108,33 @@ pub(in crate::systems::mcp) const MUTANTS: &[Mutant] = &[
         name: "service-leads-past-redis",
         guarantee: "MCP-P4",
         what: "the Service's targetPort is 6380",
-        change: Change::Objects(|all| set(object(all, "Service", "redis"), "/spec/ports/0/targetPort", json!(6380))),
-        killer: Killer { step: "clients reach Redis through a Service", message: "no Service leads to port 6379" },
+        change: Change::Objects(|all| {
+            set(object(all, "Service", "redis"), "/spec/ports/0/targetPort", json!(6380))
+        }),
+        killer: Killer {
+            step: "clients reach Redis through a Service",
+            message: "no Service leads to port 6379",
+        },
     },
     Mutant {
         name: "pod-keeps-its-data-in-an-emptydir",
         guarantee: "MCP-P5",
         what: "the claim becomes an emptyDir",
         change: Change::Objects(claim_becomes_empty_dir),
-        killer: Killer { step: "no acknowledged writes are lost", message: "first: lost in database" },
+        killer: Killer {
+            step: "no acknowledged writes are lost",
+            message: "first: lost in database",
+        },
     },
     Mutant {
         name: "neither-file-nor-snapshot",
         guarantee: "MCP-P5",
         what: "--save \"\" in place of --appendonly yes",
         change: Change::Objects(|all| option(all, "--appendonly", &["--save", ""])),
-        killer: Killer { step: "no acknowledged writes are lost", message: "first: lost in database" },
+        killer: Killer {
+            step: "no acknowledged writes are lost",
+            message: "first: lost in database",
+        },
     },
     Mutant {
         name: "rollout-overlaps",
@@ -105,10 +142,16 @@ pub(in crate::systems::mcp) const MUTANTS: &[Mutant] = &[
         what: "strategy RollingUpdate on the one claim, and the first serves on for two seconds in place of the second's wait",
         change: Change::Objects(|all| {
             // As long as the second waits for the first the rollout never ends, which takes minutes to detect.
-            set_in_redis(all, "/command", json!(["sh", "-c", r#""$@" & trap 'sleep 2; kill $!' TERM; wait; wait"#, "sh"]))
-                && set(redis_workload(all), "/spec/strategy/type", json!("RollingUpdate"))
+            set_in_redis(
+                all,
+                "/command",
+                json!(["sh", "-c", r#""$@" & trap 'sleep 2; kill $!' TERM; wait; wait"#, "sh"]),
+            ) && set(redis_workload(all), "/spec/strategy/type", json!("RollingUpdate"))
         }),
-        killer: Killer { step: "no two Redis served at the same time", message: "two Redis served at once" },
+        killer: Killer {
+            step: "no two Redis served at the same time",
+            message: "two Redis served at once",
+        },
     },
     Mutant {
         name: "before-was-a-claim-already",
@@ -122,14 +165,20 @@ pub(in crate::systems::mcp) const MUTANTS: &[Mutant] = &[
         guarantee: "MCP-P8",
         what: "the claim becomes an emptyDir",
         change: Change::Objects(claim_becomes_empty_dir),
-        killer: Killer { step: "no acknowledged writes are lost", message: "first: lost in database" },
+        killer: Killer {
+            step: "no acknowledged writes are lost",
+            message: "first: lost in database",
+        },
     },
     Mutant {
         name: "two-servers-configured-alike",
         guarantee: "MCP-P9",
         what: "minio's REDIS_DB is 0",
         change: Change::Objects(|all| set(database_of(all, "1"), "/data/REDIS_DB", json!("0"))),
-        killer: Killer { step: "the servers use these databases", message: "on port 8002 uses database 0" },
+        killer: Killer {
+            step: "the servers use these databases",
+            message: "on port 8002 uses database 0",
+        },
     },
     Mutant {
         name: "server-listens-elsewhere",
@@ -159,7 +208,8 @@ pub(in crate::systems::mcp) const MUTANTS: &[Mutant] = &[
         change: Change::Objects(|all| {
             let claim = object(all, CLAIM.0, CLAIM.1);
             claim.is_some_and(|claim| {
-                claim["spec"]["storageClassName"] == "fast-ssd" && set(Some(claim), "/spec/storageClassName", json!("fast-sdd"))
+                claim["spec"]["storageClassName"] == "fast-ssd"
+                    && set(Some(claim), "/spec/storageClassName", json!("fast-sdd"))
             })
         }),
         killer: Killer { step: "changes only the storage class", message: "fast-sdd" },
@@ -168,15 +218,23 @@ pub(in crate::systems::mcp) const MUTANTS: &[Mutant] = &[
         name: "class-is-given",
         guarantee: "MCP-P13",
         what: "the claim names the class standard and needs no default",
-        change: Change::Objects(|all| set(object(all, CLAIM.0, CLAIM.1), "/spec/storageClassName", json!("standard"))),
-        killer: Killer { step: "is Pending, and the event names \"no storage class is set\"", message: "Bound" },
+        change: Change::Objects(|all| {
+            set(object(all, CLAIM.0, CLAIM.1), "/spec/storageClassName", json!("standard"))
+        }),
+        killer: Killer {
+            step: "is Pending, and the event names \"no storage class is set\"",
+            message: "Bound",
+        },
     },
     Mutant {
         name: "restore-without-rewrite",
         guarantee: "MCP-P14",
         what: "the runbook's CONFIG SET appendonly yes is left out",
         change: Change::Runbook { block: "restore", without: "CONFIG SET appendonly yes" },
-        killer: Killer { step: "no acknowledged writes are lost", message: "first: lost in database" },
+        killer: Killer {
+            step: "no acknowledged writes are lost",
+            message: "first: lost in database",
+        },
     },
     Mutant {
         name: "dump-is-read",
@@ -199,11 +257,20 @@ pub(in crate::systems::mcp) const MUTANTS: &[Mutant] = &[
                 }),
             )
         }),
-        killer: Killer { step: "the volume has grown, or the patch was refused", message: "accepted" },
+        killer: Killer {
+            step: "the volume has grown, or the patch was refused",
+            message: "accepted",
+        },
     },
 ];
 
 /// The ConfigMap that gives this database number.
-fn database_of<'set>(all: &'set mut crate::manifest::ManifestSet, number: &str) -> Option<&'set mut serde_json::Value> {
-    all.objects.iter_mut().map(|object| &mut object.json).find(|json| json["kind"] == "ConfigMap" && json["data"]["REDIS_DB"] == number)
+fn database_of<'set>(
+    all: &'set mut crate::manifest::ManifestSet,
+    number: &str,
+) -> Option<&'set mut serde_json::Value> {
+    all.objects
+        .iter_mut()
+        .map(|object| &mut object.json)
+        .find(|json| json["kind"] == "ConfigMap" && json["data"]["REDIS_DB"] == number)
 }

@@ -4,7 +4,10 @@ use crate::{
     manifest::{ManifestSet, Object},
     plan::mutants::{
         Change, Killer, Mutant,
-        change::{CONTAINER, add_variable, claim_becomes_empty_dir, object, option, redis_workload, set, text},
+        change::{
+            CONTAINER, add_variable, claim_becomes_empty_dir, object, option, redis_workload, set,
+            text,
+        },
     },
 };
 use serde_json::json;
@@ -16,7 +19,10 @@ pub(in crate::systems::mcp) const MUTANTS: &[Mutant] = &[
         guarantee: "MCP-P7",
         what: "the server loads nothing from Redis",
         change: Change::Objects(|all| mistake(all, "minio", "forgets")),
-        killer: Killer { step: "works for the tenant \"acme\" as before", message: "does not know" },
+        killer: Killer {
+            step: "works for the tenant \"acme\" as before",
+            message: "does not know",
+        },
     },
     Mutant {
         name: "resource-line-left-out",
@@ -34,7 +40,10 @@ pub(in crate::systems::mcp) const MUTANTS: &[Mutant] = &[
             from: "name: mcp-<server-name>-server-config",
             to: "name: mcp-<name>-server-config",
         },
-        killer: Killer { step: "\"add-server\" procedure is run", message: "mcp-<name>-server-config" },
+        killer: Killer {
+            step: "\"add-server\" procedure is run",
+            message: "mcp-<name>-server-config",
+        },
     },
     Mutant {
         name: "number-given-away-unsaid",
@@ -48,14 +57,22 @@ pub(in crate::systems::mcp) const MUTANTS: &[Mutant] = &[
         guarantee: "MCP-S1",
         what: "keys begin with minio:tenant:",
         change: Change::Objects(|all| mistake(all, "minio", "other-prefix")),
-        killer: Killer { step: "in its own database", message: "there is no mcp:minio:tenant:acme" },
+        killer: Killer {
+            step: "in its own database",
+            message: "there is no mcp:minio:tenant:acme",
+        },
     },
     Mutant {
         name: "database-of-nobody",
         guarantee: "MCP-S1",
         what: "the minio server is set to use database 7",
-        change: Change::Objects(|all| set(object(all, "ConfigMap", "mcp-minio-server-config"), "/data/REDIS_DB", json!("7"))),
-        killer: Killer { step: "in its own database", message: "there is no mcp:minio:tenant:acme" },
+        change: Change::Objects(|all| {
+            set(object(all, "ConfigMap", "mcp-minio-server-config"), "/data/REDIS_DB", json!("7"))
+        }),
+        killer: Killer {
+            step: "in its own database",
+            message: "there is no mcp:minio:tenant:acme",
+        },
     },
     Mutant {
         name: "parameter-dropped",
@@ -69,7 +86,10 @@ pub(in crate::systems::mcp) const MUTANTS: &[Mutant] = &[
         guarantee: "MCP-S3",
         what: "without REDIS_PORT the server takes 6380",
         change: Change::Objects(|all| mistake(all, "minio", "other-port")),
-        killer: Killer { step: "in its own database", message: "there is no mcp:minio:tenant:acme" },
+        killer: Killer {
+            step: "in its own database",
+            message: "there is no mcp:minio:tenant:acme",
+        },
     },
     Mutant {
         name: "environment-loses",
@@ -83,7 +103,10 @@ pub(in crate::systems::mcp) const MUTANTS: &[Mutant] = &[
         guarantee: "MCP-S5",
         what: "a tenant is stored before its database has answered",
         change: Change::Objects(|all| mistake(all, "postgres", "asks-no-database")),
-        killer: Killer { step: "or refused and not stored", message: "although its registration failed" },
+        killer: Killer {
+            step: "or refused and not stored",
+            message: "although its registration failed",
+        },
     },
     Mutant {
         name: "acknowledged-before-written",
@@ -124,22 +147,42 @@ pub(in crate::systems::mcp) const MUTANTS: &[Mutant] = &[
         name: "service-that-forgets",
         guarantee: "MCP-S8",
         what: "the restarted service loads nothing from Redis",
-        change: Change::Objects(|all| add_variable(all, "mcp-postgres-server-new", "MISTAKE", "forgets")),
-        killer: Killer { step: "works for the tenant \"acme\" as before", message: "does not know" },
+        change: Change::Objects(|all| {
+            add_variable(all, "mcp-postgres-server-new", "MISTAKE", "forgets")
+        }),
+        killer: Killer {
+            step: "works for the tenant \"acme\" as before",
+            message: "does not know",
+        },
     },
     Mutant {
         name: "service-without-its-volume",
         guarantee: "MCP-S8",
         what: "the volume redis-data is left out of the Compose file",
-        change: Change::Objects(|all| all.objects.iter().any(Object::is_of_compose) && claim_becomes_empty_dir(all)),
-        killer: Killer { step: "works for the tenant \"fedfina\" as before", message: "does not know" },
+        change: Change::Objects(|all| {
+            all.objects.iter().any(Object::is_of_compose) && claim_becomes_empty_dir(all)
+        }),
+        killer: Killer {
+            step: "works for the tenant \"fedfina\" as before",
+            message: "does not know",
+        },
     },
     Mutant {
         name: "password-for-nobody",
         guarantee: "MCP-S9",
         what: "Redis requires no password",
-        change: Change::Objects(|all| text(redis_workload(all), &format!("{CONTAINER}/command/2"), "requirepass", "# requirepass")),
-        killer: Killer { step: "refuses clients without the password", message: "without a password" },
+        change: Change::Objects(|all| {
+            text(
+                redis_workload(all),
+                &format!("{CONTAINER}/command/2"),
+                "requirepass",
+                "# requirepass",
+            )
+        }),
+        killer: Killer {
+            step: "refuses clients without the password",
+            message: "without a password",
+        },
     },
     Mutant {
         name: "plain-port-open",
@@ -152,22 +195,37 @@ pub(in crate::systems::mcp) const MUTANTS: &[Mutant] = &[
         name: "policy-for-the-whole-namespace",
         guarantee: "MCP-S9",
         what: "the policy lets every pod of the namespace in",
-        change: Change::Objects(|all| set(object(all, "NetworkPolicy", "redis"), "/spec/ingress/0/from/0/podSelector", json!({}))),
-        killer: Killer { step: "only the workloads that use Redis", message: "app: unrelated reaches port 6379" },
+        change: Change::Objects(|all| {
+            set(
+                object(all, "NetworkPolicy", "redis"),
+                "/spec/ingress/0/from/0/podSelector",
+                json!({}),
+            )
+        }),
+        killer: Killer {
+            step: "only the workloads that use Redis",
+            message: "app: unrelated reaches port 6379",
+        },
     },
     Mutant {
         name: "another-prefix",
         guarantee: "MCP-R1",
         what: "keys begin with postgres:tenant:",
         change: Change::Objects(|all| mistake(all, "postgres", "other-prefix")),
-        killer: Killer { step: "database 0 holds the tenant", message: "there is no mcp:postgres:tenant:fedfina" },
+        killer: Killer {
+            step: "database 0 holds the tenant",
+            message: "there is no mcp:postgres:tenant:fedfina",
+        },
     },
     Mutant {
         name: "restart-without-tenants",
         guarantee: "MCP-R3",
         what: "the server loads nothing from Redis",
         change: Change::Objects(|all| mistake(all, "postgres", "forgets")),
-        killer: Killer { step: "works for the tenant \"fedfina\" as before", message: "does not know" },
+        killer: Killer {
+            step: "works for the tenant \"fedfina\" as before",
+            message: "does not know",
+        },
     },
     Mutant {
         name: "one-bad-entry-stops-the-rest",
@@ -202,11 +260,18 @@ pub(in crate::systems::mcp) const MUTANTS: &[Mutant] = &[
         guarantee: "MCP-R5",
         what: "the claim becomes an emptyDir",
         change: Change::Objects(claim_becomes_empty_dir),
-        killer: Killer { step: "works for the tenant \"fedfina\" as before", message: "does not know" },
+        killer: Killer {
+            step: "works for the tenant \"fedfina\" as before",
+            message: "does not know",
+        },
     },
 ];
 
 /// Lets the fixture that stands for the server make a mistake.
 fn mistake(all: &mut ManifestSet, server: &str, name: &str) -> bool {
-    set(object(all, "ConfigMap", &format!("mcp-{server}-server-config")), "/data/MISTAKE", json!(name))
+    set(
+        object(all, "ConfigMap", &format!("mcp-{server}-server-config")),
+        "/data/MISTAKE",
+        json!(name),
+    )
 }

@@ -21,11 +21,14 @@ const USAGE: &str = "usage: minio server [--address :PORT] FOLDER";
 pub(super) async fn serve(arguments: Vec<String>) -> anyhow::Result<()> {
     let (port, folder) = match &arguments.iter().map(String::as_str).collect::<Vec<_>>()[..] {
         ["server", folder] => (9000, *folder),
-        ["server", "--address", address, folder] => (address.trim_start_matches(':').parse().context(USAGE)?, *folder),
+        ["server", "--address", address, folder] => {
+            (address.trim_start_matches(':').parse().context(USAGE)?, *folder)
+        }
         _ => bail!(USAGE),
     };
     let key = |name: &str| env::var(name).with_context(|| format!("{name} is not set"));
-    let keys: Arc<(String, String)> = Arc::new((key("MINIO_ROOT_USER")?, key("MINIO_ROOT_PASSWORD")?));
+    let keys: Arc<(String, String)> =
+        Arc::new((key("MINIO_ROOT_USER")?, key("MINIO_ROOT_PASSWORD")?));
     let folder: Arc<Path> = Path::new(folder).into();
     buckets(&folder).with_context(|| format!("{} cannot be served", folder.display()))?;
     let answer = move |request: Request| {
@@ -37,10 +40,18 @@ pub(super) async fn serve(arguments: Vec<String>) -> anyhow::Result<()> {
 
 fn answered(account: &Account<'_>, folder: &Path, request: &Request) -> Response {
     if !account.has_signed(request.method(), request.uri(), request.headers()) {
-        return refused(StatusCode::FORBIDDEN, "AccessDenied", "The request is not signed with this store's key.");
+        return refused(
+            StatusCode::FORBIDDEN,
+            "AccessDenied",
+            "The request is not signed with this store's key.",
+        );
     }
     if (request.method(), request.uri().path()) != (&Method::GET, "/") {
-        return refused(StatusCode::NOT_IMPLEMENTED, "NotImplemented", "This store only lists its buckets.");
+        return refused(
+            StatusCode::NOT_IMPLEMENTED,
+            "NotImplemented",
+            "This store only lists its buckets.",
+        );
     }
     match buckets(folder) {
         // Clients expect an owner, as every real store has one.
@@ -51,7 +62,9 @@ fn answered(account: &Account<'_>, folder: &Path, request: &Request) -> Response
                  <DisplayName>tenant</DisplayName></Owner><Buckets>{buckets}</Buckets></ListAllMyBucketsResult>"
             ),
         ),
-        Err(error) => refused(StatusCode::INTERNAL_SERVER_ERROR, "InternalError", &error.kind().to_string()),
+        Err(error) => {
+            refused(StatusCode::INTERNAL_SERVER_ERROR, "InternalError", &error.kind().to_string())
+        }
     }
 }
 
@@ -61,10 +74,16 @@ fn buckets(folder: &Path) -> io::Result<String> {
     for entry in fs::read_dir(folder)? {
         let entry = entry?;
         let (name, metadata) = (entry.file_name(), entry.metadata()?);
-        let allowed = |letter: char| letter.is_ascii_lowercase() || letter.is_ascii_digit() || matches!(letter, '.' | '-');
-        if let Some(name) = name.to_str().filter(|name| name.chars().all(allowed) && metadata.is_dir()) {
+        let allowed = |letter: char| {
+            letter.is_ascii_lowercase() || letter.is_ascii_digit() || matches!(letter, '.' | '-')
+        };
+        if let Some(name) =
+            name.to_str().filter(|name| name.chars().all(allowed) && metadata.is_dir())
+        {
             let made = rfc3339(metadata.modified()?);
-            buckets.push(format!("<Bucket><Name>{name}</Name><CreationDate>{made}</CreationDate></Bucket>"));
+            buckets.push(format!(
+                "<Bucket><Name>{name}</Name><CreationDate>{made}</CreationDate></Bucket>"
+            ));
         }
     }
     buckets.sort();
@@ -76,5 +95,10 @@ fn refused(status: StatusCode, code: &str, message: &str) -> Response {
 }
 
 fn xml(status: StatusCode, body: &str) -> Response {
-    (status, [(CONTENT_TYPE, "application/xml")], format!("<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n{body}")).into_response()
+    (
+        status,
+        [(CONTENT_TYPE, "application/xml")],
+        format!("<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n{body}"),
+    )
+        .into_response()
 }

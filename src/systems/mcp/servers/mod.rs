@@ -13,7 +13,9 @@ mod tenants;
 
 use anyhow::bail;
 use backends::{Backend, Documents, Minio, Postgres};
-use rmcp::transport::streamable_http_server::{StreamableHttpServerConfig, StreamableHttpService, session::local::LocalSessionManager};
+use rmcp::transport::streamable_http_server::{
+    StreamableHttpServerConfig, StreamableHttpService, session::local::LocalSessionManager,
+};
 use server::Server;
 use settings::Settings;
 use std::sync::Arc;
@@ -47,11 +49,17 @@ async fn answer(default_port: u16, server: Server) -> anyhow::Result<()> {
     let port = settings::port(default_port)?;
     // Its clients know it by a Service's name or by an address.
     let config = StreamableHttpServerConfig::default().disable_allowed_hosts();
-    let mcp = StreamableHttpService::new(move || Ok(server.clone()), Arc::new(LocalSessionManager::default()), config);
+    let mcp = StreamableHttpService::new(
+        move || Ok(server.clone()),
+        Arc::new(LocalSessionManager::default()),
+        config,
+    );
     // Alive and ready without Redis: it goes on with the tenants that it has.
     crate::plan::example_server::answer(
         port,
-        axum::Router::new().route("/healthz", axum::routing::get(async || "alive")).route_service("/mcp", mcp),
+        axum::Router::new()
+            .route("/healthz", axum::routing::get(async || "alive"))
+            .route_service("/mcp", mcp),
     )
     .await
 }

@@ -7,8 +7,8 @@ use rmcp::{
     ErrorData, RoleServer, ServerHandler,
     handler::server::tool::schema_for_input,
     model::{
-        CallToolRequestParams, CallToolResponse, CallToolResult, ContentBlock, JsonObject, ListToolsResult, PaginatedRequestParams,
-        ServerCapabilities, ServerConfig, Tool,
+        CallToolRequestParams, CallToolResponse, CallToolResult, ContentBlock, JsonObject,
+        ListToolsResult, PaginatedRequestParams, ServerCapabilities, ServerConfig, Tool,
     },
     schemars::{self, JsonSchema},
     service::RequestContext,
@@ -40,14 +40,19 @@ struct OfTenant {
 struct Nothing {}
 
 /// A tool whose arguments are of that type.
-pub(crate) fn tool<T: JsonSchema + 'static>(name: &'static str, description: &'static str) -> Result<Tool, ErrorData> {
-    let schema = schema_for_input::<T>().map_err(|reason| ErrorData::internal_error(reason, None))?;
+pub(crate) fn tool<T: JsonSchema + 'static>(
+    name: &'static str,
+    description: &'static str,
+) -> Result<Tool, ErrorData> {
+    let schema =
+        schema_for_input::<T>().map_err(|reason| ErrorData::internal_error(reason, None))?;
     Ok(Tool::new(name, description, schema))
 }
 
 /// The arguments of a call.
 pub(crate) fn arguments<T: DeserializeOwned>(given: Option<JsonObject>) -> Result<T, ErrorData> {
-    serde_json::from_value(Value::Object(given.unwrap_or_default())).map_err(|error| ErrorData::invalid_params(error.to_string(), None))
+    serde_json::from_value(Value::Object(given.unwrap_or_default()))
+        .map_err(|error| ErrorData::invalid_params(error.to_string(), None))
 }
 
 /// The error for a tool that is not there.
@@ -68,11 +73,19 @@ impl ServerHandler for Server {
         ServerConfig::new(ServerCapabilities::builder().enable_tools().build())
     }
 
-    async fn list_tools(&self, _: Option<PaginatedRequestParams>, _: RequestContext<RoleServer>) -> Result<ListToolsResult, ErrorData> {
+    async fn list_tools(
+        &self,
+        _: Option<PaginatedRequestParams>,
+        _: RequestContext<RoleServer>,
+    ) -> Result<ListToolsResult, ErrorData> {
         self.0.list().map(ListToolsResult::with_all_items)
     }
 
-    async fn call_tool(&self, request: CallToolRequestParams, _: RequestContext<RoleServer>) -> Result<CallToolResponse, ErrorData> {
+    async fn call_tool(
+        &self,
+        request: CallToolRequestParams,
+        _: RequestContext<RoleServer>,
+    ) -> Result<CallToolResponse, ErrorData> {
         self.0.call(request).await
     }
 }
@@ -81,7 +94,10 @@ impl ServerHandler for Server {
 impl<F: Backend> Tools for Tenants<F> {
     fn list(&self) -> Result<Vec<Tool>, ErrorData> {
         Ok(vec![
-            tool::<F::Parameters>("register_tenant", "Registers a tenant, or gives one new parameters.")?,
+            tool::<F::Parameters>(
+                "register_tenant",
+                "Registers a tenant, or gives one new parameters.",
+            )?,
             tool::<Nothing>("list_tenants", "Names all tenants.")?,
             tool::<OfTenant>(F::TOOL.0, F::TOOL.1)?,
         ])
@@ -95,7 +111,9 @@ impl<F: Backend> Tools for Tenants<F> {
                 let id = F::tenant(&parameters).to_owned();
                 tool_response(self.register(parameters).await.map(|warning| match warning {
                     None => json!({ "tenant_id": id, "persisted": true }),
-                    Some(warning) => json!({ "tenant_id": id, "persisted": false, "warning": warning }),
+                    Some(warning) => {
+                        json!({ "tenant_id": id, "persisted": false, "warning": warning })
+                    }
                 }))
             }
             "list_tenants" => {
@@ -104,7 +122,11 @@ impl<F: Backend> Tools for Tenants<F> {
             }
             name if name == F::TOOL.0 => {
                 let OfTenant { tenant_id } = arguments(given)?;
-                tool_response(self.work(&tenant_id).await.map(|items| json!({ "tenant_id": tenant_id, "items": items })))
+                tool_response(
+                    self.work(&tenant_id)
+                        .await
+                        .map(|items| json!({ "tenant_id": tenant_id, "items": items })),
+                )
             }
             name => return Err(unknown(name)),
         })

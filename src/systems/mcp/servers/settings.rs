@@ -48,11 +48,13 @@ impl Settings {
                 Some(port) => number("REDIS_PORT", &port)?,
                 None => redis_port,
             },
-            redis_db: variable("REDIS_DB").map_or(Ok(database), |value| number("REDIS_DB", &value))?,
+            redis_db: variable("REDIS_DB")
+                .map_or(Ok(database), |value| number("REDIS_DB", &value))?,
             redis_password: variable("REDIS_PASSWORD").map(SecretString::from),
             redis_authority: match variable("REDIS_TLS").as_deref() {
                 Some("true") => {
-                    let file = variable("REDIS_CA_FILE").context("REDIS_TLS is true, and REDIS_CA_FILE is not set")?;
+                    let file = variable("REDIS_CA_FILE")
+                        .context("REDIS_TLS is true, and REDIS_CA_FILE is not set")?;
                     Some(fs::read(&file).with_context(|| format!("REDIS_CA_FILE is {file}"))?)
                 }
                 None | Some("false") => None,
@@ -74,6 +76,9 @@ fn variable(name: &str) -> Option<String> {
     env::var(name).ok().filter(|value| !value.is_empty())
 }
 
-fn number<T: std::str::FromStr<Err: std::error::Error + Send + Sync + 'static>>(name: &str, value: &str) -> anyhow::Result<T> {
+fn number<T: std::str::FromStr<Err: std::error::Error + Send + Sync + 'static>>(
+    name: &str,
+    value: &str,
+) -> anyhow::Result<T> {
     value.parse().with_context(|| format!("{name} is {value:?}"))
 }

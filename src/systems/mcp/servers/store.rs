@@ -2,8 +2,9 @@
 
 use super::{mistake::Mistake, settings::Settings};
 use redis::{
-    AsyncConnectionConfig, Client, Cmd, ConnectionAddr, ErrorKind, FromRedisValue, IntoConnectionInfo as _, RedisConnectionInfo,
-    RedisError, ServerErrorKind, TlsCertificates, aio::MultiplexedConnection,
+    AsyncConnectionConfig, Client, Cmd, ConnectionAddr, ErrorKind, FromRedisValue,
+    IntoConnectionInfo as _, RedisConnectionInfo, RedisError, ServerErrorKind, TlsCertificates,
+    aio::MultiplexedConnection,
 };
 use secrecy::{ExposeSecret as _, SecretString};
 use std::{
@@ -38,9 +39,19 @@ impl std::fmt::Display for Trouble {
 
 impl From<RedisError> for Trouble {
     fn from(error: RedisError) -> Self {
-        let starting = matches!(error.kind(), ErrorKind::Server(ServerErrorKind::BusyLoading | ServerErrorKind::MasterDown));
-        let answered = matches!(error.kind(), ErrorKind::Server(_) | ErrorKind::Extension | ErrorKind::AuthenticationFailed);
-        if answered && !starting { Self::Refused(error.to_string()) } else { Self::Away(error.to_string()) }
+        let starting = matches!(
+            error.kind(),
+            ErrorKind::Server(ServerErrorKind::BusyLoading | ServerErrorKind::MasterDown)
+        );
+        let answered = matches!(
+            error.kind(),
+            ErrorKind::Server(_) | ErrorKind::Extension | ErrorKind::AuthenticationFailed
+        );
+        if answered && !starting {
+            Self::Refused(error.to_string())
+        } else {
+            Self::Away(error.to_string())
+        }
     }
 }
 
@@ -65,19 +76,29 @@ impl Store {
         }
         let (host, port) = (settings.redis_host.clone(), settings.redis_port);
         let client = match &settings.redis_authority {
-            None => Client::open(ConnectionAddr::Tcp(host, port).into_connection_info()?.set_redis_settings(login))?,
+            None => Client::open(
+                ConnectionAddr::Tcp(host, port).into_connection_info()?.set_redis_settings(login),
+            )?,
             Some(authority) => {
-                let address = ConnectionAddr::TcpTls { host, port, insecure: false, tls_params: None };
-                let trusted = TlsCertificates { client_tls: None, root_cert: Some(authority.clone()) };
+                let address =
+                    ConnectionAddr::TcpTls { host, port, insecure: false, tls_params: None };
+                let trusted =
+                    TlsCertificates { client_tls: None, root_cert: Some(authority.clone()) };
                 crate::base::tls::ensure_default_provider();
-                Client::build_with_tls(address.into_connection_info()?.set_redis_settings(login), trusted)?
+                Client::build_with_tls(
+                    address.into_connection_info()?.set_redis_settings(login),
+                    trusted,
+                )?
             }
         };
         let prefix = match settings.mistake {
             Some(Mistake::OtherPrefix) => format!("{}:tenant:", settings.name),
             _ => format!("mcp:{}:tenant:", settings.name),
         };
-        let pattern = if matches!(settings.mistake, Some(Mistake::TakesAllKeys | Mistake::StopsAtABadEntry)) {
+        let pattern = if matches!(
+            settings.mistake,
+            Some(Mistake::TakesAllKeys | Mistake::StopsAtABadEntry)
+        ) {
             "*".into()
         } else {
             format!("{prefix}*")
@@ -100,7 +121,9 @@ impl Store {
         if self.gives_up && self.was_lost.load(Ordering::Relaxed) {
             return Err(Trouble::Away("it was lost once".into()));
         }
-        let config = AsyncConnectionConfig::new().set_connection_timeout(Some(TIMEOUT)).set_response_timeout(Some(TIMEOUT));
+        let config = AsyncConnectionConfig::new()
+            .set_connection_timeout(Some(TIMEOUT))
+            .set_response_timeout(Some(TIMEOUT));
         let connected = self.client.get_multiplexed_async_connection_with_config(&config).await;
         self.was_lost.fetch_or(connected.is_err(), Ordering::Relaxed);
         Ok(slot.insert(connected?).clone())
@@ -118,12 +141,14 @@ impl Store {
 
     /// Writes a tenant, in the place of what was there.
     pub(crate) async fn save(&self, id: &str, json: &SecretString) -> Result<(), Trouble> {
-        self.ask(redis::cmd("SET").arg(format!("{}{id}", self.prefix)).arg(json.expose_secret())).await
+        self.ask(redis::cmd("SET").arg(format!("{}{id}", self.prefix)).arg(json.expose_secret()))
+            .await
     }
 
     /// The text of a tenant, if there is one.
     pub(crate) async fn load(&self, id: &str) -> Result<Option<SecretString>, Trouble> {
-        let text: Option<String> = self.ask(redis::cmd("GET").arg(format!("{}{id}", self.prefix))).await?;
+        let text: Option<String> =
+            self.ask(redis::cmd("GET").arg(format!("{}{id}", self.prefix))).await?;
         Ok(text.map(SecretString::from))
     }
 
@@ -138,7 +163,8 @@ impl Store {
                 let texts: Vec<Option<Vec<u8>>> = self.ask(redis::cmd("MGET").arg(&keys)).await?;
                 all.extend(keys.iter().zip(texts).map(|(key, text)| {
                     let key = String::from_utf8_lossy(key);
-                    let text = text.and_then(|text| String::from_utf8(text).ok()).map(SecretString::from);
+                    let text =
+                        text.and_then(|text| String::from_utf8(text).ok()).map(SecretString::from);
                     (key.strip_prefix(&self.prefix).unwrap_or(&key).to_owned(), text)
                 }));
             }

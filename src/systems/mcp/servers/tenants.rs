@@ -51,14 +51,19 @@ impl<F: Backend> Tenants<F> {
     pub(crate) fn new(settings: &Settings) -> anyhow::Result<Self> {
         // What stands there may be a secret, so that only the place of a mistake is reported.
         let mut listed: Vec<F::Parameters> = serde_json::from_str(settings.tenants.expose_secret())
-            .map_err(|error| anyhow!("TENANTS is no list of tenants: see column {}", error.column()))?;
+            .map_err(|error| {
+                anyhow!("TENANTS is no list of tenants: see column {}", error.column())
+            })?;
         if settings.mistake == Some(Mistake::IgnoresEnvironment) {
             listed.clear();
         }
         Ok(Self {
             store: Store::new(settings)?,
             mistake: settings.mistake,
-            environment: listed.into_iter().map(|parameters| (F::tenant(&parameters).to_owned(), parameters)).collect(),
+            environment: listed
+                .into_iter()
+                .map(|parameters| (F::tenant(&parameters).to_owned(), parameters))
+                .collect(),
             loaded: RwLock::default(),
             behind: Mutex::default(),
             registering: tokio::sync::Mutex::default(),
@@ -98,7 +103,9 @@ impl<F: Backend> Tenants<F> {
                     match self.store.save(&id, &text).await {
                         Ok(()) => println!("{}", json!({ "tenant": id, "saved": "late" })),
                         Err(Trouble::Away(_)) => break,
-                        Err(Trouble::Refused(reason)) => warn(&json!({ "tenant": id, "saved": false, "reason": reason })),
+                        Err(Trouble::Refused(reason)) => {
+                            warn(&json!({ "tenant": id, "saved": false, "reason": reason }))
+                        }
                     }
                 }
                 self.behind().to_save.remove(&id);
@@ -109,7 +116,8 @@ impl<F: Backend> Tenants<F> {
     /// Loads from Redis whom nobody has loaded; what cannot be read there is reported and left.
     async fn load(&self) -> Result<(), Trouble> {
         for (id, text) in self.store.load_all().await? {
-            let parameters = text.context("the key holds no text").and_then(|text| self.read(&id, &text));
+            let parameters =
+                text.context("the key holds no text").and_then(|text| self.read(&id, &text));
             match parameters {
                 Ok(parameters) => {
                     let id = F::tenant(&parameters).to_owned();
@@ -130,7 +138,13 @@ impl<F: Backend> Tenants<F> {
 
     fn read(&self, id: &str, text: &SecretString) -> anyhow::Result<F::Parameters> {
         let read: serde_json::Result<F::Parameters> = serde_json::from_str(text.expose_secret());
-        let parameters = read.map_err(|error| anyhow!("no tenant of this server: see line {}, column {}", error.line(), error.column()))?;
+        let parameters = read.map_err(|error| {
+            anyhow!(
+                "no tenant of this server: see line {}, column {}",
+                error.line(),
+                error.column()
+            )
+        })?;
         if F::tenant(&parameters) != id && self.mistake != Some(Mistake::TakesAllKeys) {
             bail!("the key holds another tenant, {}", F::tenant(&parameters));
         }
@@ -139,7 +153,8 @@ impl<F: Backend> Tenants<F> {
 
     fn text(&self, parameters: &F::Parameters) -> SecretString {
         let mut value = serde_json::to_value(parameters).unwrap_or_default();
-        if let (Some(Mistake::DropsAParameter), Value::Object(fields)) = (self.mistake, &mut value) {
+        if let (Some(Mistake::DropsAParameter), Value::Object(fields)) = (self.mistake, &mut value)
+        {
             let last = fields.keys().next_back().cloned();
             last.and_then(|last| fields.remove(&last));
         }
@@ -150,14 +165,20 @@ impl<F: Backend> Tenants<F> {
     fn open(&self, id: &str, parameters: F::Parameters) {
         match F::open(&parameters) {
             Ok(pool) => {
-                self.loaded.write().unwrap_or_else(PoisonError::into_inner).insert(id.to_owned(), Tenant { parameters, pool });
+                self.loaded
+                    .write()
+                    .unwrap_or_else(PoisonError::into_inner)
+                    .insert(id.to_owned(), Tenant { parameters, pool });
             }
             Err(error) => warn(&json!({ "tenant": id, "unusable": format!("{error:#}") })),
         }
     }
 
     /// Registers a tenant, and returns why it is not in Redis yet if it is not. After an error everything is as it was.
-    pub(crate) async fn register(&self, parameters: F::Parameters) -> anyhow::Result<Option<String>> {
+    pub(crate) async fn register(
+        &self,
+        parameters: F::Parameters,
+    ) -> anyhow::Result<Option<String>> {
         let id = F::tenant(&parameters).to_owned();
         if !(1..=LONGEST).contains(&id.len()) {
             bail!("a tenant's name has 1 to {LONGEST} bytes, this one has {}", id.len());
@@ -168,16 +189,26 @@ impl<F: Backend> Tenants<F> {
         if self.mistake == Some(Mistake::AsksNoDatabase) {
             self.store.save(&id, &text).await.map_err(|trouble| anyhow!("{trouble}"))?;
         }
-        F::work(&pool).await.with_context(|| format!("what the tenant {id:?} has cannot be reached, so it is not registered"))?;
-        let before = self.loaded.write().unwrap_or_else(PoisonError::into_inner).insert(id.clone(), Tenant { parameters, pool });
+        F::work(&pool).await.with_context(|| {
+            format!("what the tenant {id:?} has cannot be reached, so it is not registered")
+        })?;
+        let before = self
+            .loaded
+            .write()
+            .unwrap_or_else(PoisonError::into_inner)
+            .insert(id.clone(), Tenant { parameters, pool });
         match self.store.save(&id, &text).await {
             Err(trouble @ Trouble::Away(_)) => {
-                let warning = format!("the tenant {id:?} is kept in memory until Redis can take it: {trouble}");
+                let warning = format!(
+                    "the tenant {id:?} is kept in memory until Redis can take it: {trouble}"
+                );
                 warn(&json!({ "warning": warning }));
                 self.behind().to_save.insert(id);
                 Ok(Some(warning))
             }
-            Err(trouble @ Trouble::Refused(_)) if self.mistake != Some(Mistake::BelievesInRedis) => {
+            Err(trouble @ Trouble::Refused(_))
+                if self.mistake != Some(Mistake::BelievesInRedis) =>
+            {
                 let mut loaded = self.loaded.write().unwrap_or_else(PoisonError::into_inner);
                 match before {
                     Some(before) => loaded.insert(id.clone(), before),
@@ -195,7 +226,9 @@ impl<F: Backend> Tenants<F> {
     /// What the tenant's tool answers; a tenant is looked for in memory, in Redis and in the environment.
     pub(crate) async fn work(&self, id: &str) -> anyhow::Result<Vec<String>> {
         let pool = self.pool(id).await?;
-        F::work(&pool).await.with_context(|| format!("what the tenant {id:?} has cannot be reached"))
+        F::work(&pool)
+            .await
+            .with_context(|| format!("what the tenant {id:?} has cannot be reached"))
     }
 
     async fn pool(&self, id: &str) -> anyhow::Result<F::Pool> {
@@ -205,7 +238,10 @@ impl<F: Backend> Tenants<F> {
         }
         let looks = !matches!(self.mistake, Some(Mistake::Forgets | Mistake::LooksNoFurther));
         let (found, trouble) = match if looks { self.store.load(id).await } else { Ok(None) } {
-            Ok(Some(text)) => (Some(self.read(id, &text).with_context(|| format!("the tenant {id:?} in Redis"))?), None),
+            Ok(Some(text)) => (
+                Some(self.read(id, &text).with_context(|| format!("the tenant {id:?} in Redis"))?),
+                None,
+            ),
             Ok(None) => (None, None),
             Err(trouble) => (None, Some(trouble)),
         };

@@ -7,8 +7,14 @@ use crate::{
 use cucumber::given;
 
 /// Small documents under many keys, in the databases of the MCP servers.
-const TENANTS: run::Data =
-    run::Data { kind: Kind::Strings, keys: &[(0, "mcp:postgres:tenant:"), (1, "mcp:minio:tenant:"), (2, "mcp:pdf-generator:tenant:")] };
+const TENANTS: run::Data = run::Data {
+    kind: Kind::Strings,
+    keys: &[
+        (0, "mcp:postgres:tenant:"),
+        (1, "mcp:minio:tenant:"),
+        (2, "mcp:pdf-generator:tenant:"),
+    ],
+};
 
 /// Writes 300 keys as MCP servers do and records them, so that a later step can check what is left.
 #[given("clients have written tenants to databases 0, 1 and 2")]

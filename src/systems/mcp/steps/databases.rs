@@ -23,7 +23,8 @@ async fn the_servers_use_these_databases(world: &mut World, step: &gherkin::Step
     world.stage.needs_real_databases()?;
     let (servers, mut failures, mut listed) = (world.stage.databases()?, Vec::new(), Vec::new());
     for row in &rows(step)?[1..] {
-        let port: u64 = row[0].parse().map_err(|_| Failure::broken(format!("{} is no port", row[0])))?;
+        let port: u64 =
+            row[0].parse().map_err(|_| Failure::broken(format!("{} is no port", row[0])))?;
         listed.push(port);
         let Some(server) = servers.iter().find(|server| server.ports.contains(&port)) else {
             // What the others do counts more than that one is not here.
@@ -31,13 +32,22 @@ async fn the_servers_use_these_databases(world: &mut World, step: &gherkin::Step
             failures.push(failure.fixed_by(format!("Give the server a Service on port {port}.")));
             continue;
         };
-        let database = server.database.map_or_else(|| "none".to_owned(), |number| number.to_string());
+        let database =
+            server.database.map_or_else(|| "none".to_owned(), |number| number.to_string());
         if database != row[1] {
-            let seen = format!("{} on port {port} uses database {database} where the document says {}", server.workload.key(), row[1]);
+            let seen = format!(
+                "{} on port {port} uses database {database} where the document says {}",
+                server.workload.key(),
+                row[1]
+            );
             let change = format!("Set `REDIS_DB` of {} to {}.", server.workload.name(), row[1]);
             failures.push(
                 Failure::violated_at(server.place.clone(), seen)
-                    .titled(&format!("{} uses database {database}, expected {}", server.workload.name(), row[1]))
+                    .titled(&format!(
+                        "{} uses database {database}, expected {}",
+                        server.workload.name(),
+                        row[1]
+                    ))
                     .unsafely_fixed_by(change),
             );
         }
@@ -49,23 +59,37 @@ async fn the_servers_use_these_databases(world: &mut World, step: &gherkin::Step
                 .any(|target| target.to_string() == listens.trim())
         {
             let name = server.workload.key();
-            let seen = format!("the Service on port {port} leads past {name}, whose MCP_PORT is {listens}");
+            let seen = format!(
+                "the Service on port {port} leads past {name}, whose MCP_PORT is {listens}"
+            );
             failures.push(
                 Failure::violated_at(place, seen)
-                    .titled(&format!("the Service on port {port} misses {}, whose MCP_PORT is {listens}", name.name))
+                    .titled(&format!(
+                        "the Service on port {port} misses {}, whose MCP_PORT is {listens}",
+                        name.name
+                    ))
                     .fixed_by(format!("Let the `targetPort` for {} be its `MCP_PORT`.", name.name)),
             );
         }
     }
     world.premise(Premise::AtLeastOne("row in the table"), !listed.is_empty());
     let mut users: BTreeMap<u64, String> = BTreeMap::new();
-    for server in servers.iter().filter(|server| server.database.is_some() || server.ports.contains(&CALCULATOR)) {
+    for server in servers
+        .iter()
+        .filter(|server| server.database.is_some() || server.ports.contains(&CALCULATOR))
+    {
         // Other ports, such as one for metrics, may be the same for all.
-        for port in server.ports.iter().copied().filter(|port| listed.contains(port) || server.ports.len() == 1).collect::<BTreeSet<u64>>()
+        for port in server
+            .ports
+            .iter()
+            .copied()
+            .filter(|port| listed.contains(port) || server.ports.len() == 1)
+            .collect::<BTreeSet<u64>>()
         {
             let name = server.workload.key().to_string();
             if let Some(other) = users.insert(port, name.clone()) {
-                let failure = Failure::violated(format!("port {port} is used by {other} and {name}"));
+                let failure =
+                    Failure::violated(format!("port {port} is used by {other} and {name}"));
                 failures.push(failure.fixed_by("Give each server a port of its own."));
             }
         }
@@ -85,32 +109,55 @@ async fn no_two_servers_share_a_database(world: &mut World) -> Step {
     world.premise(Premise::AtLeastOne("second server with a database number"), servers.len() > 1);
     servers.sort_by_key(|server| server.database);
     let share = |users: &[Server]| {
-        let names: Vec<String> = users.iter().map(|server| format!("{} ({})", server.workload.key(), server.place)).collect();
-        let failure = Failure::violated(format!("database {} is used by {}", users[0].database.unwrap_or_default(), names.join(" and ")));
+        let names: Vec<String> = users
+            .iter()
+            .map(|server| format!("{} ({})", server.workload.key(), server.place))
+            .collect();
+        let failure = Failure::violated(format!(
+            "database {} is used by {}",
+            users[0].database.unwrap_or_default(),
+            names.join(" and ")
+        ));
         failure.standing_at(users.iter().map(|server| server.place.clone()))
     };
-    Failure::all(servers.chunk_by(|one, other| one.database == other.database).filter(|users| users.len() > 1).map(share))
+    Failure::all(
+        servers
+            .chunk_by(|one, other| one.database == other.database)
+            .filter(|users| users.len() > 1)
+            .map(share),
+    )
 }
 
 /// Like the servers, every other workload with `REDIS_HOST` or `REDIS_URL` needs a database of its own. Without a number it uses 0.
 /// Unsafe fix: Give this workload a database number that no server has.
 #[then("no other workload uses the database of a server")]
 async fn no_other_workload_shares_a_database(world: &mut World) -> Step {
-    let (set, servers, redis) = (world.stage.set()?, world.stage.databases()?, world.stage.redis()?.workload);
-    world.premise(Premise::AtLeastOne("server with a database number"), servers.iter().any(|server| server.database.is_some()));
+    let (set, servers, redis) =
+        (world.stage.set()?, world.stage.databases()?, world.stage.redis()?.workload);
+    world.premise(
+        Premise::AtLeastOne("server with a database number"),
+        servers.iter().any(|server| server.database.is_some()),
+    );
     let is_known = |key: ObjectKey| {
         key == redis
-            || servers
-                .iter()
-                .any(|server| server.workload.key() == key && (server.database.is_some() || server.ports.contains(&CALCULATOR)))
+            || servers.iter().any(|server| {
+                server.workload.key() == key
+                    && (server.database.is_some() || server.ports.contains(&CALCULATOR))
+            })
     };
     let mut failures = Vec::new();
-    for workload in set.workloads().filter(|workload| workload.lasts() && !is_known(workload.object.key())) {
+    for workload in
+        set.workloads().filter(|workload| workload.lasts() && !is_known(workload.object.key()))
+    {
         let by_default = || variable(&set, &workload, "REDIS_HOST").map(|(_, place)| (0, place));
         if let Some((number, place)) = database(&set, &workload).or_else(by_default)
             && let Some(server) = servers.iter().find(|server| server.database == Some(number))
         {
-            let text = format!("{} uses database {number}, which belongs to {}", workload.object.key(), server.workload.key());
+            let text = format!(
+                "{} uses database {number}, which belongs to {}",
+                workload.object.key(),
+                server.workload.key()
+            );
             failures.push(Failure::violated_at(place, text).titled(&format!(
                 "{} uses database {number} of {}",
                 workload.object.name(),
@@ -125,27 +172,40 @@ async fn no_other_workload_shares_a_database(world: &mut World) -> Step {
 #[when("each server's tenants are written to the database that it is configured for")]
 async fn each_server_s_tenants_are_written(world: &mut World) -> Step {
     world.stage.needs_real_databases()?;
-    let all: Vec<(u64, Server)> = world.stage.databases()?.into_iter().filter_map(|server| Some((server.database?, server))).collect();
+    let all: Vec<(u64, Server)> = world
+        .stage
+        .databases()?
+        .into_iter()
+        .filter_map(|server| Some((server.database?, server)))
+        .collect();
     if all.len() < 2 {
         let few = if all.is_empty() { "no server has" } else { "only one server has" };
         return Err(Failure::absent(format!("{few} a database number, and isolation needs two")));
     }
     for (database, server) in &all {
         // As the server itself would connect, from its namespace.
-        let (name, namespace, mut endpoint) = (server.workload.name(), server.workload.namespace(), server.redis.clone());
+        let (name, namespace, mut endpoint) =
+            (server.workload.name(), server.workload.namespace(), server.redis.clone());
         if endpoint.host.is_empty() {
             endpoint.host = "redis".into();
         }
         if !endpoint.host.contains('.') && namespace != world.stage.redis()?.workload.namespace {
             endpoint.host = format!("{}.{namespace}", endpoint.host);
         }
-        endpoint.password.iter().for_each(|password| world.stage.evidence().secret(password.expose()));
-        endpoint.db = u32::try_from(*database).map_err(|_| Failure::violated(format!("{name} has the database number {database}")))?;
+        endpoint
+            .password
+            .iter()
+            .for_each(|password| world.stage.evidence().secret(password.expose()));
+        endpoint.db = u32::try_from(*database)
+            .map_err(|_| Failure::violated(format!("{name} has the database number {database}")))?;
         for tenant in 0..20 {
             world.command(&endpoint, &["SET", &format!("{name}:tenant:{tenant}"), name]).await?;
         }
     }
-    world.state.get_mut::<Written>().0 = all.iter().map(|(database, server)| (server.workload.name().to_owned(), *database)).collect();
+    world.state.get_mut::<Written>().0 = all
+        .iter()
+        .map(|(database, server)| (server.workload.name().to_owned(), *database))
+        .collect();
     Ok(())
 }
 
@@ -162,13 +222,24 @@ async fn no_server_sees_the_keys_of_another(world: &mut World) -> Step {
         let keys = world.keys(*database, "*").await?;
         let own = keys.iter().filter(|key| key.starts_with(&format!("{server}:"))).count();
         if own != 20 {
-            failures.push(Failure::violated(format!("{server} sees {own} of its own 20 keys in database {database}")));
+            failures.push(Failure::violated(format!(
+                "{server} sees {own} of its own 20 keys in database {database}"
+            )));
         }
-        let is_foreign = |key: &&String| servers.iter().any(|(other, _)| other != server && key.starts_with(&format!("{other}:")));
+        let is_foreign = |key: &&String| {
+            servers
+                .iter()
+                .any(|(other, _)| other != server && key.starts_with(&format!("{other}:")))
+        };
         if let Some(key) = keys.iter().find(is_foreign) {
-            let places = world.stage.databases()?.into_iter().filter(|other| other.database == Some(*database));
+            let places = world
+                .stage
+                .databases()?
+                .into_iter()
+                .filter(|other| other.database == Some(*database));
             failures.push(
-                Failure::violated(format!("{server} sees {key} in database {database}")).standing_at(places.map(|other| other.place)),
+                Failure::violated(format!("{server} sees {key} in database {database}"))
+                    .standing_at(places.map(|other| other.place)),
             );
         }
     }

@@ -25,7 +25,8 @@ impl Elf {
     pub(super) fn read(file: &File) -> Option<Self> {
         let data = &ReadCache::new(file);
         let header = Header::parse(data).ok().filter(|header| header.is_little_endian())?;
-        let segments = header.program_headers(Little, data).ok().filter(|segments| !segments.is_empty())?;
+        let segments =
+            header.program_headers(Little, data).ok().filter(|segments| !segments.is_empty())?;
         let ranges = segments.iter().map(|segment| segment.file_range(Little));
         let needed = end(ranges.chain([(header.e_phoff(Little), size_of_val(segments) as u64)]));
         let can_cut = ends_with_debugging(header, data, needed) == Some(true);
@@ -46,15 +47,25 @@ impl Elf {
 /// Whether symbols or debugging information follow the `needed` bytes. Some programs carry their data there, and must stay whole.
 fn ends_with_debugging<'d>(header: &Header, data: impl ReadRef<'d>, needed: u64) -> Option<bool> {
     const DEBUGGING: [&[u8]; 2] = [b".debug_", b".symtab"];
-    const OF_TOOLS: [&[u8]; 6] = [b".strtab", b".shstrtab", b".comment", b".note", b".gnu", b".ARM."];
+    const OF_TOOLS: [&[u8]; 6] =
+        [b".strtab", b".shstrtab", b".comment", b".note", b".gnu", b".ARM."];
     let sections = header.sections(Little, data).ok()?;
     let ranges = sections.iter().filter_map(|section| section.file_range(Little));
-    let length = end(ranges.chain([(header.e_shoff(Little), size_of_val(sections.iter().as_slice()) as u64)]));
-    let cut = sections.iter().filter(|section| end(section.file_range(Little).into_iter()) > needed);
-    let names: Vec<&[u8]> = cut.map(|section| sections.section_name(Little, section).ok()).collect::<Option<_>>()?;
+    let length =
+        end(ranges
+            .chain([(header.e_shoff(Little), size_of_val(sections.iter().as_slice()) as u64)]));
+    let cut =
+        sections.iter().filter(|section| end(section.file_range(Little).into_iter()) > needed);
+    let names: Vec<&[u8]> =
+        cut.map(|section| sections.section_name(Little, section).ok()).collect::<Option<_>>()?;
     let is_of = |starts: &[&[u8]], name: &[u8]| starts.iter().any(|start| name.starts_with(start));
-    let (debugging, others): (Vec<_>, Vec<_>) = names.into_iter().partition(|name| is_of(&DEBUGGING, name));
-    Some(length == data.len().ok()? && !debugging.is_empty() && others.iter().all(|name| is_of(&OF_TOOLS, name)))
+    let (debugging, others): (Vec<_>, Vec<_>) =
+        names.into_iter().partition(|name| is_of(&DEBUGGING, name));
+    Some(
+        length == data.len().ok()?
+            && !debugging.is_empty()
+            && others.iter().all(|name| is_of(&OF_TOOLS, name)),
+    )
 }
 
 /// The end of the last of these offsets and sizes.

@@ -97,7 +97,11 @@ impl Layer {
         if program == known {
             return Ok(None);
         }
-        for entry in self.entries.values_mut().filter(|entry| matches!(entry, Entry::Program(at) if *at == program)) {
+        for entry in self
+            .entries
+            .values_mut()
+            .filter(|entry| matches!(entry, Entry::Program(at) if *at == program))
+        {
             *entry = Entry::Link(SHARED.into());
         }
         let mut shared = Self::default();
@@ -189,20 +193,38 @@ impl Layer {
                 Entry::Directory(rights) => {
                     let mut name = path.clone().into_os_string();
                     name.push("/");
-                    tar.append_data(&mut header(EntryType::Directory, *rights, 0), name, io::empty())?;
+                    tar.append_data(
+                        &mut header(EntryType::Directory, *rights, 0),
+                        name,
+                        io::empty(),
+                    )?;
                 }
                 Entry::File(content, rights) => {
-                    tar.append_data(&mut header(EntryType::Regular, *rights, content.len() as u64), path, content.as_slice())?;
+                    tar.append_data(
+                        &mut header(EntryType::Regular, *rights, content.len() as u64),
+                        path,
+                        content.as_slice(),
+                    )?;
                 }
-                Entry::Link(to) => tar.append_link(&mut header(EntryType::Symlink, (0o777, 0, 0), 0), path, to)?,
+                Entry::Link(to) => {
+                    tar.append_link(&mut header(EntryType::Symlink, (0o777, 0, 0), 0), path, to)?
+                }
                 Entry::Program(at) => {
                     if let Some(first) = written.get(at) {
                         // By a hard link, a program is called by each of its names, and knows which.
-                        tar.append_link(&mut header(EntryType::Link, (0o755, 0, 0), 0), path, first)?;
+                        tar.append_link(
+                            &mut header(EntryType::Link, (0o755, 0, 0), 0),
+                            path,
+                            first,
+                        )?;
                         continue;
                     }
                     let program = &self.programs[*at];
-                    tar.append_data(&mut header(EntryType::Regular, (0o755, 0, 0), program.length), path, program.content()?)?;
+                    tar.append_data(
+                        &mut header(EntryType::Regular, (0o755, 0, 0), program.length),
+                        path,
+                        program.content()?,
+                    )?;
                     written.insert(*at, path);
                 }
             }

@@ -55,15 +55,26 @@ pub(super) fn form(program: &Path) -> Result<Form, ArchiveError> {
         return Ok(Form::Static);
     }
     let output = Command::new("ldd").arg(program).env("LC_ALL", "C").output();
-    let output =
-        output.map_err(|error| unusable(format!("its libraries are not known, since ldd (of the C library) does not start: {error}")))?;
+    let output = output.map_err(|error| {
+        unusable(format!(
+            "its libraries are not known, since ldd (of the C library) does not start: {error}"
+        ))
+    })?;
     if !output.status.success() {
-        let words =
-            String::from_utf8_lossy(if output.stderr.trim_ascii().is_empty() { &output.stdout } else { &output.stderr }).trim().to_owned();
+        let words = String::from_utf8_lossy(if output.stderr.trim_ascii().is_empty() {
+            &output.stdout
+        } else {
+            &output.stderr
+        })
+        .trim()
+        .to_owned();
         return Err(unusable(format!("its libraries are not known: ldd says: {words}")));
     }
     let mut libraries = parse(&String::from_utf8_lossy(&output.stdout)).map_err(|missing| {
-        unusable(format!("it needs {missing}, which this machine does not have (ldd {} says where it looks)", program.display()))
+        unusable(format!(
+            "it needs {missing}, which this machine does not have (ldd {} says where it looks)",
+            program.display()
+        ))
     })?;
     libraries.add_opened();
     Ok(Form::Dynamic(libraries))
@@ -76,7 +87,8 @@ fn parse(text: &str) -> Result<Libraries, String> {
     for line in text.lines() {
         let line = line.trim();
         let line = line.rsplit_once(" (0x").map_or(line, |(line, _)| line);
-        let (name, path) = line.split_once("=>").map_or((line, line), |(name, path)| (name.trim(), path.trim()));
+        let (name, path) =
+            line.split_once("=>").map_or((line, line), |(name, path)| (name.trim(), path.trim()));
         if path.starts_with("not found") {
             return Err(name.to_owned());
         }
@@ -92,7 +104,10 @@ fn parse(text: &str) -> Result<Libraries, String> {
         }
     }
     // Where the C library lies the loader looks in any case.
-    let Some(system) = named.iter().find(|(name, _)| name.starts_with("libc.")).and_then(|(_, path)| Some(path.parent()?.to_path_buf()))
+    let Some(system) = named
+        .iter()
+        .find(|(name, _)| name.starts_with("libc."))
+        .and_then(|(_, path)| Some(path.parent()?.to_path_buf()))
     else {
         return Ok(libraries);
     };
@@ -108,9 +123,19 @@ fn parse(text: &str) -> Result<Libraries, String> {
 impl Libraries {
     /// Adds what no file names.
     fn add_opened(&mut self) {
-        let Some(system) = self.files.iter().find(|path| path.ends_with("libc.so.6")).and_then(|path| path.parent()) else { return };
-        let opened: Vec<PathBuf> =
-            OPENED.iter().map(|name| system.join(name)).filter(|path| path.is_file() && !self.files.contains(path)).collect();
+        let Some(system) = self
+            .files
+            .iter()
+            .find(|path| path.ends_with("libc.so.6"))
+            .and_then(|path| path.parent())
+        else {
+            return;
+        };
+        let opened: Vec<PathBuf> = OPENED
+            .iter()
+            .map(|name| system.join(name))
+            .filter(|path| path.is_file() && !self.files.contains(path))
+            .collect();
         self.files.extend(opened);
     }
 }
@@ -142,14 +167,24 @@ mod tests {
         &["/lib/ld-musl-x86_64.so.1", "/lib/ld-musl-x86_64.so.1"],
         &[("/lib/libc.musl-x86_64.so.1", "/lib/ld-musl-x86_64.so.1")]
     )]
-    fn libraries_are_where_ldd_says(#[case] text: &str, #[case] files: &[&str], #[case] links: &[(&str, &str)]) {
+    fn libraries_are_where_ldd_says(
+        #[case] text: &str,
+        #[case] files: &[&str],
+        #[case] links: &[(&str, &str)],
+    ) {
         let links = links.iter().map(|(from, to)| (from.into(), to.into())).collect();
-        assert_eq!(parse(text), Ok(Libraries { files: files.iter().map(PathBuf::from).collect(), links }));
+        assert_eq!(
+            parse(text),
+            Ok(Libraries { files: files.iter().map(PathBuf::from).collect(), links })
+        );
     }
 
     #[test]
     fn a_missing_library_is_named() {
-        assert_eq!(parse("\tlibgone.so.1 => not found\n\tlibc.so.6 => /lib/libc.so.6 (0x0)\n"), Err("libgone.so.1".to_owned()));
+        assert_eq!(
+            parse("\tlibgone.so.1 => not found\n\tlibc.so.6 => /lib/libc.so.6 (0x0)\n"),
+            Err("libgone.so.1".to_owned())
+        );
     }
 
     #[rstest]
@@ -166,6 +201,9 @@ mod tests {
         let file = tempfile::NamedTempFile::new().expect("a temporary file");
         std::fs::write(file.path(), "hello").expect("written");
         let error = form(file.path()).expect_err("no program").to_string();
-        assert!(error.contains(&file.path().display().to_string()) && error.contains("neither"), "{error}");
+        assert!(
+            error.contains(&file.path().display().to_string()) && error.contains("neither"),
+            "{error}"
+        );
     }
 }

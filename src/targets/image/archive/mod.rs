@@ -89,7 +89,12 @@ pub enum ArchiveError {
 ///
 /// # Errors
 /// [`ArchiveError`]; a file that was there before is then still what it was.
-pub fn write(image: &Image, reference: &str, tools: Option<&Path>, file: &Path) -> Result<Archived, ArchiveError> {
+pub fn write(
+    image: &Image,
+    reference: &str,
+    tools: Option<&Path>,
+    file: &Path,
+) -> Result<Archived, ArchiveError> {
     Contents::of(image, reference, tools, None, file)?.write()
 }
 
@@ -168,7 +173,10 @@ impl Contents {
         shared: Option<&Path>,
         file: &Path,
     ) -> Result<Self, ArchiveError> {
-        let names = reference::names(reference).map_err(|reason| ArchiveError::Reference { reference: reference.to_owned(), reason })?;
+        let names = reference::names(reference).map_err(|reason| ArchiveError::Reference {
+            reference: reference.to_owned(),
+            reason,
+        })?;
         let unwritable = |cause| ArchiveError::Unwritable { path: file.to_path_buf(), cause };
         if fs::metadata(file).is_ok_and(|metadata| !metadata.is_file()) {
             return Err(unwritable(io::Error::other("it is no regular file")));
@@ -181,11 +189,15 @@ impl Contents {
         let mut files = BTreeMap::new();
         let mut add = |value: &Value| {
             let content = value.to_string().into_bytes();
-            let blob = Blob { digest: format!("{:x}", Sha256::digest(&content)), length: content.len() as u64 };
+            let blob = Blob {
+                digest: format!("{:x}", Sha256::digest(&content)),
+                length: content.len() as u64,
+            };
             files.insert(blob.path(), content);
             blob
         };
-        let config = add(&configuration(image, &names, &layers().map(Digested::digest).collect::<Vec<_>>()));
+        let config =
+            add(&configuration(image, &names, &layers().map(Digested::digest).collect::<Vec<_>>()));
         let manifest = add(&json!({
             "schemaVersion": 2,
             "mediaType": MANIFEST,
@@ -209,7 +221,14 @@ impl Contents {
         let layout = json!({ "imageLayoutVersion": "1.0.0" });
         let beside = [("index.json", index), ("manifest.json", docker), ("oci-layout", layout)];
         files.extend(beside.map(|(name, value)| (name.to_owned(), value.to_string().into_bytes())));
-        Ok(Self { file: file.to_path_buf(), name: names.full, id: config.digest(), shared, layer, files })
+        Ok(Self {
+            file: file.to_path_buf(),
+            name: names.full,
+            id: config.digest(),
+            shared,
+            layer,
+            files,
+        })
     }
 
     pub(in crate::targets) fn write(self) -> Result<Archived, ArchiveError> {
@@ -217,10 +236,11 @@ impl Contents {
         let place = fs::canonicalize(&self.file).unwrap_or_else(|_| self.file.clone());
         let mut partial = place.clone().into_os_string();
         partial.push(".part");
-        let written = File::create(&partial).and_then(|out| self.write_to(out)).and_then(|length| {
-            fs::rename(&partial, &place)?;
-            Ok(length)
-        });
+        let written =
+            File::create(&partial).and_then(|out| self.write_to(out)).and_then(|length| {
+                fs::rename(&partial, &place)?;
+                Ok(length)
+            });
         match written {
             Ok(length) => Ok(Archived { name: self.name, id: self.id, length }),
             Err(cause) => {
@@ -235,13 +255,21 @@ impl Contents {
     fn write_to(&self, out: File) -> io::Result<u64> {
         let mut archive = Builder::new(BufWriter::new(out));
         for directory in ["blobs/", "blobs/sha256/"] {
-            archive.append_data(&mut header(EntryType::Directory, (0o755, 0, 0), 0), directory, io::empty())?;
+            archive.append_data(
+                &mut header(EntryType::Directory, (0o755, 0, 0), 0),
+                directory,
+                io::empty(),
+            )?;
         }
         for layer in self.shared.iter().chain([&self.layer]) {
             layer.append(archive.get_mut())?;
         }
         for (path, content) in &self.files {
-            archive.append_data(&mut header(EntryType::Regular, (0o644, 0, 0), content.len() as u64), path, content.as_slice())?;
+            archive.append_data(
+                &mut header(EntryType::Regular, (0o644, 0, 0), content.len() as u64),
+                path,
+                content.as_slice(),
+            )?;
         }
         let out = archive.into_inner()?.into_inner().map_err(io::IntoInnerError::into_error)?;
         Ok(out.metadata()?.len())
@@ -254,14 +282,16 @@ fn configuration(image: &Image, names: &reference::Names, layers: &[String]) -> 
     if image.user != (0, 0) {
         config.insert("User".into(), format!("{}:{}", image.user.0, image.user.1).into());
     }
-    let environment: Vec<String> = image.environment.iter().map(|(name, value)| format!("{name}={value}")).collect();
+    let environment: Vec<String> =
+        image.environment.iter().map(|(name, value)| format!("{name}={value}")).collect();
     config.insert("Env".into(), json!(environment));
     config.insert("Entrypoint".into(), json!(image.entrypoint));
     config.insert("Cmd".into(), json!(image.command));
     config.insert("WorkingDir".into(), json!(image.directory));
     let volumes = image.volumes_of_stand_in(&crate::manifest::ImageRef::parse(&names.full));
     if !volumes.is_empty() {
-        let volumes: Map<String, Value> = volumes.iter().map(|path| (path.display().to_string(), json!({}))).collect();
+        let volumes: Map<String, Value> =
+            volumes.iter().map(|path| (path.display().to_string(), json!({}))).collect();
         config.insert("Volumes".into(), Value::Object(volumes));
     }
     let mut labels = json!({ STANDS_FOR: names.familiar });

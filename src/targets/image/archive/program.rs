@@ -34,7 +34,13 @@ impl Program {
             return Err(io::Error::other("it is no file"));
         }
         let whole = metadata.len();
-        let mut program = Self { path: path.to_path_buf(), file: (metadata.dev(), metadata.ino()), whole, length: whole, head: Vec::new() };
+        let mut program = Self {
+            path: path.to_path_buf(),
+            file: (metadata.dev(), metadata.ino()),
+            whole,
+            length: whole,
+            head: Vec::new(),
+        };
         if let Some(elf) = Elf::read(&file)
             && let Some(length) = elf.without_debugging
         {
@@ -71,11 +77,18 @@ impl Program {
     /// # Errors
     /// When it cannot be read any more, or is not what it was.
     pub(super) fn content(&self) -> io::Result<impl Read> {
-        let with_path =
-            |error: io::Error| io::Error::new(error.kind(), format!("the program {} cannot be read: {error}", self.path.display()));
+        let with_path = |error: io::Error| {
+            io::Error::new(
+                error.kind(),
+                format!("the program {} cannot be read: {error}", self.path.display()),
+            )
+        };
         let mut file = File::open(&self.path).map_err(with_path)?;
         if file.metadata().map_err(with_path)?.len() != self.whole {
-            return Err(io::Error::other(format!("the program {} changed while it was read; try again", self.path.display())));
+            return Err(io::Error::other(format!(
+                "the program {} changed while it was read; try again",
+                self.path.display()
+            )));
         }
         let replaced = self.head.len() as u64;
         file.seek(SeekFrom::Start(replaced)).map_err(with_path)?;

@@ -17,7 +17,11 @@ fn scene() -> Scene {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let shell = which::which("sh").expect("a shell");
     fs::copy(&shell, folder.path().join("copy")).expect("copied");
-    let programs = [("app", shell.clone()), ("app-entrypoint.sh", shell), ("../share/app", folder.path().join("copy"))];
+    let programs = [
+        ("app", shell.clone()),
+        ("app-entrypoint.sh", shell),
+        ("../share/app", folder.path().join("copy")),
+    ];
     fs::create_dir_all(folder.path().join("opened/deep")).expect("made");
     fs::write(folder.path().join("opened/deep/file"), "read at any time").expect("written");
     let image = Image {
@@ -25,11 +29,17 @@ fn scene() -> Scene {
         opened: vec![folder.path().join("opened")],
         entrypoint: vec!["app-entrypoint.sh".into()],
         command: vec!["app".into(), "--all".into()],
-        environment: vec![("PATH".into(), "/usr/local/bin:/bin".into()), ("APP".into(), "1".into())],
+        environment: vec![
+            ("PATH".into(), "/usr/local/bin:/bin".into()),
+            ("APP".into(), "1".into()),
+        ],
         directory: "/data".into(),
         user: (7, 8),
         directories: BTreeMap::from([(PathBuf::from("/data"), (0o750, 999, 1000))]),
-        files: BTreeMap::from([(PathBuf::from("/etc/app/app.conf"), (b"all = yes\n".to_vec(), 0o640, 0, 1000))]),
+        files: BTreeMap::from([(
+            PathBuf::from("/etc/app/app.conf"),
+            (b"all = yes\n".to_vec(), 0o640, 0, 1000),
+        )]),
         fixture: Some("app-fixture"),
         unpacked: None,
     };
@@ -49,9 +59,12 @@ impl Scene {
     }
 
     fn compiled_with(&self, flag: &str, more_source: &str) -> PathBuf {
-        let (source, program) = (self.folder.path().join("main.c"), self.folder.path().join("compiled"));
-        fs::write(&source, format!("int main(void) {{ return 0; }}\n{more_source}")).expect("written");
-        let status = std::process::Command::new("cc").args([flag, "-o"]).arg(&program).arg(source).status();
+        let (source, program) =
+            (self.folder.path().join("main.c"), self.folder.path().join("compiled"));
+        fs::write(&source, format!("int main(void) {{ return 0; }}\n{more_source}"))
+            .expect("written");
+        let status =
+            std::process::Command::new("cc").args([flag, "-o"]).arg(&program).arg(source).status();
         assert!(status.expect("cc is not in PATH: run ci/bootstrap").success());
         program
     }
@@ -108,9 +121,16 @@ fn blob(digest: &Value) -> String {
 #[rstest]
 fn images_share_the_layer_of_a_program_and_an_archive_may_leave_it_out(scene: Scene) {
     let (file, program) = (scene.folder.path().join("app.tar"), &scene.image.programs["app"]);
-    let contents = |image: &Image, shared: &Path| Contents::of(image, "app", None, Some(shared), &file).expect("laid out");
+    let contents = |image: &Image, shared: &Path| {
+        Contents::of(image, "app", None, Some(shared), &file).expect("laid out")
+    };
     assert!(contents(&scene.image, &scene.script("unused", "#!/bin/sh")).shared.is_none());
-    contents(&Image { programs: [("other".to_owned(), program.clone())].into(), ..Image::default() }, program).write().expect("written");
+    contents(
+        &Image { programs: [("other".to_owned(), program.clone())].into(), ..Image::default() },
+        program,
+    )
+    .write()
+    .expect("written");
     let other = entries(&fs::read(&file).expect("there"));
 
     Contents { shared: None, ..contents(&scene.image, program) }.write().expect("written");
@@ -119,7 +139,11 @@ fn images_share_the_layer_of_a_program_and_an_archive_may_leave_it_out(scene: Sc
     let [lower, upper] = [0, 1].map(|at| blob(&manifest["layers"][at]["digest"]));
     assert!(!archive.contains_key(&lower));
     let link = entries(&archive[&upper].content)["usr/local/bin/app"].link.clone().expect("a link");
-    assert!(entries(&other[&lower].content)[&link.to_string_lossy()[1..]].content.starts_with(b"\x7fELF"));
+    assert!(
+        entries(&other[&lower].content)[&link.to_string_lossy()[1..]]
+            .content
+            .starts_with(b"\x7fELF")
+    );
 }
 
 #[rstest]
@@ -129,7 +153,10 @@ fn docker_and_containerd_find_the_same_image(scene: Scene) {
     let beside: Vec<&String> = archive.keys().filter(|name| !name.starts_with("blobs/")).collect();
     assert_eq!(beside, ["index.json", "manifest.json", "oci-layout"]);
     assert_eq!(json(&archive, "oci-layout")["imageLayoutVersion"], "1.0.0");
-    let blobs: Vec<_> = archive.iter().filter(|(path, entry)| path.starts_with("blobs/") && entry.kind == EntryType::Regular).collect();
+    let blobs: Vec<_> = archive
+        .iter()
+        .filter(|(path, entry)| path.starts_with("blobs/") && entry.kind == EntryType::Regular)
+        .collect();
     assert_eq!(blobs.len(), 3);
     for (path, entry) in blobs {
         assert_eq!(*path, format!("blobs/sha256/{:x}", Sha256::digest(&entry.content)));
@@ -146,7 +173,10 @@ fn docker_and_containerd_find_the_same_image(scene: Scene) {
         let entry = &archive[&blob(&descriptor["digest"])];
         assert_eq!(descriptor["size"], entry.content.len());
     }
-    assert_eq!((archived.name.as_str(), archived.length), ("docker.io/example/app:1.0", bytes.len() as u64));
+    assert_eq!(
+        (archived.name.as_str(), archived.length),
+        ("docker.io/example/app:1.0", bytes.len() as u64)
+    );
     assert_eq!(archived.id, manifest["config"]["digest"]);
     let config = json(&archive, &blob(&manifest["config"]["digest"]));
     assert_eq!(config["rootfs"]["diff_ids"], json!([manifest["layers"][0]["digest"]]));
@@ -185,7 +215,8 @@ fn everything_lies_where_the_image_says(
 
 #[rstest]
 fn what_programs_open_lies_where_it_is_on_this_machine(scene: Scene) {
-    let file = skeleton::below_root(&scene.folder.path().join("opened/deep/file")).display().to_string();
+    let file =
+        skeleton::below_root(&scene.folder.path().join("opened/deep/file")).display().to_string();
     assert_eq!(scene.layer(None)[&file].content, b"read at any time");
 }
 
@@ -193,7 +224,11 @@ fn what_programs_open_lies_where_it_is_on_this_machine(scene: Scene) {
 fn a_program_of_many_names_lies_there_once_and_is_called_by_each(scene: Scene) {
     let layer = scene.layer(None);
     for name in ["usr/local/bin/app-entrypoint.sh", "usr/local/share/app"] {
-        assert_eq!(layer[name].kind, EntryType::Link, "a hard link: the program sees the name by which it was called");
+        assert_eq!(
+            layer[name].kind,
+            EntryType::Link,
+            "a hard link: the program sees the name by which it was called"
+        );
         assert_eq!(layer[name].link.as_deref(), Some(Path::new("usr/local/bin/app")));
     }
     assert!(layer["usr/local/bin/app"].content.starts_with(b"\x7fELF"));
@@ -203,17 +238,26 @@ fn a_program_of_many_names_lies_there_once_and_is_called_by_each(scene: Scene) {
 fn the_libraries_of_a_program_come_with_it(mut scene: Scene) {
     scene.image.programs.insert("app".into(), scene.compiled());
     let layer = scene.layer(None);
-    let Form::Dynamic(libraries) = libraries::form(&scene.image.programs["app"]).expect("a program") else { panic!("it is static") };
+    let Form::Dynamic(libraries) =
+        libraries::form(&scene.image.programs["app"]).expect("a program")
+    else {
+        panic!("it is static")
+    };
     assert!(!libraries.files.is_empty());
     for library in libraries.files {
         let entry = &layer[library.strip_prefix("/").expect("absolute").to_str().expect("text")];
-        assert!(entry.kind == EntryType::Regular || entry.kind == EntryType::Link, "{}", library.display());
+        assert!(
+            entry.kind == EntryType::Regular || entry.kind == EntryType::Link,
+            "{}",
+            library.display()
+        );
     }
 }
 
 #[rstest]
 fn tools_are_links_to_one_busybox_and_hide_no_program(mut scene: Scene) {
-    let busybox = scene.script("busybox", "#!/bin/sh\nprintf 'bin/sh\\nusr/bin/head\\nusr/local/bin/app\\n'\n");
+    let busybox = scene
+        .script("busybox", "#!/bin/sh\nprintf 'bin/sh\\nusr/bin/head\\nusr/local/bin/app\\n'\n");
     scene.image.programs.insert("start".into(), scene.script("start", "#!/bin/sh\nexec app\n"));
     let layer = scene.layer(Some(&busybox));
     for applet in ["bin/sh", "usr/bin/head"] {
@@ -226,7 +270,9 @@ fn tools_are_links_to_one_busybox_and_hide_no_program(mut scene: Scene) {
 #[rstest]
 fn a_script_needs_tools_that_run_it(mut scene: Scene) {
     scene.image.programs.insert("start".into(), scene.script("start", "#!/bin/sh\nexec app\n"));
-    let error = write(&scene.image, "app", None, &scene.folder.path().join("app.tar")).expect_err("no shell").to_string();
+    let error = write(&scene.image, "app", None, &scene.folder.path().join("app.tar"))
+        .expect_err("no shell")
+        .to_string();
     assert!(error.contains("start") && error.contains("/bin/sh, which the image lacks"), "{error}");
 }
 
@@ -243,21 +289,27 @@ fn what_cannot_be_read_is_reported_with_its_path(
     let program = which::which(program).unwrap_or_else(|_| program.into());
     scene.image.programs = BTreeMap::from([("app".into(), program)]);
     let file = scene.folder.path().join("app.tar");
-    let error = write(&scene.image, "app", tools.map(Path::new), &file).expect_err("missing").to_string();
+    let error =
+        write(&scene.image, "app", tools.map(Path::new), &file).expect_err("missing").to_string();
     assert!(error.contains(expected), "{error}");
     assert!(!file.exists());
 }
 
 #[rstest]
 fn an_archive_that_cannot_be_written_is_reported_with_its_path(scene: Scene) {
-    let error = write(&scene.image, "app", None, Path::new("/proc/app.tar")).expect_err("no file can be made there");
+    let error = write(&scene.image, "app", None, Path::new("/proc/app.tar"))
+        .expect_err("no file can be made there");
     assert!(error.to_string().contains("/proc/app.tar cannot be written"), "{error}");
 }
 
 #[rstest]
 fn a_program_with_data_behind_its_segments_stays_whole(scene: Scene) {
-    let path = scene.compiled_with("-g", r#"__asm__(".pushsection payload, \"\"; .byte 1; .popsection");"#);
-    assert_eq!(program::Program::open(&path).expect("read").length, fs::metadata(&path).expect("there").len());
+    let path = scene
+        .compiled_with("-g", r#"__asm__(".pushsection payload, \"\"; .byte 1; .popsection");"#);
+    assert_eq!(
+        program::Program::open(&path).expect("read").length,
+        fs::metadata(&path).expect("there").len()
+    );
 }
 
 #[rstest]
@@ -265,7 +317,8 @@ fn debugging_information_and_symbols_stay_here(scene: Scene, #[values("-g", "-g0
     let path = scene.compiled_with(flag, "");
     let program = program::Program::open(&path).expect("read");
     let copy = tempfile::NamedTempFile::new().expect("a temporary file");
-    let length = io::copy(&mut program.content().expect("read"), &mut copy.as_file()).expect("copied");
+    let length =
+        io::copy(&mut program.content().expect("read"), &mut copy.as_file()).expect("copied");
     assert_eq!(length, program.length);
     let (whole, left) = (fs::metadata(&path).expect("there").len(), copy.as_file());
     let original = elf::Elf::read(&File::open(&path).expect("read")).expect("an executable file");

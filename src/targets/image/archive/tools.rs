@@ -18,11 +18,18 @@ pub(in crate::targets::image) fn applets(busybox: &Path) -> Result<Vec<PathBuf>,
         let output = Command::new(busybox).arg0("busybox").arg(option).output()?;
         Ok(if output.status.success() { output.stdout } else { Vec::new() })
     };
-    let asked: std::io::Result<Vec<u8>> =
-        ask("--list-full").and_then(|list| if names(&list).next().is_some() { Ok(list) } else { ask("--list") });
-    let list = asked.map_err(|cause| ArchiveError::Unreadable { path: busybox.to_path_buf(), cause })?;
+    let asked: std::io::Result<Vec<u8>> = ask("--list-full")
+        .and_then(|list| if names(&list).next().is_some() { Ok(list) } else { ask("--list") });
+    let list =
+        asked.map_err(|cause| ArchiveError::Unreadable { path: busybox.to_path_buf(), cause })?;
     let applets: Vec<PathBuf> = names(&list)
-        .map(|name| if name.components().count() > 1 { Path::new("/").join(name) } else { Path::new("/bin").join(name) })
+        .map(|name| {
+            if name.components().count() > 1 {
+                Path::new("/").join(name)
+            } else {
+                Path::new("/bin").join(name)
+            }
+        })
         .collect();
     if applets.iter().any(|applet| applet.ends_with("sh")) {
         return Ok(applets);
@@ -33,5 +40,7 @@ pub(in crate::targets::image) fn applets(busybox: &Path) -> Result<Vec<PathBuf>,
 
 fn names(list: &[u8]) -> impl Iterator<Item = &Path> {
     let lines = list.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii);
-    lines.filter(|line| !line.is_empty() && !line.iter().any(u8::is_ascii_whitespace)).map(|line| Path::new(OsStr::from_bytes(line)))
+    lines
+        .filter(|line| !line.is_empty() && !line.iter().any(u8::is_ascii_whitespace))
+        .map(|line| Path::new(OsStr::from_bytes(line)))
 }

@@ -37,23 +37,36 @@ pub(super) const REAL_CLI: &str = "/usr/local/share/cli-of-valkey";
 /// The client of Valkey 9, which has a variable of its own for the password.
 pub(super) fn valkey_cli(arguments: &[OsString]) -> ExitCode {
     let password = std::env::var_os("VALKEYCLI_AUTH").map(|password| ("REDISCLI_AUTH", password));
-    failed(REAL_CLI.as_ref(), &Command::new(REAL_CLI).arg0("valkey-cli").args(arguments).envs(password).exec())
+    failed(
+        REAL_CLI.as_ref(),
+        &Command::new(REAL_CLI).arg0("valkey-cli").args(arguments).envs(password).exec(),
+    )
 }
 
 /// The rule for arguments and user: options and `.conf` files are for `redis-server`, which runs as `redis` where it would be root.
 pub(super) fn entrypoint(mut arguments: Vec<OsString>) -> ExitCode {
-    if arguments.first().is_some_and(|first| first.as_bytes().starts_with(b"-") || first.as_bytes().ends_with(b".conf")) {
+    if arguments.first().is_some_and(|first| {
+        first.as_bytes().starts_with(b"-") || first.as_bytes().ends_with(b".conf")
+    }) {
         arguments.insert(0, "redis-server".into());
     }
     if let Some(first) = arguments.first_mut().filter(|first| *first == "valkey-server") {
         *first = "redis-server".into();
     }
     if Path::new(OF_VALKEY).exists() {
-        arguments.extend(std::env::var("VALKEY_EXTRA_FLAGS").unwrap_or_default().split_whitespace().map(OsString::from));
+        arguments.extend(
+            std::env::var("VALKEY_EXTRA_FLAGS")
+                .unwrap_or_default()
+                .split_whitespace()
+                .map(OsString::from),
+        );
     }
     let drops = if Path::new(SINCE_8).exists() {
         since_8::prepare(&arguments)
-    } else if geteuid().is_root() && arguments.first().is_some_and(|first| first == "redis-server") && has_users() {
+    } else if geteuid().is_root()
+        && arguments.first().is_some_and(|first| first == "redis-server")
+        && has_users()
+    {
         give_to_redis(Path::new(".")).map(|()| true)
     } else {
         Ok(false)
@@ -75,7 +88,9 @@ pub(super) fn entrypoint(mut arguments: Vec<OsString>) -> ExitCode {
 pub(super) fn server(name: &str, given: &[OsString]) -> ExitCode {
     let mut arguments = given.to_vec();
     let saves_nothing = Path::new(BEFORE_6_2).exists() && !given.is_empty();
-    for (setting, value, is_default) in [("protected-mode", "no", true), ("save", "", saves_nothing)] {
+    for (setting, value, is_default) in
+        [("protected-mode", "no", true), ("save", "", saves_nothing)]
+    {
         if let Some(at) = place_for_default(name, given, setting).filter(|_| is_default) {
             arguments.splice(at..at, [format!("--{setting}").into(), value.into()]);
         }
@@ -111,7 +126,9 @@ fn is_open_by_bind(arguments: &[OsString]) -> bool {
 
 /// Whether an option or the config file has a setting.
 fn sets(arguments: &[OsString], setting: &str) -> bool {
-    let mut options = arguments.iter().filter_map(|argument| argument.to_str()?.strip_prefix("--")?.split(' ').next());
+    let mut options = arguments
+        .iter()
+        .filter_map(|argument| argument.to_str()?.strip_prefix("--")?.split(' ').next());
     // Reading a pipe would take its content from the server.
     let file = arguments.first().map(Path::new).filter(|file| file.is_file());
     options.any(|option| option == setting) || file.is_some_and(|file| mentions(file, setting, 8))
@@ -125,7 +142,10 @@ fn failed(program: &std::ffi::OsStr, error: &io::Error) -> ExitCode {
 /// Where a default of a setting goes so that whatever the user says still wins; nowhere if the user's file says something, or it is no server.
 fn place_for_default(name: &str, arguments: &[OsString], setting: &str) -> Option<usize> {
     let first = arguments.first().map(|first| first.as_bytes());
-    let only_prints = matches!(first, Some(b"-v" | b"--version" | b"-h" | b"--help" | b"--test-memory" | b"--check-system"));
+    let only_prints = matches!(
+        first,
+        Some(b"-v" | b"--version" | b"-h" | b"--help" | b"--test-memory" | b"--check-system")
+    );
     if only_prints || is_sentinel(name, arguments) {
         return None;
     }
@@ -157,24 +177,38 @@ fn mentions(file: &Path, setting: &str, depth: usize) -> bool {
 
 /// The files that an `include` means: its last part may be a pattern.
 fn included(path: &Path) -> Vec<PathBuf> {
-    let pattern = path.file_name().map(|name| name.to_string_lossy().into_owned()).filter(|name| name.contains('*'));
-    let (Some(pattern), Some(folder)) = (pattern, path.parent()) else { return vec![path.to_owned()] };
-    let (pattern, entries) = (Glob::shell(&pattern), fs::read_dir(folder).into_iter().flatten().flatten());
-    entries.filter(|entry| pattern.matches(&entry.file_name().to_string_lossy())).map(|entry| entry.path()).collect()
+    let pattern = path
+        .file_name()
+        .map(|name| name.to_string_lossy().into_owned())
+        .filter(|name| name.contains('*'));
+    let (Some(pattern), Some(folder)) = (pattern, path.parent()) else {
+        return vec![path.to_owned()];
+    };
+    let (pattern, entries) =
+        (Glob::shell(&pattern), fs::read_dir(folder).into_iter().flatten().flatten());
+    entries
+        .filter(|entry| pattern.matches(&entry.file_name().to_string_lossy()))
+        .map(|entry| entry.path())
+        .collect()
 }
 
 /// Whether there is more than one user in this user namespace: without them nobody can become `redis`.
 fn has_users() -> bool {
     let map = fs::read_to_string("/proc/self/uid_map").unwrap_or_default();
-    map.lines().filter_map(|line| line.split_whitespace().nth(2)?.parse::<u64>().ok()).sum::<u64>() > 1
+    map.lines().filter_map(|line| line.split_whitespace().nth(2)?.parse::<u64>().ok()).sum::<u64>()
+        > 1
 }
 
 /// `find . \! -user redis -exec chown redis '{}' +`
 fn give_to_redis(path: &Path) -> io::Result<()> {
     let metadata = fs::symlink_metadata(path)?;
     if metadata.uid() != REDIS {
-        std::os::unix::fs::chown(path, Some(REDIS), None)
-            .map_err(|error| io::Error::new(error.kind(), format!("changing ownership of '{}': {error}", path.display())))?;
+        std::os::unix::fs::chown(path, Some(REDIS), None).map_err(|error| {
+            io::Error::new(
+                error.kind(),
+                format!("changing ownership of '{}': {error}", path.display()),
+            )
+        })?;
     }
     if metadata.is_dir() {
         for entry in fs::read_dir(path)? {
@@ -186,7 +220,10 @@ fn give_to_redis(path: &Path) -> io::Result<()> {
 
 fn redis_group() -> io::Result<u32> {
     let users = fs::read_to_string("/etc/passwd")?;
-    Ok(users.lines().find_map(|line| line.strip_prefix("redis:")?.split(':').nth(2)?.parse().ok()).unwrap_or(REDIS))
+    Ok(users
+        .lines()
+        .find_map(|line| line.strip_prefix("redis:")?.split(':').nth(2)?.parse().ok())
+        .unwrap_or(REDIS))
 }
 
 /// Containers are on Linux.
@@ -201,8 +238,10 @@ fn become_redis() -> io::Result<()> {
     use nix::unistd::{Gid, Uid, setgroups, setresgid, setresuid};
     let (user, group) = (Uid::from_raw(REDIS), Gid::from_raw(redis_group()?));
     setgroups(&[]).map_err(|error| io::Error::other(format!("setgroups failed: {error}")))?;
-    setresgid(group, group, group).map_err(|error| io::Error::other(format!("setresgid failed: {error}")))?;
-    setresuid(user, user, user).map_err(|error| io::Error::other(format!("setresuid failed: {error}")))
+    setresgid(group, group, group)
+        .map_err(|error| io::Error::other(format!("setresgid failed: {error}")))?;
+    setresuid(user, user, user)
+        .map_err(|error| io::Error::other(format!("setresuid failed: {error}")))
 }
 
 #[cfg(test)]
@@ -217,7 +256,11 @@ mod tests {
     #[case("redis-server", &["/no/such.conf", "--port", "1"], Some(1))]
     #[case("redis-server", &["/no/such.conf", "--sentinel"], None)]
     #[case("redis-sentinel", &["/no/such.conf"], None)]
-    fn the_default_comes_before_what_the_user_says(#[case] name: &str, #[case] arguments: &[&str], #[case] place: Option<usize>) {
+    fn the_default_comes_before_what_the_user_says(
+        #[case] name: &str,
+        #[case] arguments: &[&str],
+        #[case] place: Option<usize>,
+    ) {
         let arguments: Vec<OsString> = arguments.iter().map(OsString::from).collect();
         assert_eq!(place_for_default(name, &arguments, "protected-mode"), place);
     }
@@ -225,7 +268,8 @@ mod tests {
     #[test]
     fn a_file_that_includes_the_setting_wins() -> io::Result<()> {
         let directory = tempfile::tempdir()?;
-        let (outer, inner) = (directory.path().join("redis.conf"), directory.path().join("inner.conf"));
+        let (outer, inner) =
+            (directory.path().join("redis.conf"), directory.path().join("inner.conf"));
         fs::write(&outer, format!("port 6379\ninclude {}\n", inner.display()))?;
         fs::write(&inner, "Protected-Mode yes\n")?;
         assert!(mentions(&outer, "protected-mode", 8));

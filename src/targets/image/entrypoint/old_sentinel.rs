@@ -9,7 +9,9 @@ use std::{
 /// Replaces the names in the file. A later Sentinel would follow a name to a new pod, and so survive more than the image does.
 pub(super) fn resolve_masters(config: &Path) -> io::Result<()> {
     let text = fs::read_to_string(config)?;
-    let lines = text.split_inclusive('\n').map(|line| with_address(line, resolve).unwrap_or_else(|| line.to_owned()));
+    let lines = text
+        .split_inclusive('\n')
+        .map(|line| with_address(line, resolve).unwrap_or_else(|| line.to_owned()));
     let resolved: String = lines.collect();
     if resolved == text { Ok(()) } else { fs::write(config, resolved) }
 }
@@ -34,11 +36,17 @@ mod tests {
     use super::*;
 
     #[rstest::rstest]
-    #[case("SENTINEL monitor main \"main\" 6379 2\r\n", Some("sentinel monitor main 10.0.0.1 6379 2\n"))]
+    #[case(
+        "SENTINEL monitor main \"main\" 6379 2\r\n",
+        Some("sentinel monitor main 10.0.0.1 6379 2\n")
+    )]
     #[case("sentinel monitor main gone 6379 2", None)]
     #[case("#sentinel monitor main main 6379 2", None)]
     #[case("sentinel monitor main  6379 2", None)]
     fn only_the_host_of_a_monitor_is_replaced(#[case] line: &str, #[case] expected: Option<&str>) {
-        assert_eq!(with_address(line, |host| (host == "main").then_some([10, 0, 0, 1].into())).as_deref(), expected);
+        assert_eq!(
+            with_address(line, |host| (host == "main").then_some([10, 0, 0, 1].into())).as_deref(),
+            expected
+        );
     }
 }

@@ -53,15 +53,23 @@ fn is_set(variable: &str) -> bool {
 /// Whether the container may have `CAP_SETGID` and `CAP_SETUID`, bits 6 and 7 of the bounding set.
 fn may_drop() -> io::Result<bool> {
     let status = fs::read_to_string("/proc/self/status")?;
-    let bounding = status.lines().find_map(|line| u64::from_str_radix(line.strip_prefix("CapBnd:")?.trim(), 16).ok());
+    let bounding = status
+        .lines()
+        .find_map(|line| u64::from_str_radix(line.strip_prefix("CapBnd:")?.trim(), 16).ok());
     Ok(bounding.is_none_or(|set| set >> 6 & 3 == 3))
 }
 
 fn give_data(folder: &Path, group: u32) -> io::Result<()> {
-    let is_known = |path: &Path| path.extension().is_some_and(|end| end == "rdb") || path.ends_with("appendonlydir") && path.is_dir();
+    let is_known = |path: &Path| {
+        path.extension().is_some_and(|end| end == "rdb")
+            || path.ends_with("appendonlydir") && path.is_dir()
+    };
     let entries = entries(folder)?;
     if let Some(unknown) = entries.iter().find(|path| !is_known(path)) {
-        println!("Notice: Unknown file '{}' found in data dir. Permissions will not be modified. {REMEDY}", unknown.display());
+        println!(
+            "Notice: Unknown file '{}' found in data dir. Permissions will not be modified. {REMEDY}",
+            unknown.display()
+        );
         return Ok(());
     }
     give(folder, group, READ | WRITE)?;
@@ -79,9 +87,12 @@ fn give_data(folder: &Path, group: u32) -> io::Result<()> {
 fn give_configuration(file: &Path, group: u32, needs: u32) -> io::Result<()> {
     let Some(folder) = file.parent().filter(|_| file.is_file()) else { return Ok(()) };
     let folder = if folder.as_os_str().is_empty() { Path::new(".") } else { folder };
-    if let Some(unknown) = entries(folder)?.iter().find(|path| path.file_name() != file.file_name()) {
+    if let Some(unknown) = entries(folder)?.iter().find(|path| path.file_name() != file.file_name())
+    {
         let (unknown, folder) = (unknown.display(), folder.display());
-        println!("Notice: Unknown file '{unknown}' found in '{folder}'. Permissions will not be modified. {REMEDY}");
+        println!(
+            "Notice: Unknown file '{unknown}' found in '{folder}'. Permissions will not be modified. {REMEDY}"
+        );
         return Ok(());
     }
     give(folder, group, needs)?;
@@ -99,10 +110,16 @@ fn give(path: &Path, group: u32, needs: u32) -> io::Result<()> {
         return Ok(());
     }
     if let Err(error) = chown(path, Some(REDIS), None) {
-        println!("Warning: cannot change owner to 'redis' for '{}': {error}. {REMEDY}", path.display());
+        println!(
+            "Warning: cannot change owner to 'redis' for '{}': {error}. {REMEDY}",
+            path.display()
+        );
     }
     let enter = if metadata.is_dir() { ENTER } else { 0 };
-    if let Err(error) = fs::set_permissions(path, Permissions::from_mode(metadata.mode() & 0o7777 | (needs | enter) << 6)) {
+    if let Err(error) = fs::set_permissions(
+        path,
+        Permissions::from_mode(metadata.mode() & 0o7777 | (needs | enter) << 6),
+    ) {
         println!("Warning: cannot change mode for '{}': {error}. {REMEDY}", path.display());
     }
     Ok(())
@@ -128,7 +145,11 @@ mod tests {
     #[case("/usr/local/bin/redis-server", "--sentinel", Some(true))]
     #[case("/usr/local/bin/redis-sentinel", "a.conf", Some(true))]
     #[case("/opt/redis-server", "a.conf", None)]
-    fn a_server_is_known_by_its_name_or_its_path(#[case] program: &str, #[case] argument: &str, #[case] expected: Option<bool>) {
+    fn a_server_is_known_by_its_name_or_its_path(
+        #[case] program: &str,
+        #[case] argument: &str,
+        #[case] expected: Option<bool>,
+    ) {
         assert_eq!(starts_sentinel(Path::new(program), &[argument.into()]), expected);
     }
 

@@ -56,7 +56,11 @@ pub(super) const FIELDS: &[(&str, &str, Field)] = &[
     ("Secret", "/data/*", Field::Base64),
     ("Secret", "/stringData/*", Field::Secret),
     ("StatefulSet", "/spec/volumeClaimTemplates/*", CLAIM),
-    ("ValidatingAdmissionPolicyBinding", "/spec/policyName", Field::Name("ValidatingAdmissionPolicy")),
+    (
+        "ValidatingAdmissionPolicyBinding",
+        "/spec/policyName",
+        Field::Name("ValidatingAdmissionPolicy"),
+    ),
 ];
 
 /// Fields of a pod's specification.
@@ -89,10 +93,14 @@ const CLAIM: Field = Field::Within(&[
     ("/spec/volumeName", Field::Name("PersistentVolume")),
 ]);
 
-const BINDING: Field = Field::Within(&[("/roleRef", Field::Reference), ("/subjects/*", Field::Subject)]);
+const BINDING: Field =
+    Field::Within(&[("/roleRef", Field::Reference), ("/subjects/*", Field::Subject)]);
 
-const AFFINITY: Field = Field::Within(&[("/namespaceSelector", SELECTOR), ("/namespaces/*", Field::Name(NAMESPACE))]);
+const AFFINITY: Field =
+    Field::Within(&[("/namespaceSelector", SELECTOR), ("/namespaces/*", Field::Name(NAMESPACE))]);
 
 /// A selector of namespaces.
-const SELECTOR: Field =
-    Field::Within(&[("/matchExpressions/*", Field::Expression), ("/matchLabels/kubernetes.io~1metadata.name", Field::Name(NAMESPACE))]);
+const SELECTOR: Field = Field::Within(&[
+    ("/matchExpressions/*", Field::Expression),
+    ("/matchLabels/kubernetes.io~1metadata.name", Field::Name(NAMESPACE)),
+]);

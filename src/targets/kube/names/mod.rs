@@ -78,7 +78,12 @@ impl Names {
     /// The names of a run's scenario, which the number distinguishes from the run's others.
     pub(super) fn new(run: &str, number: usize) -> Self {
         let last = run.rsplit('-').next().unwrap_or(run);
-        Self { suffix: format!("{last}-{number}"), run: run.to_owned(), known: RwLock::default(), lent: None }
+        Self {
+            suffix: format!("{last}-{number}"),
+            run: run.to_owned(),
+            known: RwLock::default(),
+            lent: None,
+        }
     }
 
     /// The same in one namespace that was lent to the run: the namespace of the manifests, of which there must be one, gets its name, and
@@ -134,7 +139,8 @@ impl Names {
                 pointer::set(&mut object, &label(&metadata, name), json!(value));
             }
         }
-        let mut translation = Translation { known: &known, way: Way::Out, key: &key, rewritten: Vec::new() };
+        let mut translation =
+            Translation { known: &known, way: Way::Out, key: &key, rewritten: Vec::new() };
         let object = translation.whole(object);
         Outgoing { object, rewritten: translation.rewritten }
     }
@@ -153,7 +159,9 @@ impl Names {
         // A live object that has no namespace is of a kind that has none.
         let namespaced = !key.namespace.is_empty();
         for metadata in self.labelled(&known, &key, namespaced, &object) {
-            let removed = self.labels().map(|(name, _)| pointer::remove(&mut object, &label(&metadata, name)).is_some());
+            let removed = self
+                .labels()
+                .map(|(name, _)| pointer::remove(&mut object, &label(&metadata, name)).is_some());
             let labels = format!("{metadata}/labels");
             if removed.contains(&true) && json::map(&object, &labels).is_empty() {
                 pointer::remove(&mut object, &labels);
@@ -166,7 +174,8 @@ impl Names {
     /// keep their names several have the same, which bears the labels of the last.
     pub(super) fn is_visible(&self, object: &Value) -> bool {
         let ObjectKey { kind, name, .. } = key(object);
-        object["metadata"]["labels"][SCENARIO_LABEL].is_null() || self.known().name(Way::In, &kind, &name).is_some()
+        object["metadata"]["labels"][SCENARIO_LABEL].is_null()
+            || self.known().name(Way::In, &kind, &name).is_some()
     }
 
     /// Whether an object bears this scenario's labels.
@@ -182,10 +191,17 @@ impl Names {
             return host;
         }
         // `redis.other.svc` is a Service of a namespace that was not declared, even if one called `svc` was.
-        let is_short = |(service, namespace): &(&str, &str)| !service.is_empty() && (*namespace != "svc" || !service.contains('.'));
+        let is_short = |(service, namespace): &(&str, &str)| {
+            !service.is_empty() && (*namespace != "svc" || !service.contains('.'))
+        };
         let short = host.rsplit_once('.').filter(is_short);
-        let renamed = short.and_then(|(service, namespace)| Some((service, known.name(Way::Out, NAMESPACE, namespace)?)));
-        renamed.map_or_else(|| host.to_owned(), |(service, namespace)| format!("{service}.{namespace}"))
+        let renamed = short.and_then(|(service, namespace)| {
+            Some((service, known.name(Way::Out, NAMESPACE, namespace)?))
+        });
+        renamed.map_or_else(
+            || host.to_owned(),
+            |(service, namespace)| format!("{service}.{namespace}"),
+        )
     }
 
     /// Words of the cluster, as an API server's refusal, in which the names of this scenario are put back.
@@ -195,14 +211,29 @@ impl Names {
 
     /// The metadata of the object that bears this scenario's labels: what lives in no namespace and was not declared belongs to others. In a
     /// namespace that was lent everything is found by them, and so are the claims that a StatefulSet makes and leaves.
-    fn labelled(&self, known: &Known, key: &ObjectKey, namespaced: bool, object: &Value) -> Vec<String> {
+    fn labelled(
+        &self,
+        known: &Known,
+        key: &ObjectKey,
+        namespaced: bool,
+        object: &Value,
+    ) -> Vec<String> {
         let whole = "/metadata".to_owned();
         if self.lent.is_none() || !namespaced {
-            let bears = if key.kind == NAMESPACE { self.lent.is_none() } else { known.name(Way::Out, &key.kind, &key.name).is_some() };
+            let bears = if key.kind == NAMESPACE {
+                self.lent.is_none()
+            } else {
+                known.name(Way::Out, &key.kind, &key.name).is_some()
+            };
             return bears.then_some(whole).into_iter().collect();
         }
         let templates = json::list(object, "/spec/volumeClaimTemplates").len();
-        [whole].into_iter().chain((0..templates).map(|index| format!("/spec/volumeClaimTemplates/{index}/metadata"))).collect()
+        [whole]
+            .into_iter()
+            .chain(
+                (0..templates).map(|index| format!("/spec/volumeClaimTemplates/{index}/metadata")),
+            )
+            .collect()
     }
 
     fn known(&self) -> RwLockReadGuard<'_, Known> {
@@ -211,15 +242,20 @@ impl Names {
 
     fn learn(&self, kind: &str, name: &str, declared: bool) -> String {
         let mut known = self.known.write().unwrap_or_else(PoisonError::into_inner);
-        let entry = known.0.entry(kind.to_owned()).or_default().entry(name.to_owned()).or_insert_with(|| {
-            let limit = if kind == NAMESPACE { LABEL_LIMIT } else { NAME_LIMIT };
-            let cluster = match &self.lent {
-                Some(lent) if kind == NAMESPACE => lent.clone(),
-                _ if RENAMED.contains(&kind) => renamed(name, &self.suffix, limit),
-                _ => name.to_owned(),
-            };
-            Entry { is_unique: self.lent.as_ref() != Some(&cluster), cluster, declared: false }
-        });
+        let entry = known
+            .0
+            .entry(kind.to_owned())
+            .or_default()
+            .entry(name.to_owned())
+            .or_insert_with(|| {
+                let limit = if kind == NAMESPACE { LABEL_LIMIT } else { NAME_LIMIT };
+                let cluster = match &self.lent {
+                    Some(lent) if kind == NAMESPACE => lent.clone(),
+                    _ if RENAMED.contains(&kind) => renamed(name, &self.suffix, limit),
+                    _ => name.to_owned(),
+                };
+                Entry { is_unique: self.lent.as_ref() != Some(&cluster), cluster, declared: false }
+            });
         entry.declared |= declared;
         entry.cluster.clone()
     }
@@ -250,8 +286,12 @@ impl Known {
     fn name(&self, way: Way, kind: &str, name: &str) -> Option<String> {
         let names = self.0.get(kind)?;
         match way {
-            Way::Out => names.get(name).filter(|entry| entry.declared).map(|entry| entry.cluster.clone()),
-            Way::In => names.iter().find(|(_, entry)| entry.cluster == name).map(|(name, _)| name.clone()),
+            Way::Out => {
+                names.get(name).filter(|entry| entry.declared).map(|entry| entry.cluster.clone())
+            }
+            Way::In => {
+                names.iter().find(|(_, entry)| entry.cluster == name).map(|(name, _)| name.clone())
+            }
         }
     }
 
@@ -262,10 +302,16 @@ impl Known {
             let start = at + offset;
             let end = text.len() - text[start..].trim_start_matches(is_of_label).len();
             at = end;
-            let Some(rest) = text[end..].strip_prefix(SERVICE).filter(|rest| !rest.starts_with(is_of_label)) else { continue };
+            let Some(rest) =
+                text[end..].strip_prefix(SERVICE).filter(|rest| !rest.starts_with(is_of_label))
+            else {
+                continue;
+            };
             // A script may keep the domain in a variable, and put the Service before it later.
             let is_host = text[..start].ends_with('.') || rest.starts_with(".cluster.");
-            let name = self.name(way, NAMESPACE, &text[start..end]).filter(|name| is_host && *name != text[start..end]);
+            let name = self
+                .name(way, NAMESPACE, &text[start..end])
+                .filter(|name| is_host && *name != text[start..end]);
             let Some(name) = name else { continue };
             new.push_str(&text[copied..start]);
             new.push_str(&name);
@@ -280,12 +326,17 @@ impl Known {
     fn words(&self, text: &str) -> Option<String> {
         let is_unique = self.0.values().flatten().filter(|(_, entry)| entry.is_unique);
         let all = is_unique.map(|(name, entry)| (entry.cluster.as_str(), name.as_str()));
-        let ours: Vec<(&str, &str)> = all.filter(|(cluster, name)| cluster != name && text.contains(cluster)).collect();
+        let ours: Vec<(&str, &str)> =
+            all.filter(|(cluster, name)| cluster != name && text.contains(cluster)).collect();
         let (mut new, mut rest, mut found) = (String::new(), text, false);
         while let Some(letter) = rest.chars().next() {
             let begins = !new.ends_with(is_of_label);
-            let whole = |cluster: &str| rest.strip_prefix(cluster).filter(|after| begins && !after.starts_with(is_of_label));
-            if let Some((name, after)) = ours.iter().find_map(|(cluster, name)| Some((name, whole(cluster)?))) {
+            let whole = |cluster: &str| {
+                rest.strip_prefix(cluster).filter(|after| begins && !after.starts_with(is_of_label))
+            };
+            if let Some((name, after)) =
+                ours.iter().find_map(|(cluster, name)| Some((name, whole(cluster)?)))
+            {
                 new.push_str(name);
                 (rest, found) = (after, true);
             } else {
@@ -299,7 +350,9 @@ impl Known {
     /// The group or user of a namespace's service accounts: `system:serviceaccounts:mcp`, `system:serviceaccount:mcp:default`.
     fn accounts(&self, way: Way, name: &str) -> Option<String> {
         let mut parts: Vec<&str> = name.split(':').collect();
-        let ["system", "serviceaccounts" | "serviceaccount", namespace, ..] = parts[..] else { return None };
+        let ["system", "serviceaccounts" | "serviceaccount", namespace, ..] = parts[..] else {
+            return None;
+        };
         let namespace = self.name(way, NAMESPACE, namespace)?;
         parts[2] = &namespace;
         Some(parts.join(":"))
@@ -326,7 +379,9 @@ impl Translation<'_> {
             }
         }
         if let Some(pod) = pod {
-            visit(&mut object, &pod, "", &mut |at, value| self.field(Field::Within(POD), at, value));
+            visit(&mut object, &pod, "", &mut |at, value| {
+                self.field(Field::Within(POD), at, value)
+            });
         }
         object
     }
@@ -351,7 +406,9 @@ impl Translation<'_> {
             }
             Field::Expression => {
                 if value["key"] == METADATA_NAME {
-                    visit(value, "/values/*", at, &mut |_, value| change(Some(value), |name| known.name(way, NAMESPACE, name)));
+                    visit(value, "/values/*", at, &mut |_, value| {
+                        change(Some(value), |name| known.name(way, NAMESPACE, name))
+                    });
                 }
             }
             Field::Text | Field::Secret => {
@@ -391,10 +448,14 @@ fn visit(value: &mut Value, pattern: &str, at: &str, found: &mut dyn FnMut(&str,
     let (token, rest) = pattern.split_at(pattern.find('/').unwrap_or(pattern.len()));
     match value {
         Value::Object(map) if token == "*" => {
-            map.iter_mut().for_each(|(key, value)| visit(value, rest, &pointer::join(at, key), found));
+            map.iter_mut()
+                .for_each(|(key, value)| visit(value, rest, &pointer::join(at, key), found));
         }
         Value::Array(items) if token == "*" => {
-            items.iter_mut().enumerate().for_each(|(index, value)| visit(value, rest, &format!("{at}/{index}"), found));
+            items
+                .iter_mut()
+                .enumerate()
+                .for_each(|(index, value)| visit(value, rest, &format!("{at}/{index}"), found));
         }
         Value::Object(map) => {
             if let Some(value) = map.get_mut(&pointer::unescape(token)) {
@@ -413,7 +474,11 @@ fn renamed(name: &str, suffix: &str, limit: usize) -> String {
         return whole;
     }
     let room = limit.saturating_sub(suffix.len() + DIGITS + 2);
-    let cut = (0..=room).rev().find_map(|end| name.get(..end)).unwrap_or_default().trim_end_matches(['.', '-']);
+    let cut = (0..=room)
+        .rev()
+        .find_map(|end| name.get(..end))
+        .unwrap_or_default()
+        .trim_end_matches(['.', '-']);
     let hash = Object::made(json!(name), Place::default()).hash();
     let digits = limit.saturating_sub(cut.len() + suffix.len() + 2).clamp(DIGITS, hash.len());
     format!("{cut}-{}-{suffix}", &hash[..digits])
@@ -421,7 +486,11 @@ fn renamed(name: &str, suffix: &str, limit: usize) -> String {
 
 fn key(object: &Value) -> ObjectKey {
     let text = |pointer| json::text(object, pointer).to_owned();
-    ObjectKey { kind: text("/kind"), namespace: text("/metadata/namespace"), name: text("/metadata/name") }
+    ObjectKey {
+        kind: text("/kind"),
+        namespace: text("/metadata/namespace"),
+        name: text("/metadata/name"),
+    }
 }
 
 fn label(metadata: &str, name: &str) -> String {

@@ -72,7 +72,8 @@ fn a_namespace_bears_the_run_and_the_scenario() {
     let names = Names::new(RUN, 7);
     assert_eq!(names.namespace("mcp"), "mcp-121f-7");
     assert_eq!(manifest_namespace(&names, "mcp-121f-7").as_deref(), Some("mcp"));
-    for stranger in ["mcp", "mcp-121f-70", "mcp-121f-7-121f-7", "agentsmith-121f-7", "kube-system"] {
+    for stranger in ["mcp", "mcp-121f-70", "mcp-121f-7-121f-7", "agentsmith-121f-7", "kube-system"]
+    {
         assert_eq!(manifest_namespace(&names, stranger), None, "{stranger}");
     }
     declare(&names, &[object("Pod", "agentsmith", "a")]);
@@ -84,13 +85,30 @@ fn a_namespace_bears_the_run_and_the_scenario() {
 fn in_a_namespace_that_was_lent_everything_bears_the_labels_and_words_are_left_alone() {
     let names = Names::new(RUN, 7).within(Some("redis".into()));
     declare(&names, &[object("Namespace", "", "mcp"), object("StorageClass", "", "fast")]);
-    assert_eq!((names.namespace("mcp"), names.host("redis.mcp")), ("redis".into(), "redis.redis".into()));
-    let labels = json!({ "redis-conformance.io/run": RUN, "redis-conformance.io/scenario": "121f-7" });
-    let set = with(object("StatefulSet", "mcp", "redis"), "/spec/volumeClaimTemplates", json!([{ "metadata": { "name": "data" } }]));
+    assert_eq!(
+        (names.namespace("mcp"), names.host("redis.mcp")),
+        ("redis".into(), "redis.redis".into())
+    );
+    let labels =
+        json!({ "redis-conformance.io/run": RUN, "redis-conformance.io/scenario": "121f-7" });
+    let set = with(
+        object("StatefulSet", "mcp", "redis"),
+        "/spec/volumeClaimTemplates",
+        json!([{ "metadata": { "name": "data" } }]),
+    );
     let out = sent(&names, &set).object;
-    assert_eq!((&out["metadata"]["namespace"], &out["metadata"]["labels"]), (&json!("redis"), &labels));
-    assert_eq!(out["spec"]["volumeClaimTemplates"][0]["metadata"], json!({ "name": "data", "labels": labels }));
-    assert_eq!(sent(&names, &object("StorageClass", "", "fast")).object["metadata"]["labels"], labels);
+    assert_eq!(
+        (&out["metadata"]["namespace"], &out["metadata"]["labels"]),
+        (&json!("redis"), &labels)
+    );
+    assert_eq!(
+        out["spec"]["volumeClaimTemplates"][0]["metadata"],
+        json!({ "name": "data", "labels": labels })
+    );
+    assert_eq!(
+        sent(&names, &object("StorageClass", "", "fast")).object["metadata"]["labels"],
+        labels
+    );
     for not_ours in [object("Namespace", "", "mcp"), object("Node", "", "worker")] {
         assert_eq!(sent(&names, &not_ours).object["metadata"].get("labels"), None, "{not_ours}");
     }
@@ -138,7 +156,11 @@ fn a_long_name_without_a_namespace_has_more_room_and_no_dash_after_a_dot() {
 #[case("ClusterRole", "fast-ssd", "fast-ssd")]
 // The name is a part of what it is.
 #[case("CustomResourceDefinition", "caches.example.com", "caches.example.com")]
-fn an_object_without_a_namespace_is_renamed_if_the_set_brings_it(#[case] kind: &str, #[case] name: &str, #[case] cluster: &str) {
+fn an_object_without_a_namespace_is_renamed_if_the_set_brings_it(
+    #[case] kind: &str,
+    #[case] name: &str,
+    #[case] cluster: &str,
+) {
     assert_eq!(names().cluster_scoped(kind, name), cluster);
 }
 
@@ -149,14 +171,21 @@ fn a_kind_that_only_the_server_knows_to_live_in_no_namespace_bears_the_labels() 
     names.declare(&claimed, false);
     assert_eq!(manifest_namespace(&names, "shop-121f-7"), None);
     let out = names.outgoing(claimed, false).object;
-    assert_eq!(out["metadata"], json!({ "name": "w", "labels": { RUN_LABEL: RUN, SCENARIO_LABEL: "121f-7" } }));
+    assert_eq!(
+        out["metadata"],
+        json!({ "name": "w", "labels": { RUN_LABEL: RUN, SCENARIO_LABEL: "121f-7" } })
+    );
     assert_eq!(names.incoming(out), object("Widget", "", "w"));
 }
 
 #[test]
 fn what_is_applied_later_is_renamed_from_then_on() {
     let names = names();
-    let claim = with(object("PersistentVolumeClaim", "mcp", "data"), "/spec/storageClassName", json!("late"));
+    let claim = with(
+        object("PersistentVolumeClaim", "mcp", "data"),
+        "/spec/storageClassName",
+        json!("late"),
+    );
     assert_eq!(sent(&names, &claim).object["spec"]["storageClassName"], "late");
     declare(&names, &[object("StorageClass", "", "late")]);
     assert_eq!(sent(&names, &claim).object["spec"]["storageClassName"], "late-121f-7");
@@ -186,7 +215,10 @@ fn a_client_reaches_what_the_manifests_call_by_a_host(#[case] host: &str, #[case
 #[rstest]
 #[case("redis.mcp.svc", "redis.mcp-121f-7.svc")]
 #[case("redis://:pw@redis.mcp.svc:6379/0", "redis://:pw@redis.mcp-121f-7.svc:6379/0")]
-#[case("a.mcp.svc,b.mcp-dev.svc.cluster.local", "a.mcp-121f-7.svc,b.mcp-dev-121f-7.svc.cluster.local")]
+#[case(
+    "a.mcp.svc,b.mcp-dev.svc.cluster.local",
+    "a.mcp-121f-7.svc,b.mcp-dev-121f-7.svc.cluster.local"
+)]
 #[case("$(HOST).mcp.svc", "$(HOST).mcp-121f-7.svc")]
 #[case("a.mcp.svc.svc", "a.mcp-121f-7.svc.svc")]
 #[case("a.svc.svc.svc", "a.svc-121f-7.svc.svc")]
@@ -203,15 +235,32 @@ fn a_client_reaches_what_the_manifests_call_by_a_host(#[case] host: &str, #[case
 #[case("redis.mcp.service", "redis.mcp.service")]
 #[case("-n mcp ..svc .svc. mcp", "-n mcp ..svc .svc. mcp")]
 #[case("kube-dns.kube-system.svc", "kube-dns.kube-system.svc")]
-fn only_the_namespace_of_a_services_host_is_rewritten_in_a_text(#[case] text: &str, #[case] cluster: &str) {
+fn only_the_namespace_of_a_services_host_is_rewritten_in_a_text(
+    #[case] text: &str,
+    #[case] cluster: &str,
+) {
     let map = with(object("ConfigMap", "mcp", "texts"), "/data", json!({ "a": text }));
     assert_eq!(sent(&names(), &map).object["data"]["a"], cluster);
 }
 
 #[test]
 fn any_text_comes_back_as_it_was() {
-    const PIECES: &[&str] =
-        &["mcp", "mcp-dev", "svc", "default", "kube-system", "x", "-", ".", ".svc", ".mcp", ".mcp-dev.svc", ":", "é", "_"];
+    const PIECES: &[&str] = &[
+        "mcp",
+        "mcp-dev",
+        "svc",
+        "default",
+        "kube-system",
+        "x",
+        "-",
+        ".",
+        ".svc",
+        ".mcp",
+        ".mcp-dev.svc",
+        ":",
+        "é",
+        "_",
+    ];
     let names = names();
     let changed = Cell::new(0);
     let config = crate::seeded(5000);
@@ -244,11 +293,18 @@ fn each_rewritten_place_is_reported_but_for_those_of_secrets() {
     assert_eq!(outgoing.object["data"]["a/b~c"], text);
 
     let data = json!({ "url": STANDARD.encode("redis://:pw@redis.mcp.svc"), "key": STANDARD.encode([0xff, 0xfe]), "none": "no base64" });
-    let secret = with(with(object("Secret", "mcp", "s"), "/data", data), "/stringData", json!({ "host": "redis.mcp.svc" }));
+    let secret = with(
+        with(object("Secret", "mcp", "s"), "/data", data),
+        "/stringData",
+        json!({ "host": "redis.mcp.svc" }),
+    );
     let outgoing = sent(&names, &secret);
     assert_eq!(outgoing.rewritten, Vec::<String>::new());
     assert_eq!(outgoing.object["stringData"]["host"], "redis.mcp-121f-7.svc");
-    assert_eq!(json::bytes(&outgoing.object["data"]["url"]).unwrap(), b"redis://:pw@redis.mcp-121f-7.svc");
+    assert_eq!(
+        json::bytes(&outgoing.object["data"]["url"]).unwrap(),
+        b"redis://:pw@redis.mcp-121f-7.svc"
+    );
 }
 
 #[test]
@@ -272,16 +328,27 @@ fn texts_are_rewritten_wherever_a_container_has_them() {
         assert_eq!(outgoing.rewritten.len(), 16, "{:#?}", outgoing.rewritten);
         let text = outgoing.object.to_string();
         // The name of a variable, the directory and the image, in both containers.
-        assert_eq!((text.matches("a.mcp.svc").count(), text.matches("a.mcp-121f-7.svc").count()), (6, 16), "{text}");
+        assert_eq!(
+            (text.matches("a.mcp.svc").count(), text.matches("a.mcp-121f-7.svc").count()),
+            (6, 16),
+            "{text}"
+        );
     }
-    assert_eq!(sent(&names(), &with(object("Widget", "mcp", "a"), "/spec", spec)).rewritten, Vec::<String>::new());
+    assert_eq!(
+        sent(&names(), &with(object("Widget", "mcp", "a"), "/spec", spec)).rewritten,
+        Vec::<String>::new()
+    );
 }
 
 #[rstest]
 #[case("PersistentVolumeClaim", "/spec/storageClassName", "fast-ssd")]
 #[case("PersistentVolumeClaim", "/spec/volumeName", "disk.example.com")]
 #[case("PersistentVolumeClaim", "/spec/volumeAttributesClassName", "gold")]
-#[case("PersistentVolumeClaim", "/metadata/annotations/volume.beta.kubernetes.io~1storage-class", "fast.ssd")]
+#[case(
+    "PersistentVolumeClaim",
+    "/metadata/annotations/volume.beta.kubernetes.io~1storage-class",
+    "fast.ssd"
+)]
 #[case("PersistentVolume", "/spec/storageClassName", "fast.ssd")]
 #[case("PersistentVolume", "/spec/claimRef/namespace", "mcp")]
 #[case("RoleBinding", "/roleRef", "ClusterRole/system:reader")]
@@ -290,9 +357,15 @@ fn texts_are_rewritten_wherever_a_container_has_them() {
 #[case("Deployment", "/spec/template/spec/runtimeClassName", "gvisor")]
 #[case("ValidatingAdmissionPolicyBinding", "/spec/policyName", "no-latest")]
 #[case("ConfigMap", "/metadata/ownerReferences", "[PersistentVolume/disk.example.com]")]
-fn a_reference_follows_what_it_refers_to(#[case] kind: &str, #[case] pointer: &str, #[case] name: &str) {
+fn a_reference_follows_what_it_refers_to(
+    #[case] kind: &str,
+    #[case] pointer: &str,
+    #[case] name: &str,
+) {
     let refer = |name: &str| match name.trim_matches(['[', ']']).split_once('/') {
-        Some((kind, referred)) if name.starts_with('[') => json!([{ "kind": kind, "name": referred }]),
+        Some((kind, referred)) if name.starts_with('[') => {
+            json!([{ "kind": kind, "name": referred }])
+        }
         Some((kind, referred)) => json!({ "kind": kind, "name": referred }),
         None => json!(name),
     };
@@ -313,12 +386,23 @@ fn a_reference_follows_what_it_refers_to(#[case] kind: &str, #[case] pointer: &s
 #[test]
 fn claim_templates_follow_their_class() {
     let claim = json!({ "metadata": { "name": "data" }, "spec": { "storageClassName": "fast-ssd", "volumeName": "disk.example.com" } });
-    let set = with(object("StatefulSet", "mcp", "redis"), "/spec/volumeClaimTemplates", json!([claim]));
-    let set = with(set, "/spec/template/spec/volumes", json!([{ "ephemeral": { "volumeClaimTemplate": claim } }, { "emptyDir": {} }]));
+    let set =
+        with(object("StatefulSet", "mcp", "redis"), "/spec/volumeClaimTemplates", json!([claim]));
+    let set = with(
+        set,
+        "/spec/template/spec/volumes",
+        json!([{ "ephemeral": { "volumeClaimTemplate": claim } }, { "emptyDir": {} }]),
+    );
     let object = sent(&names(), &set).object;
-    for at in ["/spec/volumeClaimTemplates/0", "/spec/template/spec/volumes/0/ephemeral/volumeClaimTemplate"] {
+    for at in [
+        "/spec/volumeClaimTemplates/0",
+        "/spec/template/spec/volumes/0/ephemeral/volumeClaimTemplate",
+    ] {
         let spec = json!({ "storageClassName": "fast-ssd-121f-7", "volumeName": "disk.example.com-121f-7" });
-        assert_eq!(object.pointer(at).unwrap(), &json!({ "metadata": { "name": "data" }, "spec": spec }));
+        assert_eq!(
+            object.pointer(at).unwrap(),
+            &json!({ "metadata": { "name": "data" }, "spec": spec })
+        );
     }
 }
 
@@ -364,9 +448,9 @@ fn selector(mcp: &str, dev: &str) -> Value {
 #[test]
 fn selectors_of_namespaces_follow_their_names() {
     let policy = |selector: Value| {
-        let peers =
-            json!([{ "namespaceSelector": selector, "podSelector": { "matchLabels": { METADATA_NAME: "mcp" } } }, { "ipBlock": {} }]);
-        let spec = json!({ "ingress": [{ "from": peers }, {}], "egress": [{ "to": peers, "ports": [] }] });
+        let peers = json!([{ "namespaceSelector": selector, "podSelector": { "matchLabels": { METADATA_NAME: "mcp" } } }, { "ipBlock": {} }]);
+        let spec =
+            json!({ "ingress": [{ "from": peers }, {}], "egress": [{ "to": peers, "ports": [] }] });
         with(object("NetworkPolicy", "mcp", "a"), "/spec", spec)
     };
     let pod = |selector: Value, namespace: &str| {
@@ -376,12 +460,19 @@ fn selectors_of_namespaces_follow_their_names() {
             "preferredDuringSchedulingIgnoredDuringExecution": [{ "weight": 1, "podAffinityTerm": term }],
         });
         let node = json!({ "requiredDuringSchedulingIgnoredDuringExecution": { "nodeSelectorTerms": [] } });
-        let affinity = json!({ "podAffinity": terms, "podAntiAffinity": terms, "nodeAffinity": node });
+        let affinity =
+            json!({ "podAffinity": terms, "podAntiAffinity": terms, "nodeAffinity": node });
         with(object("Pod", "mcp", "a"), "/spec/affinity", affinity)
     };
     let there = selector("mcp-121f-7", "mcp-dev-121f-7");
-    assert_eq!(sent(&names(), &policy(selector("mcp", "mcp-dev"))).object["spec"], policy(there.clone())["spec"]);
-    assert_eq!(sent(&names(), &pod(selector("mcp", "mcp-dev"), "mcp")).object["spec"], pod(there, "mcp-121f-7")["spec"]);
+    assert_eq!(
+        sent(&names(), &policy(selector("mcp", "mcp-dev"))).object["spec"],
+        policy(there.clone())["spec"]
+    );
+    assert_eq!(
+        sent(&names(), &pod(selector("mcp", "mcp-dev"), "mcp")).object["spec"],
+        pod(there, "mcp-121f-7")["spec"]
+    );
 }
 
 #[test]
@@ -389,17 +480,30 @@ fn namespaces_and_what_lives_in_none_bear_the_run_and_nothing_else_does() {
     let names = names();
     let labels = json!({ "app": "redis", RUN_LABEL: RUN, SCENARIO_LABEL: "121f-7" });
     assert_eq!(names.labels(), [(RUN_LABEL, RUN), (SCENARIO_LABEL, "121f-7")]);
-    for (kind, name) in [("Namespace", "mcp"), ("StorageClass", "fast-ssd"), ("CustomResourceDefinition", "caches.example.com")] {
+    for (kind, name) in [
+        ("Namespace", "mcp"),
+        ("StorageClass", "fast-ssd"),
+        ("CustomResourceDefinition", "caches.example.com"),
+    ] {
         let object = with(object(kind, "", name), "/metadata/labels", json!({ "app": "redis" }));
         assert_eq!(sent(&names, &object).object["metadata"]["labels"], labels);
     }
-    for stranger in [object("StorageClass", "", "standard"), object("ClusterRole", "", "view"), object("Widget", "", "a")] {
+    for stranger in [
+        object("StorageClass", "", "standard"),
+        object("ClusterRole", "", "view"),
+        object("Widget", "", "a"),
+    ] {
         assert_eq!(sent(&names, &stranger).object, stranger);
     }
-    let pod = with(object("Pod", "mcp", "a"), "/metadata/labels", json!({ RUN_LABEL: "the user's", METADATA_NAME: "mcp" }));
+    let pod = with(
+        object("Pod", "mcp", "a"),
+        "/metadata/labels",
+        json!({ RUN_LABEL: "the user's", METADATA_NAME: "mcp" }),
+    );
     assert_eq!(sent(&names, &pod).object, with(pod, "/metadata/namespace", json!("mcp-121f-7")));
 
-    let namespace = with(object("Namespace", "", "mcp"), "/metadata/labels", json!({ METADATA_NAME: "mcp" }));
+    let namespace =
+        with(object("Namespace", "", "mcp"), "/metadata/labels", json!({ METADATA_NAME: "mcp" }));
     assert_eq!(sent(&names, &namespace).object["metadata"]["labels"][METADATA_NAME], "mcp-121f-7");
     // As an API server gives back what was sent without labels, and what was sent with none.
     let none = with(object("Namespace", "", "mcp"), "/metadata/labels", json!({}));
@@ -409,19 +513,34 @@ fn namespaces_and_what_lives_in_none_bear_the_run_and_nothing_else_does() {
 #[test]
 fn a_scenario_sees_what_it_has_and_what_is_the_clusters() {
     let others = Names::new(RUN, 8);
-    declare(&others, &[object("StorageClass", "", "fast-ssd"), object("CustomResourceDefinition", "", "caches.example.com")]);
+    declare(
+        &others,
+        &[
+            object("StorageClass", "", "fast-ssd"),
+            object("CustomResourceDefinition", "", "caches.example.com"),
+        ],
+    );
     let theirs = |kind: &str, name: &str| others.outgoing(object(kind, "", name), false).object;
     let names = names();
     assert!(!names.is_visible(&theirs("StorageClass", "fast-ssd")));
-    assert!(names.is_visible(&theirs("CustomResourceDefinition", "caches.example.com")), "both have it");
-    assert!(!Names::new(RUN, 9).is_visible(&theirs("CustomResourceDefinition", "caches.example.com")));
+    assert!(
+        names.is_visible(&theirs("CustomResourceDefinition", "caches.example.com")),
+        "both have it"
+    );
+    assert!(
+        !Names::new(RUN, 9).is_visible(&theirs("CustomResourceDefinition", "caches.example.com"))
+    );
     assert!(names.is_visible(&object("StorageClass", "", "standard")));
 }
 
 #[test]
 fn what_lives_in_a_namespace_of_the_cluster_lands_elsewhere_and_references_to_it_stay() {
     let names = names();
-    let binding = with(object("RoleBinding", "kube-system", "a"), "/subjects", json!([{ "namespace": "kube-system" }]));
+    let binding = with(
+        object("RoleBinding", "kube-system", "a"),
+        "/subjects",
+        json!([{ "namespace": "kube-system" }]),
+    );
     let object = sent(&names, &binding).object;
     assert_eq!(object["metadata"]["namespace"], "kube-system-121f-7");
     assert_eq!(object["subjects"][0]["namespace"], "kube-system");
@@ -447,7 +566,10 @@ fn events_speak_the_manifests_names() {
         })
     };
     let names = names();
-    assert_eq!(names.incoming(event("mcp-121f-7", "fast.ssd-121f-7", said)), event("mcp", "fast.ssd", meant));
+    assert_eq!(
+        names.incoming(event("mcp-121f-7", "fast.ssd-121f-7", said)),
+        event("mcp", "fast.ssd", meant)
+    );
     sent(&names, &event("mcp", "fast.ssd", meant));
     assert_eq!(names.words(said), meant);
 }
@@ -457,7 +579,8 @@ fn conditions_and_states_speak_the_manifests_names() {
     let pod = |namespace: &str| {
         let message = format!("back-off restarting pod=redis_{namespace}(uid)");
         let state = json!({ "waiting": { "message": message, "reason": "CrashLoopBackOff" } });
-        let statuses = json!([{ "state": state, "lastState": { "terminated": { "message": message } } }]);
+        let statuses =
+            json!([{ "state": state, "lastState": { "terminated": { "message": message } } }]);
         let status = json!({
             "message": message, "conditions": [{ "type": "Ready", "message": message }],
             "containerStatuses": statuses, "initContainerStatuses": statuses, "podIP": "10.0.0.1",
@@ -502,7 +625,10 @@ fn names_are_asked_for_from_many_threads() {
                 for number in 0..200 {
                     let name = format!("n{thread}-{number}");
                     declare(names, &[object("Pod", &name, "a")]);
-                    sent(names, &with(object("StorageClass", "", "fast-ssd"), "/provisioner", json!("a")));
+                    sent(
+                        names,
+                        &with(object("StorageClass", "", "fast-ssd"), "/provisioner", json!("a")),
+                    );
                     assert_eq!(manifest_namespace(names, &names.namespace(&name)), Some(name));
                 }
             });
@@ -512,9 +638,18 @@ fn names_are_asked_for_from_many_threads() {
 
 #[tokio::test]
 async fn our_own_manifests_come_back_as_they_were() {
-    assert!(renderer().is_some(), "neither kubectl nor kustomize is in PATH: run ci/bootstrap --all");
+    assert!(
+        renderer().is_some(),
+        "neither kubectl nor kustomize is in PATH: run ci/bootstrap --all"
+    );
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("k8s");
-    for folder in ["mcp", "mcp/overlays/fast-ssd", "mcp/overlays/local-path", "mcp/overlays/password", "agentsmith/overlays/persistence"] {
+    for folder in [
+        "mcp",
+        "mcp/overlays/fast-ssd",
+        "mcp/overlays/local-path",
+        "mcp/overlays/password",
+        "agentsmith/overlays/persistence",
+    ] {
         let set = ManifestSet::load(&root.join(folder)).await.unwrap();
         let objects: Vec<Value> = set.objects.into_iter().map(|object| object.json).collect();
         let names = Names::new(RUN, 7);
@@ -522,7 +657,8 @@ async fn our_own_manifests_come_back_as_they_were() {
         for object in &objects {
             let outgoing = sent(&names, object);
             let cluster = key(&outgoing.object);
-            let renamed = if cluster.namespace.is_empty() { &cluster.name } else { &cluster.namespace };
+            let renamed =
+                if cluster.namespace.is_empty() { &cluster.name } else { &cluster.namespace };
             assert!(renamed.ends_with("-121f-7"), "{cluster}");
             assert_eq!(outgoing.rewritten, Vec::<String>::new(), "{cluster}");
         }

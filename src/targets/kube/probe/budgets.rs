@@ -18,7 +18,10 @@ use serde_json::{Value, json};
 impl Cluster {
     /// Tries it, once a run.
     pub(in crate::targets::kube) async fn budgets(&self) -> Tried {
-        self.budgets.get_or_init(|| async { self.try_budget().await.map_err(unclear) }).await.clone()
+        self.budgets
+            .get_or_init(|| async { self.try_budget().await.map_err(unclear) })
+            .await
+            .clone()
     }
 
     async fn try_budget(&self) -> Result<Result<(), String>, TargetError> {
@@ -27,7 +30,10 @@ impl Cluster {
             "apiVersion": "policy/v1", "kind": "PodDisruptionBudget", "spec": { "minAvailable": 1, "selector": canary.selector() },
         });
         // Until then the API server refuses every eviction, whatever becomes of the budget.
-        let tried = match canary.under(budget, "the disruption controller to reckon with a budget", is_reckoned).await {
+        let tried = match canary
+            .under(budget, "the disruption controller to reckon with a budget", is_reckoned)
+            .await
+        {
             Ok(()) => judge(canary.would_be_evicted().await),
             Err(error) => Err(error),
         };
@@ -38,9 +44,14 @@ impl Cluster {
 
 /// Whether the controller has seen the budget and the one healthy pod that it is for.
 fn is_reckoned(budget: &Value) -> Look<()> {
-    let seen = json::number(budget, "/status/observedGeneration") >= json::number(budget, "/metadata/generation");
+    let seen = json::number(budget, "/status/observedGeneration")
+        >= json::number(budget, "/metadata/generation");
     let status = &budget["status"];
-    if seen && json::number(status, "/currentHealthy") == Some(1) { Look::Ready(()) } else { Look::NotYet(status.to_string()) }
+    if seen && json::number(status, "/currentHealthy") == Some(1) {
+        Look::Ready(())
+    } else {
+        Look::NotYet(status.to_string())
+    }
 }
 
 fn judge(evicted: kube::Result<()>) -> Result<Result<(), String>, TargetError> {
@@ -57,8 +68,12 @@ mod tests {
 
     #[test]
     fn a_budget_counts_once_its_controller_has_seen_it_and_its_pod() {
-        let is_ready =
-            |status: Value| matches!(is_reckoned(&json!({ "metadata": { "generation": 1 }, "status": status })), Look::Ready(()));
+        let is_ready = |status: Value| {
+            matches!(
+                is_reckoned(&json!({ "metadata": { "generation": 1 }, "status": status })),
+                Look::Ready(())
+            )
+        };
         assert!(!is_ready(json!({})));
         assert!(!is_ready(json!({ "observedGeneration": 1, "currentHealthy": 0 })));
         assert!(!is_ready(json!({ "observedGeneration": 0, "currentHealthy": 1 })));
@@ -71,7 +86,9 @@ mod tests {
             let status = json!({ "status": "Failure", "code": 429, "reason": "TooManyRequests", "details": { "causes": [cause] } });
             kube::Error::Api(Box::new(serde_json::from_value(status).expect("a status")))
         };
-        let kept = refusal(json!({ "reason": "DisruptionBudget", "message": "needs 1 healthy pods and has 1 currently" }));
+        let kept = refusal(
+            json!({ "reason": "DisruptionBudget", "message": "needs 1 healthy pods and has 1 currently" }),
+        );
         assert_eq!(judge(Err(kept)).expect("an answer"), Ok(()));
         assert!(judge(Ok(())).expect("an answer").is_err());
         assert!(judge(Err(refusal(json!({ "message": "slow down" })))).is_err());

@@ -37,8 +37,12 @@ pub(super) fn decided(tried: Tried) -> Result<Result<(), String>, TargetError> {
 /// What was tried, as a remark on an object that was applied, if there is something to say.
 pub(super) fn remark(tried: Tried) -> Option<String> {
     match tried {
-        Ok(carried_out) => carried_out.err().map(|seen| format!("accepted, but this cluster does not enforce it: {seen}")),
-        Err(why) => Some(format!("accepted, and whether this cluster enforces it could not be found out: {why}")),
+        Ok(carried_out) => carried_out
+            .err()
+            .map(|seen| format!("accepted, but this cluster does not enforce it: {seen}")),
+        Err(why) => Some(format!(
+            "accepted, and whether this cluster enforces it could not be found out: {why}"
+        )),
     }
 }
 
@@ -48,7 +52,9 @@ fn runs(pod: &Value) -> Look<Result<(), String>> {
         return Look::Ready(Err(format!("the cluster cannot have its image: {decided}")));
     }
     match ContainerStatus::only(pod).state {
-        ended @ ContainerState::Terminated(_) => Look::Ready(Err(format!("it has {ended}; the client image must be of this version"))),
+        ended @ ContainerState::Terminated(_) => {
+            Look::Ready(Err(format!("it has {ended}; the client image must be of this version")))
+        }
         _ if json::holds(pod, "Ready") => Look::Ready(Ok(())),
         state => Look::NotYet(format!("{} {state}", unscheduled(pod))),
     }
@@ -66,9 +72,13 @@ impl Cluster {
             "name": "canary", "image": self.given.client_image, "imagePullPolicy": "IfNotPresent", "args": part,
             "resources": { "requests": { "cpu": "10m", "memory": "32Mi" }, "limits": { "cpu": "500m", "memory": "64Mi" } },
         });
-        let pod = OurPod::make(self, &self.own_namespace().await?, restricted(name, NOBODY, container)).await?;
+        let pod =
+            OurPod::make(self, &self.own_namespace().await?, restricted(name, NOBODY, container))
+                .await?;
         let running = pod.met(START, &format!("pod {name} to run"), runs).await;
-        match running.and_then(|runs| runs.map_err(|why| broken(format!("running pod {name}"), anyhow::anyhow!(why)))) {
+        match running.and_then(|runs| {
+            runs.map_err(|why| broken(format!("running pod {name}"), anyhow::anyhow!(why)))
+        }) {
             Ok(()) => Ok(pod),
             Err(error) => {
                 pod.end().await;
@@ -83,10 +93,19 @@ impl Cluster {
             "name": "probe", "image": self.given.client_image, "imagePullPolicy": "IfNotPresent", "args": [GLUTTON],
             "resources": { "limits": { "memory": "64Mi", "cpu": "500m" } },
         });
-        let pod = OurPod::make(self, &self.own_namespace().await?, restricted("redis-conformance-probe", USER, container)).await?;
-        let ended = pod.met(LIMIT, "the pod that probes the cluster to end", |pod| match ContainerStatus::only(pod).state {
-            ContainerState::Terminated(exit) => Look::Ready((exit.reason.to_owned(), exit.code)),
-            state => Look::NotYet(state.to_string()),
+        let pod = OurPod::make(
+            self,
+            &self.own_namespace().await?,
+            restricted("redis-conformance-probe", USER, container),
+        )
+        .await?;
+        let ended = pod.met(LIMIT, "the pod that probes the cluster to end", |pod| {
+            match ContainerStatus::only(pod).state {
+                ContainerState::Terminated(exit) => {
+                    Look::Ready((exit.reason.to_owned(), exit.code))
+                }
+                state => Look::NotYet(state.to_string()),
+            }
         });
         let ((reason, code), log) = (ended.await?, pod.log().await?);
         pod.end().await;
@@ -98,13 +117,18 @@ fn judge(reason: &str, code: i32, log: &str) -> Probed {
     let user = if log.lines().any(|line| line == format!("uid {USER}")) {
         Ok(())
     } else {
-        Err(format!("a pod with runAsUser {USER} says {:?}", log.lines().next().unwrap_or_default()))
+        Err(format!(
+            "a pod with runAsUser {USER} says {:?}",
+            log.lines().next().unwrap_or_default()
+        ))
     };
     let memory = match reason {
         "OOMKilled" => Ok(()),
         // Where the kernel kills and the kubelet does not see why.
         _ if code == 137 => Ok(()),
-        reason => Err(format!("a pod that takes more than its limit of 64Mi ends with {reason:?}, exit code {code}")),
+        reason => Err(format!(
+            "a pod that takes more than its limit of 64Mi ends with {reason:?}, exit code {code}"
+        )),
     };
     Probed { memory, user }
 }
@@ -115,13 +139,22 @@ mod tests {
 
     #[test]
     fn only_what_is_not_carried_out_is_remarked_on_and_only_what_is_unclear_is_broken() {
-        assert!(decided(Ok(Ok(()))).is_ok_and(|decided| decided.is_ok()) && remark(Ok(Ok(()))).is_none());
+        assert!(
+            decided(Ok(Ok(()))).is_ok_and(|decided| decided.is_ok())
+                && remark(Ok(Ok(()))).is_none()
+        );
         let ignored: Tried = Ok(Err("they get through".into()));
         assert_eq!(decided(ignored.clone()).expect("an answer"), Err("they get through".into()));
-        assert_eq!(remark(ignored).as_deref(), Some("accepted, but this cluster does not enforce it: they get through"));
-        let unclear: Tried = Err(unclear(broken("making a pod", anyhow::anyhow!("exceeded quota"))));
+        assert_eq!(
+            remark(ignored).as_deref(),
+            Some("accepted, but this cluster does not enforce it: they get through")
+        );
+        let unclear: Tried =
+            Err(unclear(broken("making a pod", anyhow::anyhow!("exceeded quota"))));
         assert!(
-            decided(unclear.clone()).is_err() && remark(unclear).is_some_and(|remark| remark.ends_with("making a pod: exceeded quota"))
+            decided(unclear.clone()).is_err()
+                && remark(unclear)
+                    .is_some_and(|remark| remark.ends_with("making a pod: exceeded quota"))
         );
     }
 
@@ -133,10 +166,20 @@ mod tests {
             Look::NotYet(_) => None,
         };
         assert_eq!(decided(&json!({})), None);
-        assert_eq!(decided(&pod("False", json!({ "waiting": { "reason": "ContainerCreating" } }))), None);
+        assert_eq!(
+            decided(&pod("False", json!({ "waiting": { "reason": "ContainerCreating" } }))),
+            None
+        );
         assert_eq!(decided(&pod("True", json!({ "running": {} }))), Some(true));
-        assert_eq!(decided(&pod("False", json!({ "terminated": { "exitCode": 2 } }))), Some(false), "an older program knows no such part");
-        assert_eq!(decided(&pod("False", json!({ "waiting": { "reason": "ErrImagePull" } }))), Some(false));
+        assert_eq!(
+            decided(&pod("False", json!({ "terminated": { "exitCode": 2 } }))),
+            Some(false),
+            "an older program knows no such part"
+        );
+        assert_eq!(
+            decided(&pod("False", json!({ "waiting": { "reason": "ErrImagePull" } }))),
+            Some(false)
+        );
     }
 
     #[test]

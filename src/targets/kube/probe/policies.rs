@@ -30,7 +30,10 @@ const EVERY: Duration = Duration::from_millis(500);
 impl Cluster {
     /// Tries it, once a run.
     pub(in crate::targets::kube) async fn policies(&self) -> Tried {
-        self.policies.get_or_init(|| async { self.try_policy().await.map_err(unclear) }).await.clone()
+        self.policies
+            .get_or_init(|| async { self.try_policy().await.map_err(unclear) })
+            .await
+            .clone()
     }
 
     async fn try_policy(&self) -> Result<Result<(), String>, TargetError> {
@@ -42,9 +45,11 @@ impl Cluster {
 
     async fn visit(&self, greeter: &OurPod<'_>) -> Result<Result<(), String>, TargetError> {
         let address =
-            greeter.met(START, "a pod of ours to have an address", |pod| match json::text(pod, "/status/podIP").parse::<IpAddr>() {
-                Ok(address) => Look::Ready(SocketAddr::new(address, GREETER_PORT).to_string()),
-                Err(error) => Look::NotYet(error.to_string()),
+            greeter.met(START, "a pod of ours to have an address", |pod| {
+                match json::text(pod, "/status/podIP").parse::<IpAddr>() {
+                    Ok(address) => Look::Ready(SocketAddr::new(address, GREETER_PORT).to_string()),
+                    Err(error) => Look::NotYet(error.to_string()),
+                }
             });
         let visitor = self.canary("redis-conformance-visitor", &[VISITOR, &address.await?]).await?;
         let tried = close(greeter, &visitor).await;
@@ -54,17 +59,27 @@ impl Cluster {
 }
 
 /// Lets nobody in to the one that greets, and sees whether the other still gets through.
-async fn close(greeter: &OurPod<'_>, visitor: &OurPod<'_>) -> Result<Result<(), String>, TargetError> {
+async fn close(
+    greeter: &OurPod<'_>,
+    visitor: &OurPod<'_>,
+) -> Result<Result<(), String>, TargetError> {
     are_greeted(visitor, true, START, "one pod of ours to reach the other").await?;
     let policy = json!({
         "apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy",
         "spec": { "podSelector": greeter.selector(), "policyTypes": ["Ingress"] },
     });
     greeter.under(policy, "a policy to be there", |_| Look::Ready(())).await?;
-    match are_greeted(visitor, false, EFFECT, "a policy to keep one pod of ours from the other").await {
+    match are_greeted(visitor, false, EFFECT, "a policy to keep one pod of ours from the other")
+        .await
+    {
         Ok(()) => {}
-        Err(TargetError::TimedOut(timed_out)) if !timed_out.blind && steady(&visitor.log().await?) == Some(true) => {
-            let seen = format!("connections get through {} s after a policy was made that forbids them", EFFECT.as_secs());
+        Err(TargetError::TimedOut(timed_out))
+            if !timed_out.blind && steady(&visitor.log().await?) == Some(true) =>
+        {
+            let seen = format!(
+                "connections get through {} s after a policy was made that forbids them",
+                EFFECT.as_secs()
+            );
             return Ok(Err(seen));
         }
         Err(error) => return Err(error),
@@ -78,7 +93,12 @@ async fn close(greeter: &OurPod<'_>, visitor: &OurPod<'_>) -> Result<Result<(), 
 }
 
 /// Waits until all visits are greeted, or none is.
-async fn are_greeted(visitor: &OurPod<'_>, greeted: bool, limit: Duration, what: &str) -> Result<(), TargetError> {
+async fn are_greeted(
+    visitor: &OurPod<'_>,
+    greeted: bool,
+    limit: Duration,
+    what: &str,
+) -> Result<(), TargetError> {
     Until::within(limit)
         .every(EVERY)
         .met(what, || async {
@@ -105,7 +125,10 @@ mod tests {
     #[case::too_few("greeted\ngreeted\n", None)]
     #[case::open("not greeted: connection refused\ngreeted\ngreeted\ngreeted\n", Some(true))]
     #[case::one_was_lost("greeted\ngreeted\nnot greeted: timed out\n", None)]
-    #[case::closed("greeted\nnot greeted: timed out\nnot greeted: timed out\nnot greeted: timed out\n", Some(false))]
+    #[case::closed(
+        "greeted\nnot greeted: timed out\nnot greeted: timed out\nnot greeted: timed out\n",
+        Some(false)
+    )]
     fn the_last_visits_show_when_they_agree(#[case] log: &str, #[case] greeted: Option<bool>) {
         assert_eq!(steady(log), greeted);
     }

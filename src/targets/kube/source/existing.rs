@@ -30,7 +30,11 @@ impl Source for Existing {
         Ok(given.clone())
     }
 
-    async fn bring(&self, image: &str, _stand_in: Option<Image>) -> anyhow::Result<Result<(), String>> {
+    async fn bring(
+        &self,
+        image: &str,
+        _stand_in: Option<Image>,
+    ) -> anyhow::Result<Result<(), String>> {
         anyhow::bail!("{image} cannot be brought to a cluster that is not ours")
     }
 

@@ -104,7 +104,8 @@ impl Made {
         };
         let (program, docker) = (Program::find(tool.name)?, Program::find("docker")?);
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
-        let (host, paused, debt) = (Arc::new(ThisHost::default()), Mutex::default(), Mutex::default());
+        let (host, paused, debt) =
+            (Arc::new(ThisHost::default()), Mutex::default(), Mutex::default());
         let supplier = Arc::new(Supplier::without_settings());
         Ok(Self {
             tool,
@@ -136,7 +137,11 @@ impl Made {
     fn config(&self) -> String {
         let Tool { config, worker, .. } = self.tool;
         match worker.filter(|_| self.has_few_nodes) {
-            Some(worker) => config.replacen(worker, "", config.matches(worker).count().saturating_sub(FEW_WORKERS)),
+            Some(worker) => config.replacen(
+                worker,
+                "",
+                config.matches(worker).count().saturating_sub(FEW_WORKERS),
+            ),
             None => (*config).to_owned(),
         }
     }
@@ -145,7 +150,8 @@ impl Made {
     async fn check(&self) -> anyhow::Result<bool> {
         self.require(self.tool.needs).await?;
         let clusters = self.program.run(&words(self.tool.list, &self.name, &[]), LOAD).await?;
-        let exists = clusters.lines().any(|line| line.split_whitespace().next() == Some(&self.name));
+        let exists =
+            clusters.lines().any(|line| line.split_whitespace().next() == Some(&self.name));
         if !exists {
             self.require(self.tool.needs_to_create).await?;
         }
@@ -163,7 +169,8 @@ impl Made {
 
     /// The image of the nodes; `None` if kind takes its own.
     async fn node_image(&self) -> anyhow::Result<Option<String>> {
-        if let Some(image) = self.tool.config.lines().find_map(|line| line.strip_prefix("image: ")) {
+        if let Some(image) = self.tool.config.lines().find_map(|line| line.strip_prefix("image: "))
+        {
             return Ok(Some(image.to_owned()));
         }
         if let Some(image) = self.host.variable(NODE_IMAGE) {
@@ -181,13 +188,35 @@ impl Made {
 
     /// The newest node image that kind has pulled before. It has no tag, and a name with its digest needs no registry.
     async fn pulled_node_image(&self) -> anyhow::Result<Option<String>> {
-        let known = self.docker.run(&["image", "ls", "--digests", "--format", "{{.Repository}}@{{.Digest}}", KIND_NODES], TIMEOUT).await?;
+        let known = self
+            .docker
+            .run(
+                &[
+                    "image",
+                    "ls",
+                    "--digests",
+                    "--format",
+                    "{{.Repository}}@{{.Digest}}",
+                    KIND_NODES,
+                ],
+                TIMEOUT,
+            )
+            .await?;
         Ok(known.lines().find(|name| name.contains("@sha256:")).map(str::to_owned))
     }
 
     /// Runs kind with its own node image. It pulls that first, which does not count against the limit.
-    async fn create_after_pull(&self, journal: &Journal, arguments: &[&str]) -> anyhow::Result<String> {
-        let is_first = self.docker.run(&["image", "ls", "--quiet", KIND_NODES], TIMEOUT).await?.trim().is_empty();
+    async fn create_after_pull(
+        &self,
+        journal: &Journal,
+        arguments: &[&str],
+    ) -> anyhow::Result<String> {
+        let is_first = self
+            .docker
+            .run(&["image", "ls", "--quiet", KIND_NODES], TIMEOUT)
+            .await?
+            .trim()
+            .is_empty();
         let timeout = async {
             let announced = is_first.then(|| self.supplier.announce(KIND_NODES));
             while self.nodes().await.is_err() {
@@ -211,14 +240,27 @@ impl Made {
         }
 
         if !self.keep {
-            let debt = journal.owes(Healing::DeleteCluster { tool: self.tool.name.into(), name: self.name.clone() })?;
+            let debt = journal.owes(Healing::DeleteCluster {
+                tool: self.tool.name.into(),
+                name: self.name.clone(),
+            })?;
             *self.debt.lock().unwrap_or_else(PoisonError::into_inner) = Some(debt);
         }
         let config = self.folder.join(format!("{}.yaml", self.tool.name));
-        tokio::fs::write(&config, self.config()).await.with_context(|| format!("{}", config.display()))?;
-        let text = |path: &Path| path.to_str().map(ToOwned::to_owned).context("the evidence folder has a name that is no text");
+        tokio::fs::write(&config, self.config())
+            .await
+            .with_context(|| format!("{}", config.display()))?;
+        let text = |path: &Path| {
+            path.to_str()
+                .map(ToOwned::to_owned)
+                .context("the evidence folder has a name that is no text")
+        };
         let (config, kubeconfig) = (text(&config)?, text(kubeconfig)?);
-        let mut arguments = words(self.tool.create, &self.name, &[("CONFIG", config.as_str()), ("KUBECONFIG", kubeconfig.as_str())]);
+        let mut arguments = words(
+            self.tool.create,
+            &self.name,
+            &[("CONFIG", config.as_str()), ("KUBECONFIG", kubeconfig.as_str())],
+        );
         let created = if let Some(image) = &image {
             arguments.extend(["--image", image]);
             self.program.run_with(journal.held()?, &arguments, CREATE).await
@@ -228,7 +270,10 @@ impl Made {
         if let Err(error) = created {
             // The tool takes back what it had begun, but not always.
             if let Err(rest) = self.delete().await {
-                return Err(error.context(format!("and what is there of it stays ({rest:#}); remove it with: {}", self.removal())));
+                return Err(error.context(format!(
+                    "and what is there of it stays ({rest:#}); remove it with: {}",
+                    self.removal()
+                )));
             }
             return Err(error.context("no cluster could be made"));
         }
@@ -244,9 +289,30 @@ impl Made {
     async fn nodes(&self) -> anyhow::Result<Vec<String>> {
         let [label, others] = self.tool.nodes;
         let cluster = format!("{label}={}", self.name);
-        let names = self.docker.run(&["ps", "--all", "--format", "{{.Names}}", "--filter", &cluster, "--filter", others], TIMEOUT).await?;
-        let mut nodes: Vec<String> = names.lines().filter(|name| !name.ends_with("-external-load-balancer")).map(Into::into).collect();
-        nodes.retain(|node| !self.paused.lock().unwrap_or_else(PoisonError::into_inner).contains(node));
+        let names = self
+            .docker
+            .run(
+                &[
+                    "ps",
+                    "--all",
+                    "--format",
+                    "{{.Names}}",
+                    "--filter",
+                    &cluster,
+                    "--filter",
+                    others,
+                ],
+                TIMEOUT,
+            )
+            .await?;
+        let mut nodes: Vec<String> = names
+            .lines()
+            .filter(|name| !name.ends_with("-external-load-balancer"))
+            .map(Into::into)
+            .collect();
+        nodes.retain(|node| {
+            !self.paused.lock().unwrap_or_else(PoisonError::into_inner).contains(node)
+        });
         anyhow::ensure!(!nodes.is_empty(), "Docker has no node of cluster {}", self.name);
         Ok(nodes)
     }
@@ -262,10 +328,14 @@ impl Made {
         }
         let nodes = self.nodes().await.unwrap_or_default();
         let filter = format!("name=={name}");
-        let manifests =
-            nodes.iter().map(|node| async { self.docker.run(&["exec", node, "sh", "-c", MANIFEST, "sh", &filter], TIMEOUT).await });
+        let manifests = nodes.iter().map(|node| async {
+            self.docker.run(&["exec", node, "sh", "-c", MANIFEST, "sh", &filter], TIMEOUT).await
+        });
         let manifests = join_all(manifests).await;
-        !manifests.is_empty() && manifests.iter().all(|manifest| manifest.as_ref().is_ok_and(|manifest| manifest.contains(id)))
+        !manifests.is_empty()
+            && manifests
+                .iter()
+                .all(|manifest| manifest.as_ref().is_ok_and(|manifest| manifest.contains(id)))
     }
 
     /// Brings the image of an archive to every node that lacks it.
@@ -284,7 +354,10 @@ impl Made {
         let folder = tempfile::tempdir()?;
         let file = folder.path().join("image.tar");
         let (reference, own, to) = (image.to_owned(), env::current_exe()?, file.clone());
-        let mut contents = spawn_blocking(move || Contents::of(&stand_in, &reference, busybox.as_deref(), Some(&own), &to)).await??;
+        let mut contents = spawn_blocking(move || {
+            Contents::of(&stand_in, &reference, busybox.as_deref(), Some(&own), &to)
+        })
+        .await??;
         let own_layer = contents.shared.as_ref().map(Digested::digest);
         if self.tool.takes_partial_archives && own_layer == self.images().own_layer {
             contents.shared = None;
@@ -316,7 +389,11 @@ impl Made {
     /// Saves an image of Docker for one platform. With the containerd store, its index also names platforms that are not here.
     async fn save(&self, image: &str, platform: &str, archive: &str) -> anyhow::Result<()> {
         // Docker before 28 lacks the flag.
-        if let Err(error) = self.docker.run(&["save", "--platform", platform, "--output", archive, image], LOAD).await {
+        if let Err(error) = self
+            .docker
+            .run(&["save", "--platform", platform, "--output", archive, image], LOAD)
+            .await
+        {
             tracing::debug!("the image is saved with all platforms: {error:#}");
             self.docker.run(&["save", "--output", archive, image], LOAD).await?;
         }
@@ -355,7 +432,9 @@ impl Source for Made {
             self.create(journal, &kubeconfig).await?;
         }
         let text = self.program.run(&words(self.tool.kubeconfig, &self.name, &[]), LOAD).await?;
-        tokio::fs::write(&kubeconfig, text).await.with_context(|| format!("{}", kubeconfig.display()))?;
+        tokio::fs::write(&kubeconfig, text)
+            .await
+            .with_context(|| format!("{}", kubeconfig.display()))?;
         Ok(Given {
             target: self.tool.name,
             access: Access { kubeconfig, context: format!("{}-{}", self.tool.name, self.name) },
@@ -366,17 +445,31 @@ impl Source for Made {
     }
 
     async fn has_stand_in(&self, image: &str) -> anyhow::Result<bool> {
-        let config = self.docker.run(&["image", "inspect", "--format", "{{json .Config}}", image], TIMEOUT).await?;
-        let config: serde_json::Value = serde_json::from_str(&config).with_context(|| format!("Docker's description of {image}"))?;
-        Ok(config["Labels"][STANDS_FOR].as_str().is_some_and(|label| Docker::is_stand_in(image, label)))
+        let config = self
+            .docker
+            .run(&["image", "inspect", "--format", "{{json .Config}}", image], TIMEOUT)
+            .await?;
+        let config: serde_json::Value = serde_json::from_str(&config)
+            .with_context(|| format!("Docker's description of {image}"))?;
+        Ok(config["Labels"][STANDS_FOR]
+            .as_str()
+            .is_some_and(|label| Docker::is_stand_in(image, label)))
     }
 
-    async fn bring(&self, image: &str, stand_in: Option<Image>) -> anyhow::Result<Result<(), String>> {
+    async fn bring(
+        &self,
+        image: &str,
+        stand_in: Option<Image>,
+    ) -> anyhow::Result<Result<(), String>> {
         // This program runs in a pod only if it was built for Linux.
         if image == CLIENT_IMAGE && !cfg!(target_os = "linux") {
-            let node = format!("{}:{}", crate::targets::image::NODE_IMAGE, crate::base::build::VERSION);
-            if self.docker.run(&["image", "ls", "--quiet", &node], TIMEOUT).await?.trim().is_empty() {
-                crate::targets::image::build::build(&node).await.with_context(|| format!("the image {node} cannot be built"))?;
+            let node =
+                format!("{}:{}", crate::targets::image::NODE_IMAGE, crate::base::build::VERSION);
+            if self.docker.run(&["image", "ls", "--quiet", &node], TIMEOUT).await?.trim().is_empty()
+            {
+                crate::targets::image::build::build(&node)
+                    .await
+                    .with_context(|| format!("the image {node} cannot be built"))?;
             }
             self.docker.run(&["tag", &node, image], TIMEOUT).await?;
         } else if let Some(stand_in) = stand_in {
@@ -392,9 +485,20 @@ impl Source for Made {
             Ok(id) => id,
             Err(reason) => return Ok(Err(reason)),
         };
-        let platform = self.docker.run(&["version", "--format", "{{.Server.Os}}/{{.Server.Arch}}"], TIMEOUT).await?;
+        let platform = self
+            .docker
+            .run(&["version", "--format", "{{.Server.Os}}/{{.Server.Arch}}"], TIMEOUT)
+            .await?;
         // The nodes get one platform, which has an id of its own. A Docker that lacks the flag saves all.
-        let inspect = ["image", "inspect", "--platform", platform.trim(), "--format", "{{.ID}}", name.as_str()];
+        let inspect = [
+            "image",
+            "inspect",
+            "--platform",
+            platform.trim(),
+            "--format",
+            "{{.ID}}",
+            name.as_str(),
+        ];
         let id = self.docker.run(&inspect, TIMEOUT).await.unwrap_or(id);
         if !self.has(&reference.full(), id.trim()).await {
             let folder = tempfile::tempdir()?;
@@ -419,13 +523,17 @@ impl Source for Made {
     async fn give_back(&self, journal: &Journal) -> anyhow::Result<()> {
         let debt = self.debt.lock().unwrap_or_else(PoisonError::into_inner).take();
         if let Some(debt) = debt {
-            self.delete().await.with_context(|| format!("the cluster stays; remove it with: {}", self.removal()))?;
+            self.delete().await.with_context(|| {
+                format!("the cluster stays; remove it with: {}", self.removal())
+            })?;
             journal.healed(debt)?;
         }
         // It holds the key of the cluster's administrator, and evidence gets published. Only `--keep` and `clean` still need it.
         let kubeconfig = self.kubeconfig();
         if !self.keep && journal.is_settled()? && kubeconfig.exists() {
-            tokio::fs::remove_file(&kubeconfig).await.with_context(|| format!("{} cannot be removed", kubeconfig.display()))?;
+            tokio::fs::remove_file(&kubeconfig)
+                .await
+                .with_context(|| format!("{} cannot be removed", kubeconfig.display()))?;
         }
         Ok(())
     }
@@ -488,7 +596,9 @@ esac
     }
 
     fn calls(folder: &Path) -> String {
-        fs::read_to_string(folder.join("calls")).unwrap_or_default().replace(folder.to_str().expect("text"), "FOLDER")
+        fs::read_to_string(folder.join("calls"))
+            .unwrap_or_default()
+            .replace(folder.to_str().expect("text"), "FOLDER")
     }
 
     #[tokio::test]
@@ -517,14 +627,21 @@ esac
     #[case::one_node_has_another("sha256:2b", true)]
     #[case::all_have_it("sha256:1a", false)]
     #[tokio::test]
-    async fn each_node_gets_the_whole_archive_unless_all_have_the_image(#[case] second_has: &str, #[case] is_imported: bool) {
+    async fn each_node_gets_the_whole_archive_unless_all_have_the_image(
+        #[case] second_has: &str,
+        #[case] is_imported: bool,
+    ) {
         let folder = tempfile::tempdir().expect("a folder");
         let archive = folder.path().join("a.tar");
-        fs::write(&archive, "layers").and_then(|()| fs::write(folder.path().join("second"), second_has)).expect("written");
-        let image = Archived { name: "docker.io/library/a:1".into(), id: "sha256:1a".into(), length: 9 };
+        fs::write(&archive, "layers")
+            .and_then(|()| fs::write(folder.path().join("second"), second_has))
+            .expect("written");
+        let image =
+            Archived { name: "docker.io/library/a:1".into(), id: "sha256:1a".into(), length: 9 };
         source(&K3D, "macos", folder.path()).load(&archive, &image).await.expect("loaded");
         for node in ["node-1", "node-2"] {
-            let imported = fs::read_to_string(folder.path().join(format!("imported-on-{node}"))).ok();
+            let imported =
+                fs::read_to_string(folder.path().join(format!("imported-on-{node}"))).ok();
             assert_eq!(imported.as_deref(), is_imported.then_some("layers"));
         }
     }
@@ -533,7 +650,10 @@ esac
     async fn a_new_cluster_is_not_asked_for_its_images() {
         let folder = tempfile::tempdir().expect("a folder");
         let source = source(&K3D, "macos", folder.path());
-        source.get(&Journal::begin_in(&folder.path().join("journals"), "r").expect("begins")).await.expect("made");
+        source
+            .get(&Journal::begin_in(&folder.path().join("journals"), "r").expect("begins"))
+            .await
+            .expect("made");
         source.bring("redis:7", None).await.expect("brought").expect("in Docker");
         let calls = calls(folder.path());
         assert!(calls.contains("exec -i node-1") && !calls.contains("exec node-1"), "{calls}");
@@ -543,8 +663,14 @@ esac
     async fn an_image_of_docker_is_saved_for_one_platform_and_a_failed_import_is_an_error() {
         let folder = tempfile::tempdir().expect("a folder");
         fs::write(folder.path().join("fails"), "").expect("written");
-        let error = source(&K3D, "macos", folder.path()).bring("redis:7", None).await.expect_err("the import fails");
-        assert!(error.to_string().contains("node-1") && error.to_string().ends_with("ctr: short read"), "{error}");
+        let error = source(&K3D, "macos", folder.path())
+            .bring("redis:7", None)
+            .await
+            .expect_err("the import fails");
+        assert!(
+            error.to_string().contains("node-1") && error.to_string().ends_with("ctr: short read"),
+            "{error}"
+        );
         assert!(calls(folder.path()).contains("\nsave --platform linux/amd64 --output "));
     }
 
@@ -553,10 +679,15 @@ esac
     #[case(&K3D, "hosted-runner", "run `sudo modprobe br_netfilter`")]
     #[case(&KIND, "debian-12", "install it with `sudo apt-get install docker.io`")]
     #[tokio::test]
-    async fn no_cluster_is_created_on_a_host_that_fails_a_check(#[case] tool: &'static Tool, #[case] host: &str, #[case] remedy: &str) {
+    async fn no_cluster_is_created_on_a_host_that_fails_a_check(
+        #[case] tool: &'static Tool,
+        #[case] host: &str,
+        #[case] remedy: &str,
+    ) {
         let folder = tempfile::tempdir().expect("a folder");
         let journal = Journal::begin_in(&folder.path().join("journals"), "r").expect("begins");
-        let error = source(tool, host, folder.path()).get(&journal).await.err().expect("a check fails");
+        let error =
+            source(tool, host, folder.path()).get(&journal).await.err().expect("a check fails");
         assert!(error.to_string().ends_with(remedy), "{error}");
         assert!(!calls(folder.path()).contains("create"));
     }
@@ -565,7 +696,10 @@ esac
     fn a_cluster_with_few_nodes_lacks_only_workers() {
         let folder = tempfile::tempdir().expect("a folder");
         let few = source(&KIND, "macos", folder.path()).with_few_nodes().config();
-        assert_eq!([few.matches("role: worker").count(), few.lines().count() + 2], [FEW_WORKERS, KIND.config.lines().count()]);
+        assert_eq!(
+            [few.matches("role: worker").count(), few.lines().count() + 2],
+            [FEW_WORKERS, KIND.config.lines().count()]
+        );
     }
 
     #[tokio::test]
@@ -586,14 +720,22 @@ esac
     #[case::kept(true, false, true)]
     #[case::needs_cleaning(false, true, true)]
     #[tokio::test]
-    async fn the_kubeconfig_stays_in_the_evidence_only_if_it_is_needed(#[case] keep: bool, #[case] owes: bool, #[case] stays: bool) {
+    async fn the_kubeconfig_stays_in_the_evidence_only_if_it_is_needed(
+        #[case] keep: bool,
+        #[case] owes: bool,
+        #[case] stays: bool,
+    ) {
         let folder = tempfile::tempdir().expect("a folder");
         let source = Made { keep, ..source(&K3D, "macos", folder.path()) };
         fs::write(folder.path().join("made"), "").expect("written");
         let journal = Journal::begin_in(&folder.path().join("journals"), "r").expect("begins");
         let kubeconfig = source.get(&journal).await.expect("used").access.kubeconfig;
         assert!(kubeconfig.exists());
-        let _debt = owes.then(|| journal.owes(Healing::DeleteCluster { tool: "kind".into(), name: "other".into() }).expect("written"));
+        let _debt = owes.then(|| {
+            journal
+                .owes(Healing::DeleteCluster { tool: "kind".into(), name: "other".into() })
+                .expect("written")
+        });
         source.give_back(&journal).await.expect("left");
         assert_eq!(kubeconfig.exists(), stays);
     }

@@ -2,8 +2,8 @@
 
 use anyhow::Context as _;
 use k8s_openapi::api::authorization::v1::{
-    ResourceAttributes, ResourceRule, SelfSubjectAccessReview, SelfSubjectAccessReviewSpec, SelfSubjectRulesReview,
-    SelfSubjectRulesReviewSpec,
+    ResourceAttributes, ResourceRule, SelfSubjectAccessReview, SelfSubjectAccessReviewSpec,
+    SelfSubjectRulesReview, SelfSubjectRulesReviewSpec,
 };
 use kube::{Api, Client, api::PostParams};
 
@@ -15,7 +15,8 @@ const SEE: &[&str] = &["get", "list", "watch"];
 type Rule = (&'static str, &'static [&'static str], &'static [&'static str]);
 
 /// Namespaces are the run's own, which nobody knows beforehand: a ClusterRole gives these rights.
-const OWN_NAMESPACES: &[Rule] = &[("", &["namespaces"], ALL), ("", &["pods"], &["deletecollection"])];
+const OWN_NAMESPACES: &[Rule] =
+    &[("", &["namespaces"], ALL), ("", &["pods"], &["deletecollection"])];
 /// What the run sees of the cluster.
 const CLUSTER: &[Rule] = &[("", &["nodes"], SEE), ("storage.k8s.io", &["storageclasses"], SEE)];
 /// What it does in a namespace.
@@ -46,13 +47,19 @@ struct Right {
 impl std::fmt::Display for Right {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let Self { group, resource, verb } = self;
-        if group.is_empty() { write!(f, "{verb} {resource}") } else { write!(f, "{verb} {resource}.{group}") }
+        if group.is_empty() {
+            write!(f, "{verb} {resource}")
+        } else {
+            write!(f, "{verb} {resource}.{group}")
+        }
     }
 }
 
 fn each(rules: &'static [Rule]) -> impl Iterator<Item = Right> {
     rules.iter().flat_map(|(group, resources, verbs)| {
-        resources.iter().flat_map(move |resource| verbs.iter().map(move |verb| Right { group, resource, verb }))
+        resources
+            .iter()
+            .flat_map(move |resource| verbs.iter().map(move |verb| Right { group, resource, verb }))
     })
 }
 
@@ -70,8 +77,13 @@ pub(super) async fn check(client: &Client, lent: Option<&str>) -> anyhow::Result
         spec: SelfSubjectRulesReviewSpec { namespace: Some(lent.unwrap_or("default").to_owned()) },
         ..SelfSubjectRulesReview::default()
     };
-    let review = Api::<SelfSubjectRulesReview>::all(client.clone()).create(&PostParams::default(), &ask).await;
-    let status = review.context("the cluster does not tell which rights this user has")?.status.unwrap_or_default();
+    let review = Api::<SelfSubjectRulesReview>::all(client.clone())
+        .create(&PostParams::default(), &ask)
+        .await;
+    let status = review
+        .context("the cluster does not tell which rights this user has")?
+        .status
+        .unwrap_or_default();
     let mut lacking = Vec::new();
     for (right, namespace) in [(own, None), (CLUSTER, None), (NAMESPACE, lent)]
         .into_iter()
@@ -82,19 +94,31 @@ pub(super) async fn check(client: &Client, lent: Option<&str>) -> anyhow::Result
         let has = rules_tell && given(&status.resource_rules, right)
             || (status.incomplete || !rules_tell) && may(client, right, namespace).await?;
         if !has {
-            lacking.push(namespace.map_or_else(|| format!("  {right}"), |namespace| format!("  {right} in namespace {namespace}")));
+            lacking.push(namespace.map_or_else(
+                || format!("  {right}"),
+                |namespace| format!("  {right} in namespace {namespace}"),
+            ));
         }
     }
-    anyhow::ensure!(lacking.is_empty(), "this user lacks rights that a run needs; {role} gives all of them:\n{}", lacking.join("\n"));
+    anyhow::ensure!(
+        lacking.is_empty(),
+        "this user lacks rights that a run needs; {role} gives all of them:\n{}",
+        lacking.join("\n")
+    );
     Ok(())
 }
 
 fn given(rules: &[ResourceRule], right: Right) -> bool {
-    let has = |list: &Option<Vec<String>>, wanted: &str| list.iter().flatten().any(|item| item == "*" || item == wanted);
+    let has = |list: &Option<Vec<String>>, wanted: &str| {
+        list.iter().flatten().any(|item| item == "*" || item == wanted)
+    };
     rules.iter().any(|rule| {
         let is_for_all = rule.resource_names.as_ref().is_none_or(Vec::is_empty);
         let verb = rule.verbs.iter().any(|verb| verb == "*" || verb == right.verb);
-        is_for_all && verb && has(&rule.api_groups, right.group) && has(&rule.resources, right.resource)
+        is_for_all
+            && verb
+            && has(&rule.api_groups, right.group)
+            && has(&rule.resources, right.resource)
     })
 }
 
@@ -109,11 +133,18 @@ async fn may(client: &Client, right: Right, namespace: Option<&str>) -> anyhow::
         ..ResourceAttributes::default()
     };
     let ask = SelfSubjectAccessReview {
-        spec: SelfSubjectAccessReviewSpec { resource_attributes: Some(attributes), ..SelfSubjectAccessReviewSpec::default() },
+        spec: SelfSubjectAccessReviewSpec {
+            resource_attributes: Some(attributes),
+            ..SelfSubjectAccessReviewSpec::default()
+        },
         ..SelfSubjectAccessReview::default()
     };
-    let review = Api::<SelfSubjectAccessReview>::all(client.clone()).create(&PostParams::default(), &ask).await;
-    let status = review.with_context(|| format!("the cluster does not tell whether this user may {right}"))?.status;
+    let review = Api::<SelfSubjectAccessReview>::all(client.clone())
+        .create(&PostParams::default(), &ask)
+        .await;
+    let status = review
+        .with_context(|| format!("the cluster does not tell whether this user may {right}"))?
+        .status;
     Ok(status.is_some_and(|status| status.allowed))
 }
 
@@ -125,7 +156,12 @@ mod tests {
 
     fn rule(groups: &[&str], resources: &[&str], verbs: &[&str]) -> ResourceRule {
         let owned = |list: &[&str]| list.iter().map(|&item| item.to_owned()).collect::<Vec<_>>();
-        ResourceRule { api_groups: Some(owned(groups)), resources: Some(owned(resources)), verbs: owned(verbs), resource_names: None }
+        ResourceRule {
+            api_groups: Some(owned(groups)),
+            resources: Some(owned(resources)),
+            verbs: owned(verbs),
+            resource_names: None,
+        }
     }
 
     #[test]
@@ -135,7 +171,10 @@ mod tests {
         assert!(given(&[rule(&["*"], &["*"], &["*"])], right));
         assert!(!given(&[rule(&[""], &["deployments"], &["patch"])], right), "another group");
         assert!(!given(&[rule(&["apps"], &["deployments"], &["get"])], right), "another verb");
-        let one = ResourceRule { resource_names: Some(vec!["redis".into()]), ..rule(&["apps"], &["deployments"], &["*"]) };
+        let one = ResourceRule {
+            resource_names: Some(vec!["redis".into()]),
+            ..rule(&["apps"], &["deployments"], &["*"])
+        };
         assert!(!given(&[one], right), "one object only");
     }
 
@@ -150,11 +189,19 @@ mod tests {
     ) {
         let set = ManifestSet::parse(text, "a role").expect("a manifest");
         let role = set.objects.iter().find(|object| object.kind() == kind).expect("a role");
-        let rules: Vec<ResourceRule> = serde_json::from_value(role.json["rules"].clone()).expect("rules");
+        let rules: Vec<ResourceRule> =
+            serde_json::from_value(role.json["rules"].clone()).expect("rules");
         let needed: Vec<Right> = needed.iter().copied().flat_map(each).collect();
-        let lacking: Vec<String> = needed.iter().filter(|right| !given(&rules, **right)).map(ToString::to_string).collect();
+        let lacking: Vec<String> = needed
+            .iter()
+            .filter(|right| !given(&rules, **right))
+            .map(ToString::to_string)
+            .collect();
         assert!(lacking.is_empty(), "{lacking:?}");
-        let count: usize = rules.iter().map(|rule| rule.resources.iter().flatten().count() * rule.verbs.len()).sum();
+        let count: usize = rules
+            .iter()
+            .map(|rule| rule.resources.iter().flatten().count() * rule.verbs.len())
+            .sum();
         assert_eq!(count, needed.len());
     }
 }

@@ -91,7 +91,8 @@ pub(super) static K3D: Tool = Tool {
 
 /// The words of a command line, with what its capitals stand for: the cluster's name, and others.
 pub(super) fn words<'a>(line: &'a str, name: &'a str, others: &[(&str, &'a str)]) -> Vec<&'a str> {
-    let meant = |word: &str| others.iter().find(|(capitals, _)| *capitals == word).map(|(_, meant)| *meant);
+    let meant =
+        |word: &str| others.iter().find(|(capitals, _)| *capitals == word).map(|(_, meant)| *meant);
     line.split(' ')
         .map(|word| match word {
             "NAME" => name,
@@ -108,7 +109,10 @@ mod tests {
     #[test]
     fn every_version_of_kubernetes_retries_an_unschedulable_pod_soon() {
         let flag = "pod-max-in-unschedulable-pods-duration";
-        assert_eq!(KIND.config.matches(flag).count(), KIND.config.matches("kind: ClusterConfiguration").count());
+        assert_eq!(
+            KIND.config.matches(flag).count(),
+            KIND.config.matches("kind: ClusterConfiguration").count()
+        );
         assert!(K3D.config.contains(&format!("--kube-scheduler-arg={flag}=")));
     }
 }

@@ -18,18 +18,26 @@ const PORTS: std::ops::RangeInclusive<i64> = 30_000..=32_767;
 /// In an update, keeps the addresses that the Service had and no longer states, and drops those that its new type does not have.
 pub(super) fn carry_over(live: &Value, service: &mut Value) {
     if service["spec"]["type"] == "ExternalName" {
-        let dropped = ["clusterIP", "clusterIPs", "ipFamilies", "ipFamilyPolicy", "internalTrafficPolicy"];
+        let dropped =
+            ["clusterIP", "clusterIPs", "ipFamilies", "ipFamilyPolicy", "internalTrafficPolicy"];
         map_mut(&mut service["spec"]).retain(|field, _| !dropped.contains(&field.as_str()));
     } else if text(service, "/spec/clusterIP").is_empty() {
         service["spec"]["clusterIP"] = text(live, "/spec/clusterIP").into();
     }
     let (had, stated) = (node_ports(live), node_ports(service));
     let keeps = has_node_ports(service);
-    for port in service.pointer_mut("/spec/ports").and_then(Value::as_array_mut).into_iter().flatten() {
-        let earlier = list(live, "/spec/ports").iter().find(|earlier| text(earlier, "/name") == text(port, "/name")).and_then(node_port);
+    for port in
+        service.pointer_mut("/spec/ports").and_then(Value::as_array_mut).into_iter().flatten()
+    {
+        let earlier = list(live, "/spec/ports")
+            .iter()
+            .find(|earlier| text(earlier, "/name") == text(port, "/name"))
+            .and_then(node_port);
         if !keeps && stated.is_subset(&had) {
             map_mut(port).shift_remove("nodePort");
-        } else if let Some(earlier) = earlier.filter(|earlier| keeps && node_port(port).is_none() && !stated.contains(earlier)) {
+        } else if let Some(earlier) = earlier
+            .filter(|earlier| keeps && node_port(port).is_none() && !stated.contains(earlier))
+        {
             port["nodePort"] = earlier.into();
         }
     }
@@ -55,7 +63,9 @@ pub(super) fn assign(store: &Store, service: &mut Value) -> Result<(), Refusal> 
     let mut addresses = BTreeSet::from([KUBERNETES.to_string(), DNS.to_string()]);
     let mut ports = BTreeSet::new();
     for other in store.list("Service", None) {
-        if other["metadata"]["name"] == service["metadata"]["name"] && other["metadata"]["namespace"] == service["metadata"]["namespace"] {
+        if other["metadata"]["name"] == service["metadata"]["name"]
+            && other["metadata"]["namespace"] == service["metadata"]["namespace"]
+        {
             continue;
         }
         addresses.insert(text(&other, "/spec/clusterIP").to_owned());
@@ -70,7 +80,9 @@ pub(super) fn assign(store: &Store, service: &mut Value) -> Result<(), Refusal> 
             .find(|ip| !addresses.contains(&ip.to_string()));
         service["spec"]["clusterIP"] = free.map(|ip| ip.to_string()).unwrap_or_default().into();
     } else if given != "None" {
-        let within = given.parse::<Ipv4Addr>().is_ok_and(|ip| ip.octets()[0] == 10 && (96..112).contains(&ip.octets()[1]));
+        let within = given
+            .parse::<Ipv4Addr>()
+            .is_ok_and(|ip| ip.octets()[0] == 10 && (96..112).contains(&ip.octets()[1]));
         let why = if !within {
             "failed to allocate IP: the provided IP is not in the valid range. The range of valid IPs is 10.96.0.0/12"
         } else if addresses.contains(&given) && service["metadata"]["uid"].is_null() {
@@ -79,14 +91,22 @@ pub(super) fn assign(store: &Store, service: &mut Value) -> Result<(), Refusal> 
             ""
         };
         if !why.is_empty() {
-            return Err(invalid(service, "/spec/clusterIPs", format!("Invalid value: [{given:?}]: {why}")));
+            return Err(invalid(
+                service,
+                "/spec/clusterIPs",
+                format!("Invalid value: [{given:?}]: {why}"),
+            ));
         }
     }
     service["spec"]["clusterIPs"] = json!([service["spec"]["clusterIP"]]);
     for (index, port) in list(service, "/spec/ports").iter().enumerate() {
         if let Some(taken) = node_port(port).filter(|wanted| ports.contains(wanted)) {
             let at = format!("/spec/ports/{index}/nodePort");
-            return Err(invalid(service, &at, format!("Invalid value: {taken}: provided port is already allocated")));
+            return Err(invalid(
+                service,
+                &at,
+                format!("Invalid value: {taken}: provided port is already allocated"),
+            ));
         }
     }
     ports.extend(node_ports(service));
@@ -123,6 +143,11 @@ mod tests {
     #[test]
     fn an_address_outside_the_range_is_refused() {
         let mut service = json!({ "kind": "Service", "metadata": { "name": "a" }, "spec": { "clusterIP": "192.168.0.1" } });
-        assert!(assign(&Store::new(), &mut service).expect_err("refused").to_string().contains("not in the valid range"));
+        assert!(
+            assign(&Store::new(), &mut service)
+                .expect_err("refused")
+                .to_string()
+                .contains("not in the valid range")
+        );
     }
 }

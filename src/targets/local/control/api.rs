@@ -12,7 +12,11 @@ use serde_json::{Value, json};
 use std::{sync::Arc, time::Duration};
 
 /// Server-side apply of one object. `toleration` is how long pods bear an unreachable node.
-pub(super) fn put(store: &Store, given: &Value, toleration: Duration) -> Result<Arc<Value>, Refusal> {
+pub(super) fn put(
+    store: &Store,
+    given: &Value,
+    toleration: Duration,
+) -> Result<Arc<Value>, Refusal> {
     let mut given = given.clone();
     drop_nulls(&mut given);
     let is_namespaced = !is_cluster_scoped(text(&given, "/kind"));
@@ -29,12 +33,17 @@ pub(super) fn put(store: &Store, given: &Value, toleration: Duration) -> Result<
             return Err(Refusal::Forbidden(format!("namespaces {:?} not found", key.namespace)));
         };
         if json::has(&namespace, "/metadata/deletionTimestamp") && store.get(&key).is_none() {
-            let words = format!("unable to create new content in namespace {} because it is being terminated", key.namespace);
+            let words = format!(
+                "unable to create new content in namespace {} because it is being terminated",
+                key.namespace
+            );
             return Err(admission::forbidden(&given, words));
         }
     }
     let put = match store.get(&key) {
-        Some(live) => change(store, &live, merge::apply(&live, &store.applied(&key), &given), toleration),
+        Some(live) => {
+            change(store, &live, merge::apply(&live, &store.applied(&key), &given), toleration)
+        }
         None => create(store, given.clone(), toleration),
     }?;
     store.set_applied(key, given);
@@ -72,9 +81,22 @@ pub(super) fn add_namespace(store: &Store, mut namespace: Value) -> Result<Arc<V
 }
 
 /// Replaces a live object by its changed form, if that may be.
-pub(super) fn change(store: &Store, live: &Value, mut changed: Value, toleration: Duration) -> Result<Arc<Value>, Refusal> {
+pub(super) fn change(
+    store: &Store,
+    live: &Value,
+    mut changed: Value,
+    toleration: Duration,
+) -> Result<Arc<Value>, Refusal> {
     let key = json::key(live);
-    for field in ["uid", "creationTimestamp", "resourceVersion", "generation", "deletionTimestamp", "name", "namespace"] {
+    for field in [
+        "uid",
+        "creationTimestamp",
+        "resourceVersion",
+        "generation",
+        "deletionTimestamp",
+        "name",
+        "namespace",
+    ] {
         changed["metadata"][field] = live["metadata"][field].clone();
     }
     if let Some(metadata) = changed["metadata"].as_object_mut() {
@@ -97,7 +119,9 @@ pub(super) fn change(store: &Store, live: &Value, mut changed: Value, toleration
     if key.kind != "Pod" {
         admission::quota::check(store, &changed)?;
     }
-    store.update_uid(&key, &live["metadata"]["uid"], |object| *object = changed).ok_or(Refusal::NotFound(key))
+    store
+        .update_uid(&key, &live["metadata"]["uid"], |object| *object = changed)
+        .ok_or(Refusal::NotFound(key))
 }
 
 /// A field without a value is a field that is not there; only what may be empty (`emptyDir:`) is filled in later.

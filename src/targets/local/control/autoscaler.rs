@@ -11,11 +11,17 @@ use crate::{
 use serde_json::Value;
 
 /// The Redis that the autoscaler targets, among these objects and those that were applied before. More pods would change its verdict.
-pub(super) fn scaled_redis(cluster: &Cluster, objects: &[Object], autoscaler: &Object) -> Option<ObjectKey> {
+pub(super) fn scaled_redis(
+    cluster: &Cluster,
+    objects: &[Object],
+    autoscaler: &Object,
+) -> Option<ObjectKey> {
     let live = cluster.store.all();
     let all = objects.iter().map(|object| &object.json).chain(live.iter().map(|object| &**object));
     let mut scaled = all.filter(|workload| scales(autoscaler, workload));
-    scaled.find(|workload| list(workload, "/spec/template/spec/containers").iter().any(runs_redis)).map(json::key)
+    scaled
+        .find(|workload| list(workload, "/spec/template/spec/containers").iter().any(runs_redis))
+        .map(json::key)
 }
 
 /// Gives a workload at least `minReplicas` and at most `maxReplicas` of its autoscaler. One without pods stays off, as on a cluster.
@@ -33,11 +39,15 @@ pub(super) fn keep_within_limits(objects: &[Object], workload: &mut Value, most_
 
 fn scales(autoscaler: &Object, workload: &Value) -> bool {
     let target = &autoscaler.json["spec"]["scaleTargetRef"];
-    let is_target = target["kind"] == workload["kind"] && target["name"] == workload["metadata"]["name"];
-    is_target && autoscaler.kind() == "HorizontalPodAutoscaler" && autoscaler.namespace() == text(workload, "/metadata/namespace")
+    let is_target =
+        target["kind"] == workload["kind"] && target["name"] == workload["metadata"]["name"];
+    is_target
+        && autoscaler.kind() == "HorizontalPodAutoscaler"
+        && autoscaler.namespace() == text(workload, "/metadata/namespace")
 }
 
 fn runs_redis(container: &Value) -> bool {
     let start = format!("{}{}", container["command"], container["args"]);
-    ImageRef::parse(text(container, "/image")).family().is_some() || mentions_redis_with(&start, "-server")
+    ImageRef::parse(text(container, "/image")).family().is_some()
+        || mentions_redis_with(&start, "-server")
 }

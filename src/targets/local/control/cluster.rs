@@ -64,16 +64,21 @@ impl Cluster {
 
     /// Pulls the images of a pod side by side, each by its policy, where this run has registries.
     pub(super) async fn fetch_images(&self, pod: &Value) {
-        let containers = ["/initContainers", "/containers"].into_iter().flat_map(|field| json::list(pod, field));
-        let pulls: Vec<_> =
-            containers.map(|container| self.options.programs.fetch(text(container, "/image"), pull_policy(container))).collect();
+        let containers =
+            ["/initContainers", "/containers"].into_iter().flat_map(|field| json::list(pod, field));
+        let pulls: Vec<_> = containers
+            .map(|container| {
+                self.options.programs.fetch(text(container, "/image"), pull_policy(container))
+            })
+            .collect();
         join_all(pulls).await;
     }
 
     /// An empty cluster with its nodes, namespaces and classes.
     pub(super) async fn new(options: LocalOptions) -> Result<Arc<Self>, TargetError> {
         let network = Network::new(&options.name).await?;
-        let names: Vec<String> = (1..=options.nodes).map(|number| format!("node-{number}")).collect();
+        let names: Vec<String> =
+            (1..=options.nodes).map(|number| format!("node-{number}")).collect();
         let cluster = Self {
             store: Store::new(),
             nodes: Nodes::new(names.iter().cloned().chain([OBSERVER.to_owned()])),
@@ -90,13 +95,18 @@ impl Cluster {
             programs: Mutex::new(options.programs.clone()),
             options,
         };
-        cluster.furnish(&names).map_err(|refusal| TargetError::broken("furnishing the cluster", refusal))?;
+        cluster
+            .furnish(&names)
+            .map_err(|refusal| TargetError::broken("furnishing the cluster", refusal))?;
         Ok(Arc::new(cluster))
     }
 
     fn furnish(&self, nodes: &[String]) -> Result<(), super::store::Refusal> {
         for namespace in ["default", "kube-system", "kube-public", "kube-node-lease"] {
-            api::add_namespace(&self.store, json!({ "apiVersion": "v1", "kind": "Namespace", "metadata": { "name": namespace } }))?;
+            api::add_namespace(
+                &self.store,
+                json!({ "apiVersion": "v1", "kind": "Namespace", "metadata": { "name": namespace } }),
+            )?;
         }
         for name in nodes {
             self.store.create(node(name))?;
@@ -106,9 +116,10 @@ impl Cluster {
             defaults::fill(&mut class);
             self.store.create(class)?;
         }
-        for (namespace, name, address, port, protocol) in
-            [("default", "kubernetes", addresses::KUBERNETES, 443, "TCP"), ("kube-system", "kube-dns", addresses::DNS, 53, "UDP")]
-        {
+        for (namespace, name, address, port, protocol) in [
+            ("default", "kubernetes", addresses::KUBERNETES, 443, "TCP"),
+            ("kube-system", "kube-dns", addresses::DNS, 53, "UDP"),
+        ] {
             let mut service = json!({
                 "apiVersion": "v1", "kind": "Service", "metadata": { "namespace": namespace, "name": name },
                 "spec": { "clusterIP": address.to_string(), "clusterIPs": [address.to_string()], "ports": [{ "port": port, "protocol": protocol }] }

@@ -21,7 +21,14 @@ pub(super) enum Level {
 }
 
 /// Writes an event about `object`, said by `source`.
-pub(super) fn record_event(store: &Store, object: &Value, level: Level, reason: &str, message: &str, source: &str) {
+pub(super) fn record_event(
+    store: &Store,
+    object: &Value,
+    level: Level,
+    reason: &str,
+    message: &str,
+    source: &str,
+) {
     record_event_at(store, (object, None), level, reason, message, source);
 }
 
@@ -37,9 +44,10 @@ pub(super) fn record_event_at(
     let level = if level == Level::Normal { "Normal" } else { "Warning" };
     let namespace = namespace(object);
     let events = store.list("Event", Some(namespace));
-    if let Some(event) =
-        events.iter().find(|event| is_same_event(event, object, reason, message) && event["involvedObject"]["fieldPath"].as_str() == field)
-    {
+    if let Some(event) = events.iter().find(|event| {
+        is_same_event(event, object, reason, message)
+            && event["involvedObject"]["fieldPath"].as_str() == field
+    }) {
         store.update(&json::key(event), |event| {
             event["count"] = json!(json::number(event, "/count").unwrap_or(1) + 1);
             event["lastTimestamp"] = clock::now();
@@ -47,7 +55,8 @@ pub(super) fn record_event_at(
         return;
     }
     if events.len() >= MOST
-        && let Some(oldest) = events.iter().min_by_key(|event| text(event, "/lastTimestamp").to_owned())
+        && let Some(oldest) =
+            events.iter().min_by_key(|event| text(event, "/lastTimestamp").to_owned())
     {
         store.remove(&json::key(oldest));
     }
@@ -70,19 +79,34 @@ pub(super) fn record_event_at(
 }
 
 /// As [`record_event`], but only if the same was not said yet: for what a controller sees in each round.
-pub(super) fn record_event_once(store: &Store, object: &Value, level: Level, reason: &str, message: &str, source: &str) {
-    if !store.list("Event", Some(namespace(object))).iter().any(|event| is_same_event(event, object, reason, message)) {
+pub(super) fn record_event_once(
+    store: &Store,
+    object: &Value,
+    level: Level,
+    reason: &str,
+    message: &str,
+    source: &str,
+) {
+    if !store
+        .list("Event", Some(namespace(object)))
+        .iter()
+        .any(|event| is_same_event(event, object, reason, message))
+    {
         record_event(store, object, level, reason, message, source);
     }
 }
 
 /// The namespace of an object's events: in `default` if it has no namespace.
 fn namespace(object: &Value) -> &str {
-    Some(text(object, "/metadata/namespace")).filter(|namespace| !namespace.is_empty()).unwrap_or("default")
+    Some(text(object, "/metadata/namespace"))
+        .filter(|namespace| !namespace.is_empty())
+        .unwrap_or("default")
 }
 
 fn is_same_event(event: &Value, object: &Value, reason: &str, message: &str) -> bool {
-    event["involvedObject"]["uid"] == object["metadata"]["uid"] && event["reason"] == reason && event["message"] == message
+    event["involvedObject"]["uid"] == object["metadata"]["uid"]
+        && event["reason"] == reason
+        && event["message"] == message
 }
 
 #[cfg(test)]
@@ -92,7 +116,8 @@ mod tests {
     #[test]
     fn what_repeats_is_counted() {
         let store = Store::new();
-        let pod = json!({ "kind": "Pod", "metadata": { "namespace": "n", "name": "a", "uid": "1" } });
+        let pod =
+            json!({ "kind": "Pod", "metadata": { "namespace": "n", "name": "a", "uid": "1" } });
         record_event(&store, &pod, Level::Warning, "BackOff", "Back-off", "kubelet");
         record_event(&store, &pod, Level::Warning, "BackOff", "Back-off", "kubelet");
         record_event_once(&store, &pod, Level::Warning, "BackOff", "Back-off", "kubelet");
@@ -103,12 +128,17 @@ mod tests {
     #[test]
     fn events_about_an_object_are_listed_in_the_order_in_which_they_were_reported() {
         let store = Store::new();
-        let pod = json!({ "kind": "Pod", "metadata": { "namespace": "n", "name": "a", "uid": "1" } });
+        let pod =
+            json!({ "kind": "Pod", "metadata": { "namespace": "n", "name": "a", "uid": "1" } });
         let reasons = ["Scheduled", "Pulled", "Created", "Started", "Killing"];
         for reason in reasons {
             record_event(&store, &pod, Level::Normal, reason, "", "kubelet");
         }
-        let reasons: Vec<String> = store.list("Event", Some("n")).iter().map(|event| text(event, "/reason").to_owned()).collect();
+        let reasons: Vec<String> = store
+            .list("Event", Some("n"))
+            .iter()
+            .map(|event| text(event, "/reason").to_owned())
+            .collect();
         assert_eq!(reasons, reasons);
     }
 }

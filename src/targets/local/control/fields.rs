@@ -181,7 +181,10 @@ const VOLUME: &[(&str, Field)] = &[
     ("projected.sources[].secret.items[].user", NEWER),
     ("projected.sources[].downwardAPI", Done),
     ("projected.sources[].downwardAPI.items[].user", NEWER),
-    ("projected.sources[].serviceAccountToken", Refused("there is no API server that would take a token here")),
+    (
+        "projected.sources[].serviceAccountToken",
+        Refused("there is no API server that would take a token here"),
+    ),
     ("projected.sources[].clusterTrustBundle", Refused("there is no API server with bundles here")),
 ];
 
@@ -189,7 +192,9 @@ const VOLUME: &[(&str, Field)] = &[
 pub(super) fn pod_spec(kind: &str) -> Option<&'static str> {
     match kind {
         "Pod" => Some("/spec"),
-        "Deployment" | "ReplicaSet" | "StatefulSet" | "DaemonSet" | "Job" => Some("/spec/template/spec"),
+        "Deployment" | "ReplicaSet" | "StatefulSet" | "DaemonSet" | "Job" => {
+            Some("/spec/template/spec")
+        }
         _ => None,
     }
 }
@@ -197,25 +202,42 @@ pub(super) fn pod_spec(kind: &str) -> Option<&'static str> {
 /// The records of the object's pod. The error is its first refused field.
 ///
 /// Containers for which `runs` says no are never started: their fields do not matter.
-pub(super) fn classify(object: &Object, runs: &dyn Fn(&Value) -> bool) -> Result<Vec<Assumption>, Unsupported> {
+pub(super) fn classify(
+    object: &Object,
+    runs: &dyn Fn(&Value) -> bool,
+) -> Result<Vec<Assumption>, Unsupported> {
     let mut records = Vec::new();
-    let Some((pointer, spec)) = pod_spec(object.kind()).and_then(|pointer| Some((pointer, object.at(pointer)?))) else {
+    let Some((pointer, spec)) =
+        pod_spec(object.kind()).and_then(|pointer| Some((pointer, object.at(pointer)?)))
+    else {
         return Ok(records);
     };
     let mut found = Vec::new();
     walk(spec, "", pointer, POD, &mut found);
-    for (list, table) in [("initContainers", CONTAINER), ("containers", CONTAINER), ("volumes", VOLUME)] {
-        for (at, entry) in object.items_at(&format!("{pointer}/{list}")).filter(|(_, entry)| list == "volumes" || runs(entry)) {
+    for (list, table) in
+        [("initContainers", CONTAINER), ("containers", CONTAINER), ("volumes", VOLUME)]
+    {
+        for (at, entry) in object
+            .items_at(&format!("{pointer}/{list}"))
+            .filter(|(_, entry)| list == "volumes" || runs(entry))
+        {
             walk(entry, "", &at, table, &mut found);
         }
     }
     for Found { path, pointer, class } in found {
         match class {
             Done | Harmless => {}
-            Refused(reason) => return Err(unsupported(&pointer, reason, &object.place_of(&pointer))),
+            Refused(reason) => {
+                return Err(unsupported(&pointer, reason, &object.place_of(&pointer)));
+            }
             Recorded(effect, topic) => {
-                let text = format!("`{path}` ({}) is not enforced here; `--target kind` enforces it", object.place_of(&pointer));
-                records.push(Assumption::new(Kind::Ignored, effect, format!("`{path}`"), text).about(topic));
+                let text = format!(
+                    "`{path}` ({}) is not enforced here; `--target kind` enforces it",
+                    object.place_of(&pointer)
+                );
+                records.push(
+                    Assumption::new(Kind::Ignored, effect, format!("`{path}`"), text).about(topic),
+                );
             }
         }
     }
@@ -225,7 +247,10 @@ pub(super) fn classify(object: &Object, runs: &dyn Fn(&Value) -> bool) -> Result
 /// The refusal of a field or kind at its place.
 pub(super) fn unsupported(what: &str, reason: impl Into<String>, place: &Place) -> Unsupported {
     let what = what.trim_start_matches('/').replace('/', ".");
-    Unsupported { capability: Capability::Field(format!("{what} at {place}")), reason: reason.into() }
+    Unsupported {
+        capability: Capability::Field(format!("{what} at {place}")),
+        reason: reason.into(),
+    }
 }
 
 /// A field that a pod sets.
@@ -237,7 +262,10 @@ struct Found {
 }
 
 fn has_lines_below(path: &str, table: &[(&str, Field)]) -> bool {
-    path.is_empty() || table.iter().any(|(name, _)| name.strip_prefix(path).is_some_and(|rest| rest.starts_with(['.', '['])))
+    path.is_empty()
+        || table.iter().any(|(name, _)| {
+            name.strip_prefix(path).is_some_and(|rest| rest.starts_with(['.', '[']))
+        })
 }
 
 fn walk(value: &Value, path: &str, pointer: &str, table: &[(&str, Field)], found: &mut Vec<Found>) {
@@ -255,7 +283,8 @@ fn walk(value: &Value, path: &str, pointer: &str, table: &[(&str, Field)], found
             }
         }
         _ => {
-            let class = lookup(path, table).unwrap_or(Refused("this field is not known to be supported here"));
+            let class = lookup(path, table)
+                .unwrap_or(Refused("this field is not known to be supported here"));
             found.push(Found { path: path.to_owned(), pointer: pointer.to_owned(), class });
         }
     }
@@ -263,8 +292,14 @@ fn walk(value: &Value, path: &str, pointer: &str, table: &[(&str, Field)], found
 
 /// The longest line that the path is at or beneath.
 fn lookup(path: &str, table: &[(&str, Field)]) -> Option<Field> {
-    let beneath = |name: &str| path.strip_prefix(name).is_some_and(|rest| rest.is_empty() || rest.starts_with(['.', '[']));
-    table.iter().filter(|(name, _)| beneath(name)).max_by_key(|(name, _)| name.len()).map(|(_, field)| *field)
+    let beneath = |name: &str| {
+        path.strip_prefix(name).is_some_and(|rest| rest.is_empty() || rest.starts_with(['.', '[']))
+    };
+    table
+        .iter()
+        .filter(|(name, _)| beneath(name))
+        .max_by_key(|(name, _)| name.len())
+        .map(|(_, field)| *field)
 }
 
 fn says_nothing(value: &Value) -> bool {
@@ -309,10 +344,15 @@ mod tests {
         }
     }
 
-    fn without_class<T: de::DeserializeOwned>(prefix: &str, table: &[(&str, Field)]) -> Vec<String> {
+    fn without_class<T: de::DeserializeOwned>(
+        prefix: &str,
+        table: &[(&str, Field)],
+    ) -> Vec<String> {
         let names = T::deserialize(FieldNames).map(drop).expect_err("the names").to_string();
         let paths = names.split(' ').map(|name| format!("{prefix}{name}"));
-        paths.filter(|path| lookup(path, table).is_none() && !has_lines_below(path, table)).collect()
+        paths
+            .filter(|path| lookup(path, table).is_none() && !has_lines_below(path, table))
+            .collect()
     }
 
     #[test]
@@ -358,9 +398,16 @@ mod tests {
 
     #[test]
     fn a_field_is_reported_with_its_line() {
-        let mut object = pod(&json!({ "containers": [{ "name": "a", "securityContext": { "privileged": true } }] }));
+        let mut object = pod(
+            &json!({ "containers": [{ "name": "a", "securityContext": { "privileged": true } }] }),
+        );
         let line = Place { line: 7, ..Place::default() };
         object.places.insert("/spec/containers/0/securityContext".to_owned(), line);
-        assert!(classify(&object, &|_| true).expect_err("refused").to_string().contains("privileged at :7"));
+        assert!(
+            classify(&object, &|_| true)
+                .expect_err("refused")
+                .to_string()
+                .contains("privileged at :7")
+        );
     }
 }

@@ -51,7 +51,13 @@ pub(super) fn owner_reference(owner: &Value) -> Value {
 }
 
 /// Sets a condition; the transition time moves only with the status.
-pub(super) fn set_condition(object: &mut Value, kind: &str, status: &str, reason: &str, message: &str) {
+pub(super) fn set_condition(
+    object: &mut Value,
+    kind: &str,
+    status: &str,
+    reason: &str,
+    message: &str,
+) {
     let before = condition(object, kind).cloned();
     let since = match &before {
         Some(before) if before["status"] == status => before["lastTransitionTime"].clone(),
@@ -73,7 +79,8 @@ pub(super) fn set_condition(object: &mut Value, kind: &str, status: &str, reason
 
 /// Takes a condition away.
 pub(super) fn clear_condition(object: &mut Value, kind: &str) {
-    if let Some(conditions) = object.pointer_mut("/status/conditions").and_then(Value::as_array_mut) {
+    if let Some(conditions) = object.pointer_mut("/status/conditions").and_then(Value::as_array_mut)
+    {
         conditions.retain(|condition| condition["type"] != kind);
     }
 }

@@ -16,7 +16,8 @@ pub(super) enum Handling {
 
 use Handling::{Judged, Kept, Served};
 
-const RIGHTS: Handling = Kept("no API server can be reached from pods here, so rights are not enforced");
+const RIGHTS: Handling =
+    Kept("no API server can be reached from pods here, so rights are not enforced");
 const MONITORING: Handling = Kept("nothing scrapes or alerts here");
 const OUTSIDE: Handling = Kept("nothing comes in from outside the cluster here");
 
@@ -72,6 +73,8 @@ const KINDS: &[(&str, &str, Handling)] = &[
 /// What becomes of an object; `None` for one of a kind that is not known, or that only shares its name with one, as Knative's `Service`.
 pub(super) fn of(object: &Value) -> Option<Handling> {
     let (name, version) = (text(object, "/kind"), text(object, "/apiVersion"));
-    let known = KINDS.iter().find(|(kind, known, _)| *kind == name && (known.is_empty() || *known == version));
+    let known = KINDS
+        .iter()
+        .find(|(kind, known, _)| *kind == name && (known.is_empty() || *known == version));
     known.map(|(.., handling)| *handling)
 }

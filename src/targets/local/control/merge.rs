@@ -34,27 +34,51 @@ fn node(name: &str, live: Option<&Value>, before: Option<&Value>, now: &Value) -
             let live = live.and_then(Value::as_object).unwrap_or(&empty);
             let before = before.and_then(Value::as_object);
             let mut merged = live.clone();
-            merged.retain(|field, _| now.contains_key(field) || before.is_none_or(|before| !before.contains_key(field)));
+            merged.retain(|field, _| {
+                now.contains_key(field) || before.is_none_or(|before| !before.contains_key(field))
+            });
             for (field, value) in now {
-                merged.insert(field.clone(), node(field, live.get(field), before.and_then(|before| before.get(field)), value));
+                merged.insert(
+                    field.clone(),
+                    node(
+                        field,
+                        live.get(field),
+                        before.and_then(|before| before.get(field)),
+                        value,
+                    ),
+                );
             }
             Value::Object(merged)
         }
-        Value::Array(now) => entries(name, live.and_then(Value::as_array), before.and_then(Value::as_array), now),
+        Value::Array(now) => {
+            entries(name, live.and_then(Value::as_array), before.and_then(Value::as_array), now)
+        }
         other => other.clone(),
     }
 }
 
-fn entries(name: &str, live: Option<&Vec<Value>>, before: Option<&Vec<Value>>, now: &[Value]) -> Value {
-    let Some(keys) =
-        KEYS.iter().find(|(list, keys)| *list == name && now.iter().all(|entry| entry.get(keys[0]).is_some())).map(|(_, keys)| *keys)
+fn entries(
+    name: &str,
+    live: Option<&Vec<Value>>,
+    before: Option<&Vec<Value>>,
+    now: &[Value],
+) -> Value {
+    let Some(keys) = KEYS
+        .iter()
+        .find(|(list, keys)| *list == name && now.iter().all(|entry| entry.get(keys[0]).is_some()))
+        .map(|(_, keys)| *keys)
     else {
         return Value::Array(now.to_vec());
     };
-    let same = |one: &Value, other: &Value| keys.iter().all(|key| field(one, key) == field(other, key));
-    let find = |list: Option<&Vec<Value>>, entry: &Value| list.and_then(|list| list.iter().find(|other| same(other, entry)).cloned());
-    let mut merged: Vec<Value> =
-        now.iter().map(|entry| node("", find(live, entry).as_ref(), find(before, entry).as_ref(), entry)).collect();
+    let same =
+        |one: &Value, other: &Value| keys.iter().all(|key| field(one, key) == field(other, key));
+    let find = |list: Option<&Vec<Value>>, entry: &Value| {
+        list.and_then(|list| list.iter().find(|other| same(other, entry)).cloned())
+    };
+    let mut merged: Vec<Value> = now
+        .iter()
+        .map(|entry| node("", find(live, entry).as_ref(), find(before, entry).as_ref(), entry))
+        .collect();
     if name == "volumes" {
         // As with `kubectl apply`, a volume has only the source that is written, and not the `emptyDir` that it got by default.
         for (volume, written) in merged.iter_mut().zip(now) {
@@ -114,7 +138,12 @@ mod tests {
         json!({ "ports": [{ "port": 1 }] }),
         json!({ "ports": [{ "port": 1, "protocol": "TCP", "nodePort": 3 }] }))]
     #[case::plain_list(json!({ "args": ["a", "b"] }), json!({ "args": ["a", "b"] }), json!({ "args": ["c"] }), json!({ "args": ["c"] }))]
-    fn an_apply_changes_what_its_manager_said(#[case] live: Value, #[case] before: Value, #[case] now: Value, #[case] expected: Value) {
+    fn an_apply_changes_what_its_manager_said(
+        #[case] live: Value,
+        #[case] before: Value,
+        #[case] now: Value,
+        #[case] expected: Value,
+    ) {
         assert_eq!(apply(&live, &before, &now), expected);
     }
 

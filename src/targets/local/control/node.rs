@@ -62,6 +62,9 @@ mod tests {
         tokio::time::advance(Duration::from_secs(5)).await;
         assert_eq!(nodes.silent_for("node-1"), Some(Duration::from_secs(5)));
         nodes.set_power("node-1", true);
-        assert_eq!((nodes.silent_for("node-1"), nodes.is_up("node-1"), nodes.has("x")), (None, true, false));
+        assert_eq!(
+            (nodes.silent_for("node-1"), nodes.is_up("node-1"), nodes.has("x")),
+            (None, true, false)
+        );
     }
 }

@@ -36,13 +36,24 @@ pub(super) fn desired(store: &Store) -> (Vec<ServiceRule>, Names) {
         let endpoints = endpoints(&service, &slices);
         let address: Option<Ipv4Addr> = text(&service, "/spec/clusterIP").parse().ok();
         if let Some(address) = address {
-            rules.extend(list(&service, "/spec/ports").iter().filter_map(|port| rule(&service, address, port, &endpoints)));
+            rules.extend(
+                list(&service, "/spec/ports")
+                    .iter()
+                    .filter_map(|port| rule(&service, address, port, &endpoints)),
+            );
         }
         name(&service, address, &endpoints, &mut names);
     }
     for pod in store.list("Pod", None) {
         if let Ok(address) = text(&pod, "/status/podIP").parse::<Ipv4Addr>() {
-            names.addresses.insert(format!("{}.{}.pod.cluster.local", dashed(address), text(&pod, "/metadata/namespace")), vec![address]);
+            names.addresses.insert(
+                format!(
+                    "{}.{}.pod.cluster.local",
+                    dashed(address),
+                    text(&pod, "/metadata/namespace")
+                ),
+                vec![address],
+            );
         }
         add_host(&pod, &mut rules, &mut names);
     }
@@ -53,7 +64,9 @@ pub(super) fn desired(store: &Store) -> (Vec<ServiceRule>, Names) {
 pub(super) fn host_addresses(store: &Store) -> BTreeSet<Ipv4Addr> {
     let mut addresses = BTreeSet::new();
     for pod in store.list("Pod", None) {
-        addresses.extend(life::of(&pod).and_then(|life| life.wiring.assumed_host).map(|host| host.address));
+        addresses.extend(
+            life::of(&pod).and_then(|life| life.wiring.assumed_host).map(|host| host.address),
+        );
     }
     addresses
 }
@@ -73,7 +86,12 @@ fn add_host(pod: &Value, rules: &mut Vec<ServiceRule>, names: &mut Names) {
     hosts.extend(life.wiring.assumed_host.map(|host| host.address));
     for (port, target) in life.wiring.published {
         for host in &hosts {
-            rules.push(ServiceRule { address: Some(*host), port, endpoints: vec![(address, target)], ..ServiceRule::default() });
+            rules.push(ServiceRule {
+                address: Some(*host),
+                port,
+                endpoints: vec![(address, target)],
+                ..ServiceRule::default()
+            });
         }
     }
 }
@@ -81,18 +99,25 @@ fn add_host(pod: &Value, rules: &mut Vec<ServiceRule>, names: &mut Names) {
 fn endpoints(service: &Value, slices: &[Arc<Value>]) -> Vec<Endpoint> {
     let mine = slices.iter().filter(|slice| {
         slice["metadata"]["namespace"] == service["metadata"]["namespace"]
-            && slice["metadata"]["labels"]["kubernetes.io/service-name"] == service["metadata"]["name"]
+            && slice["metadata"]["labels"]["kubernetes.io/service-name"]
+                == service["metadata"]["name"]
     });
     let mut found = Vec::new();
     for slice in mine {
         let ports: BTreeMap<String, u16> = list(slice, "/ports")
             .iter()
-            .filter_map(|port| Some((text(port, "/name").to_owned(), u16::try_from(number(port, "/port")?).ok()?)))
+            .filter_map(|port| {
+                Some((text(port, "/name").to_owned(), u16::try_from(number(port, "/port")?).ok()?))
+            })
             .collect();
         for endpoint in list(slice, "/endpoints") {
             let conditions = &endpoint["conditions"];
-            let hostname = Some(text(endpoint, "/hostname").to_owned()).filter(|name| !name.is_empty());
-            for address in list(endpoint, "/addresses").iter().filter_map(|address| address.as_str()?.parse().ok()) {
+            let hostname =
+                Some(text(endpoint, "/hostname").to_owned()).filter(|name| !name.is_empty());
+            for address in list(endpoint, "/addresses")
+                .iter()
+                .filter_map(|address| address.as_str()?.parse().ok())
+            {
                 found.push(Endpoint {
                     address,
                     hostname: hostname.clone(),
@@ -107,13 +132,20 @@ fn endpoints(service: &Value, slices: &[Arc<Value>]) -> Vec<Endpoint> {
     found
 }
 
-fn rule(service: &Value, address: Ipv4Addr, port: &Value, endpoints: &[Endpoint]) -> Option<ServiceRule> {
+fn rule(
+    service: &Value,
+    address: Ipv4Addr,
+    port: &Value,
+    endpoints: &[Endpoint],
+) -> Option<ServiceRule> {
     let name = text(port, "/name");
     let target = |endpoint: &Endpoint| Some((endpoint.address, *endpoint.ports.get(name)?));
-    let mut targets: Vec<_> = endpoints.iter().filter(|endpoint| endpoint.ready).filter_map(target).collect();
+    let mut targets: Vec<_> =
+        endpoints.iter().filter(|endpoint| endpoint.ready).filter_map(target).collect();
     if targets.is_empty() {
         // As kube-proxy: rather one that is on its way out than none.
-        targets = endpoints.iter().filter(|endpoint| endpoint.lingering).filter_map(target).collect();
+        targets =
+            endpoints.iter().filter(|endpoint| endpoint.lingering).filter_map(target).collect();
     }
     Some(ServiceRule {
         address: Some(address),
@@ -125,17 +157,30 @@ fn rule(service: &Value, address: Ipv4Addr, port: &Value, endpoints: &[Endpoint]
 }
 
 fn name(service: &Value, address: Option<Ipv4Addr>, endpoints: &[Endpoint], names: &mut Names) {
-    let base = format!("{}.{}.{ZONE}", text(service, "/metadata/name"), text(service, "/metadata/namespace")).to_lowercase();
+    let base = format!(
+        "{}.{}.{ZONE}",
+        text(service, "/metadata/name"),
+        text(service, "/metadata/namespace")
+    )
+    .to_lowercase();
     if service["spec"]["type"] == "ExternalName" {
-        names.aliases.insert(base, text(service, "/spec/externalName").trim_end_matches('.').to_lowercase());
+        names
+            .aliases
+            .insert(base, text(service, "/spec/externalName").trim_end_matches('.').to_lowercase());
         return;
     }
     let srv = |port: &str, protocol: &str| format!("_{port}._{}.{base}", protocol.to_lowercase());
     if let Some(address) = address {
         names.addresses.insert(base.clone(), vec![address]);
-        for port in list(service, "/spec/ports").iter().filter(|port| !text(port, "/name").is_empty()) {
-            let number = number(port, "/port").and_then(|port| u16::try_from(port).ok()).unwrap_or(0);
-            names.services.insert(srv(text(port, "/name"), text(port, "/protocol")), vec![(number, base.clone())]);
+        for port in
+            list(service, "/spec/ports").iter().filter(|port| !text(port, "/name").is_empty())
+        {
+            let number =
+                number(port, "/port").and_then(|port| u16::try_from(port).ok()).unwrap_or(0);
+            names.services.insert(
+                srv(text(port, "/name"), text(port, "/protocol")),
+                vec![(number, base.clone())],
+            );
         }
     }
     let ready = endpoints.iter().filter(|endpoint| endpoint.ready);
@@ -194,21 +239,36 @@ mod tests {
 
     #[test]
     fn without_a_ready_endpoint_one_that_still_serves_is_taken() {
-        let (rules, _) = desired(&store(&json!({ "clusterIP": "10.97.0.1" }), &json!([endpoint("10.244.0.2", true, true)])));
+        let (rules, _) = desired(&store(
+            &json!({ "clusterIP": "10.97.0.1" }),
+            &json!([endpoint("10.244.0.2", true, true)]),
+        ));
         assert_eq!(rules[0].endpoints.len(), 1);
     }
 
     #[test]
     fn a_headless_service_names_its_ready_pods() {
-        let (rules, names) = desired(&store(&json!({ "clusterIP": "None" }), &json!([endpoint("10.244.0.2", true, false)])));
+        let (rules, names) = desired(&store(
+            &json!({ "clusterIP": "None" }),
+            &json!([endpoint("10.244.0.2", true, false)]),
+        ));
         assert!(rules.is_empty());
-        assert_eq!(names.addresses["redis-0.redis.n.svc.cluster.local"], [Ipv4Addr::new(10, 244, 0, 2)]);
-        assert_eq!(names.services["_tcp._tcp.redis.n.svc.cluster.local"], [(6380, "redis-0.redis.n.svc.cluster.local".to_owned())]);
+        assert_eq!(
+            names.addresses["redis-0.redis.n.svc.cluster.local"],
+            [Ipv4Addr::new(10, 244, 0, 2)]
+        );
+        assert_eq!(
+            names.services["_tcp._tcp.redis.n.svc.cluster.local"],
+            [(6380, "redis-0.redis.n.svc.cluster.local".to_owned())]
+        );
     }
 
     #[test]
     fn an_external_name_is_an_alias() {
-        let (_, names) = desired(&store(&json!({ "type": "ExternalName", "externalName": "redis.example.org" }), &json!([])));
+        let (_, names) = desired(&store(
+            &json!({ "type": "ExternalName", "externalName": "redis.example.org" }),
+            &json!([]),
+        ));
         assert_eq!(names.aliases["redis.n.svc.cluster.local"], "redis.example.org");
     }
 }

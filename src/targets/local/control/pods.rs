@@ -38,7 +38,9 @@ pub(super) fn is_available(pod: &Value, seconds: i64) -> Result<bool, Duration> 
         return Ok(false);
     }
     let needed = Duration::from_secs(u64::try_from(seconds).unwrap_or(0));
-    let so_far = json::condition(pod, "Ready").map(|ready| clock::since(&ready["lastTransitionTime"])).unwrap_or_default();
+    let so_far = json::condition(pod, "Ready")
+        .map(|ready| clock::since(&ready["lastTransitionTime"]))
+        .unwrap_or_default();
     if so_far >= needed { Ok(true) } else { Err(needed.saturating_sub(so_far)) }
 }
 
@@ -68,7 +70,8 @@ pub(super) fn claim_name(pod: &Value, volume: &Value) -> Option<String> {
     if json::has(volume, "/ephemeral") {
         return Some(format!("{}-{}", text(pod, "/metadata/name"), text(volume, "/name")));
     }
-    json::has(volume, "/persistentVolumeClaim").then(|| text(volume, "/persistentVolumeClaim/claimName").to_owned())
+    json::has(volume, "/persistentVolumeClaim")
+        .then(|| text(volume, "/persistentVolumeClaim/claimName").to_owned())
 }
 
 /// A name for one of several pods of an owner.
@@ -78,14 +81,20 @@ pub(super) fn generated_name(owner: &Value) -> String {
 }
 
 /// Lets the pod in as the API server does: with its service account, default resources and default tolerations, if its namespace allows it.
-pub(super) fn create(store: &Store, mut pod: Value, toleration: Duration) -> Result<Arc<Value>, Refusal> {
+pub(super) fn create(
+    store: &Store,
+    mut pod: Value,
+    toleration: Duration,
+) -> Result<Arc<Value>, Refusal> {
     let namespace = text(&pod, "/metadata/namespace").to_owned();
     defaults::fill(&mut pod);
     default(&mut pod, "/spec/serviceAccountName", json!("default"));
     let account = text(&pod, "/spec/serviceAccountName").to_owned();
     pod["spec"]["serviceAccount"] = account.clone().into();
     if store.get(&key_of("ServiceAccount", &namespace, &account)).is_none() {
-        let words = format!("error looking up service account {namespace}/{account}: serviceaccount {account:?} not found");
+        let words = format!(
+            "error looking up service account {namespace}/{account}: serviceaccount {account:?} not found"
+        );
         return Err(admission::forbidden(&pod, words));
     }
     let is_limited = !admission::is_client(&pod);
@@ -117,7 +126,9 @@ pub(super) fn tolerate_lost_nodes(pod: &mut Value, toleration: Duration) {
 /// Deletes a pod as the API server does: with grace while a kubelet has it, at once otherwise.
 pub(super) fn delete(store: &Store, pod: &Value, grace: Option<u64>) {
     let key = json::key(pod);
-    let own = number(pod, "/spec/terminationGracePeriodSeconds").and_then(|seconds| u64::try_from(seconds).ok()).unwrap_or(30);
+    let own = number(pod, "/spec/terminationGracePeriodSeconds")
+        .and_then(|seconds| u64::try_from(seconds).ok())
+        .unwrap_or(30);
     let scheduled = !text(pod, "/spec/nodeName").is_empty();
     let grace = if scheduled && !is_finished(pod) { grace.unwrap_or(own) } else { 0 };
     if grace == 0 {
@@ -125,7 +136,8 @@ pub(super) fn delete(store: &Store, pod: &Value, grace: Option<u64>) {
         return;
     }
     store.update_uid(&key, &pod["metadata"]["uid"], |pod| {
-        let before = number(pod, "/metadata/deletionGracePeriodSeconds").and_then(|seconds| u64::try_from(seconds).ok());
+        let before = number(pod, "/metadata/deletionGracePeriodSeconds")
+            .and_then(|seconds| u64::try_from(seconds).ok());
         if before.is_none_or(|before| grace < before) {
             pod["metadata"]["deletionTimestamp"] = clock::later(Duration::from_secs(grace));
             pod["metadata"]["deletionGracePeriodSeconds"] = json!(grace);
@@ -135,7 +147,8 @@ pub(super) fn delete(store: &Store, pod: &Value, grace: Option<u64>) {
 
 /// `qosClass`.
 fn quality(pod: &Value) -> &'static str {
-    let containers = ["/spec/containers", "/spec/initContainers"].into_iter().flat_map(|field| list(pod, field));
+    let containers =
+        ["/spec/containers", "/spec/initContainers"].into_iter().flat_map(|field| list(pod, field));
     let amount = |value: &Value| Quantity::of(value).ok();
     let mut any = false;
     let mut guaranteed = true;
@@ -172,7 +185,8 @@ mod tests {
 
     #[test]
     fn a_pod_of_an_unknown_service_account_is_forbidden() {
-        let refusal = create(&store_with_account(), pod("worker"), Duration::ZERO).expect_err("forbidden");
+        let refusal =
+            create(&store_with_account(), pod("worker"), Duration::ZERO).expect_err("forbidden");
         assert_eq!(
             refusal.to_string(),
             "pods \"a\" is forbidden: error looking up service account n/worker: serviceaccount \"worker\" not found"
@@ -183,12 +197,21 @@ mod tests {
     #[case::unscheduled("", None, false)]
     #[case::scheduled("node-1", None, true)]
     #[case::forced("node-1", Some(0), false)]
-    fn a_deleted_pod_stays_while_a_kubelet_has_it(#[case] node: &str, #[case] grace: Option<u64>, #[case] stays: bool) {
+    fn a_deleted_pod_stays_while_a_kubelet_has_it(
+        #[case] node: &str,
+        #[case] grace: Option<u64>,
+        #[case] stays: bool,
+    ) {
         let store = store_with_account();
         let created = create(&store, pod("default"), Duration::from_secs(300)).expect("new");
-        let bound = store.update(&json::key(&created), |pod| pod["spec"]["nodeName"] = node.into()).expect("there");
+        let bound = store
+            .update(&json::key(&created), |pod| pod["spec"]["nodeName"] = node.into())
+            .expect("there");
         delete(&store, &bound, grace);
         let left = store.get(&json::key(&created));
-        assert_eq!(left.is_some_and(|pod| pod["metadata"]["deletionGracePeriodSeconds"] == 30), stays);
+        assert_eq!(
+            left.is_some_and(|pod| pod["metadata"]["deletionGracePeriodSeconds"] == 30),
+            stays
+        );
     }
 }

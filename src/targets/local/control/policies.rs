@@ -25,7 +25,8 @@ pub(super) fn desired(store: &Store) -> Vec<Isolation> {
     let mut isolations = Vec::new();
     for (address, pod) in &members.0 {
         for direction in Direction::BOTH {
-            let isolating: Vec<_> = policies.iter().filter(|policy| pod.is_isolated_by(policy, direction)).collect();
+            let isolating: Vec<_> =
+                policies.iter().filter(|policy| pod.is_isolated_by(policy, direction)).collect();
             if isolating.is_empty() {
                 continue;
             }
@@ -40,12 +41,19 @@ pub(super) fn desired(store: &Store) -> Vec<Isolation> {
 impl<'a> Members<'a> {
     fn of(all: &'a [Arc<Value>], namespaces: &'a [Arc<Value>]) -> Self {
         let running = all.iter().filter(|pod| !pods::is_finished(pod));
-        let with_address = running.filter_map(|pod| Some((text(pod, "/status/podIP").parse().ok()?, &**pod)));
+        let with_address =
+            running.filter_map(|pod| Some((text(pod, "/status/podIP").parse().ok()?, &**pod)));
         let mut members = Vec::new();
         for (address, pod) in with_address.chain([(Network::NAME_SERVER, &*NAME_SERVER)]) {
             let namespace = text(pod, "/metadata/namespace");
-            let namespace_labels = namespaces.iter().find(|one| text(one, "/metadata/name") == namespace).map(|one| labels(one));
-            members.push((address, Pod { namespace, labels: labels(pod), namespace_labels, spec: &pod["spec"] }));
+            let namespace_labels = namespaces
+                .iter()
+                .find(|one| text(one, "/metadata/name") == namespace)
+                .map(|one| labels(one));
+            members.push((
+                address,
+                Pod { namespace, labels: labels(pod), namespace_labels, spec: &pod["spec"] },
+            ));
         }
         Self(members)
     }
@@ -66,7 +74,9 @@ impl<'a> Members<'a> {
                 if direction == Direction::Egress && port["port"].is_string() {
                     // Each destination has its own number for the name.
                     let destinations = self.0.iter().filter(|(address, _)| peers.have(*address));
-                    allowed.extend(destinations.flat_map(|(address, peer)| at_port(&Peers::Pods([*address].into()), port, peer)));
+                    allowed.extend(destinations.flat_map(|(address, peer)| {
+                        at_port(&Peers::Pods([*address].into()), port, peer)
+                    }));
                 } else {
                     allowed.extend(at_port(peers, port, pod));
                 }
@@ -78,7 +88,9 @@ impl<'a> Members<'a> {
     /// The addresses that an entry of `from` or `to` stands for; `None` if there are none.
     fn peers(&self, peer: &Value, namespace: &str) -> Option<Peers> {
         if let Some(cidr) = peer["ipBlock"]["cidr"].as_str() {
-            let except = list(peer, "/ipBlock/except").iter().filter_map(|block| Block::parse(block.as_str()?));
+            let except = list(peer, "/ipBlock/except")
+                .iter()
+                .filter_map(|block| Block::parse(block.as_str()?));
             return Some(Peers::Block(Block::parse(cidr)?, except.collect()));
         }
         let selected = self.0.iter().filter(|(_, pod)| pod.unmet(peer, namespace).is_empty());
@@ -88,6 +100,8 @@ impl<'a> Members<'a> {
 }
 
 fn at_port(peers: &Peers, port: &Value, destination: &Pod<'_>) -> Vec<Allowed> {
-    let ports = port_ranges(port, destination.spec).into_iter().map(|range| Ports { protocol: protocol(port), range: range.into_inner() });
+    let ports = port_ranges(port, destination.spec)
+        .into_iter()
+        .map(|range| Ports { protocol: protocol(port), range: range.into_inner() });
     ports.map(|ports| Allowed { peers: peers.clone(), ports: Some(ports) }).collect()
 }

@@ -26,7 +26,9 @@ pub(super) fn suffix() -> String {
 /// A hash of `text` as Kubernetes writes it into names.
 pub(super) fn hash(text: &str) -> String {
     // FNV-1a of 64 bits: stable from run to run, unlike the standard hasher.
-    let sum = text.bytes().fold(0xcbf2_9ce4_8422_2325_u64, |sum, byte| (sum ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3));
+    let sum = text.bytes().fold(0xcbf2_9ce4_8422_2325_u64, |sum, byte| {
+        (sum ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3)
+    });
     encode(sum, 10)
 }
 

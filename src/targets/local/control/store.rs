@@ -48,7 +48,11 @@ struct Inner {
 impl Store {
     /// An empty one.
     pub(super) fn new() -> Self {
-        Self { inner: Mutex::default(), changes: watch::channel(0).0, state_changes: watch::channel(0).0 }
+        Self {
+            inner: Mutex::default(),
+            changes: watch::channel(0).0,
+            state_changes: watch::channel(0).0,
+        }
     }
 
     /// Moves with every change.
@@ -84,7 +88,9 @@ impl Store {
         let first = json::key_of(kind, namespace.unwrap_or_default(), "");
         let inner = self.lock();
         let objects = inner.objects.range(first..);
-        let of_kind = objects.take_while(|(key, _)| key.kind == kind && namespace.is_none_or(|namespace| key.namespace == namespace));
+        let of_kind = objects.take_while(|(key, _)| {
+            key.kind == kind && namespace.is_none_or(|namespace| key.namespace == namespace)
+        });
         of_kind.map(|(_, object)| object.clone()).collect()
     }
 
@@ -119,7 +125,11 @@ impl Store {
     }
 
     /// Changes an object; without a difference nothing is written and nobody wakes. `None` where it is gone.
-    pub(super) fn update(&self, key: &ObjectKey, change: impl FnOnce(&mut Value)) -> Option<Arc<Value>> {
+    pub(super) fn update(
+        &self,
+        key: &ObjectKey,
+        change: impl FnOnce(&mut Value),
+    ) -> Option<Arc<Value>> {
         let mut inner = self.lock();
         let before = inner.objects.get(key)?.clone();
         let mut object = Value::clone(&before);
@@ -128,13 +138,19 @@ impl Store {
             return Some(before);
         }
         if object["spec"] != before["spec"] && json::has(&before, "/metadata/generation") {
-            object["metadata"]["generation"] = json!(json::number(&before, "/metadata/generation").unwrap_or(0) + 1);
+            object["metadata"]["generation"] =
+                json!(json::number(&before, "/metadata/generation").unwrap_or(0) + 1);
         }
         Some(self.put(&mut inner, key.clone(), object))
     }
 
     /// As [`Store::update`], but only of the very object with that UID.
-    pub(super) fn update_uid(&self, key: &ObjectKey, uid: &Value, change: impl FnOnce(&mut Value)) -> Option<Arc<Value>> {
+    pub(super) fn update_uid(
+        &self,
+        key: &ObjectKey,
+        uid: &Value,
+        change: impl FnOnce(&mut Value),
+    ) -> Option<Arc<Value>> {
         if self.get(key)?["metadata"]["uid"] != *uid {
             return None;
         }
@@ -192,8 +208,13 @@ mod tests {
     fn an_event_wakes_those_alone_who_wait_for_events_too() {
         let store = Store::new();
         let (changes, state) = (store.changes(), store.state_changes());
-        store.create(json!({ "kind": "Event", "metadata": { "namespace": "n", "name": "a.1" } })).expect("new");
-        assert_eq!([&changes, &state].map(|changes| changes.has_changed().expect("store lives")), [true, false]);
+        store
+            .create(json!({ "kind": "Event", "metadata": { "namespace": "n", "name": "a.1" } }))
+            .expect("new");
+        assert_eq!(
+            [&changes, &state].map(|changes| changes.has_changed().expect("store lives")),
+            [true, false]
+        );
         store.create(pod("a")).expect("new");
         assert!(state.has_changed().expect("store lives"));
     }
@@ -211,7 +232,10 @@ mod tests {
     fn a_second_object_of_the_same_name_is_refused() {
         let store = Store::new();
         store.create(pod("a")).expect("new");
-        assert_eq!(store.create(pod("a")).expect_err("second").to_string(), "pod \"a\" already exists");
+        assert_eq!(
+            store.create(pod("a")).expect_err("second").to_string(),
+            "pod \"a\" already exists"
+        );
     }
 
     #[test]
@@ -219,10 +243,19 @@ mod tests {
         let store = Store::new();
         store.create(pod("b")).expect("new");
         store.create(pod("a")).expect("new");
-        store.create(json!({ "kind": "Pod", "metadata": { "namespace": "m", "name": "c" } })).expect("new");
-        store.create(json!({ "kind": "Podx", "metadata": { "namespace": "n", "name": "c" } })).expect("new");
-        let names =
-            |namespace| store.list("Pod", namespace).iter().map(|pod| json::text(pod, "/metadata/name").to_owned()).collect::<String>();
+        store
+            .create(json!({ "kind": "Pod", "metadata": { "namespace": "m", "name": "c" } }))
+            .expect("new");
+        store
+            .create(json!({ "kind": "Podx", "metadata": { "namespace": "n", "name": "c" } }))
+            .expect("new");
+        let names = |namespace| {
+            store
+                .list("Pod", namespace)
+                .iter()
+                .map(|pod| json::text(pod, "/metadata/name").to_owned())
+                .collect::<String>()
+        };
         assert_eq!((names(Some("n")), names(None)), ("ab".to_owned(), "cab".to_owned()));
     }
 }

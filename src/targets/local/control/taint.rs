@@ -13,7 +13,8 @@ pub(super) fn tolerates<'a>(pod: &'a Value, taint: &Value) -> Option<&'a Value> 
             && if key.is_empty() {
                 exists
             } else {
-                key == text(taint, "/key") && (exists || text(toleration, "/value") == text(taint, "/value"))
+                key == text(taint, "/key")
+                    && (exists || text(toleration, "/value") == text(taint, "/value"))
             }
     })
 }
@@ -32,6 +33,9 @@ mod tests {
     #[case(json!({ "key": "a", "value": "2" }), false)]
     fn a_toleration_bears_what_it_names(#[case] toleration: Value, #[case] borne: bool) {
         let taint = json!({ "key": "a", "value": "1", "effect": "NoSchedule" });
-        assert_eq!(tolerates(&json!({ "spec": { "tolerations": [toleration] } }), &taint).is_some(), borne);
+        assert_eq!(
+            tolerates(&json!({ "spec": { "tolerations": [toleration] } }), &taint).is_some(),
+            borne
+        );
     }
 }

@@ -68,11 +68,17 @@ async fn carry(cluster: Arc<Cluster>) {
             .store
             .list("PersistentVolume", None)
             .iter()
-            .filter_map(|volume| Some((text(volume, "/metadata/uid").to_owned(), disk(&cluster.options.name, volume)?)))
+            .filter_map(|volume| {
+                Some((
+                    text(volume, "/metadata/uid").to_owned(),
+                    disk(&cluster.options.name, volume)?,
+                ))
+            })
             .collect();
         for (uid, directory) in std::mem::replace(&mut disks, now) {
             if !disks.contains_key(&uid) {
-                let removed = tokio::task::spawn_blocking(move || storage::remove(&directory)).await;
+                let removed =
+                    tokio::task::spawn_blocking(move || storage::remove(&directory)).await;
                 if let Ok(Err(error)) = removed {
                     tracing::warn!(%error, "a volume was not removed");
                 }
@@ -95,7 +101,8 @@ fn disk(cluster: &str, volume: &Value) -> Option<String> {
     if !handle.is_empty() {
         return Some(format!("{cluster}/disks/{handle}"));
     }
-    let node = text(volume, "/spec/nodeAffinity/required/nodeSelectorTerms/0/matchExpressions/0/values/0");
+    let node =
+        text(volume, "/spec/nodeAffinity/required/nodeSelectorTerms/0/matchExpressions/0/values/0");
     let path = text(volume, "/spec/hostPath/path").trim_start_matches('/');
     (!node.is_empty() && !path.is_empty()).then(|| format!("{cluster}/nodes/{node}/{path}"))
 }

@@ -36,12 +36,24 @@ fn may_be_root(spec: &Value, container: &Value) -> bool {
 pub(super) fn records(object: &Object, pointer: &str) -> Vec<Assumption> {
     let Some(spec) = object.at(pointer) else { return Vec::new() };
     let mut records = Vec::new();
-    for (at, container) in object.items_at(&format!("{pointer}/initContainers")).filter(|(_, container)| is_left_out(spec, container)) {
+    for (at, container) in object
+        .items_at(&format!("{pointer}/initContainers"))
+        .filter(|(_, container)| is_left_out(spec, container))
+    {
         let subject = format!("the init container {}", text(container, "/name"));
         let place = object.place_of(&at);
-        let text = format!("{subject} ({place}) did not run: it is privileged and only sets kernel parameters; test those on a cluster");
-        records.push(Assumption::new(Kind::Interpreted, Effect::Helps, format!("that {subject} succeeds"), &text));
-        records.push(Assumption::new(Kind::Ignored, Effect::Decides, subject, text).about(Topic::Kernel));
+        let text = format!(
+            "{subject} ({place}) did not run: it is privileged and only sets kernel parameters; test those on a cluster"
+        );
+        records.push(Assumption::new(
+            Kind::Interpreted,
+            Effect::Helps,
+            format!("that {subject} succeeds"),
+            &text,
+        ));
+        records.push(
+            Assumption::new(Kind::Ignored, Effect::Decides, subject, text).about(Topic::Kernel),
+        );
     }
     records
 }
@@ -50,10 +62,13 @@ pub(super) fn records(object: &Object, pointer: &str) -> Vec<Assumption> {
 fn kernel_folders<'c>(spec: &Value, container: &'c Value) -> Option<Vec<&'c str>> {
     let mut folders = vec!["/sys", "/proc/sys"];
     for mount in list(container, "/volumeMounts") {
-        let volume = list(spec, "/volumes").iter().find(|volume| volume["name"] == mount["name"])?;
+        let volume =
+            list(spec, "/volumes").iter().find(|volume| volume["name"] == mount["name"])?;
         // A node here has only folders, so the pod would wait for a file for ever.
-        let is_folder = matches!(text(volume, "/hostPath/type"), "" | "Directory" | "DirectoryOrCreate");
-        let is_of_kernel = is_folder && is_within(text(volume, "/hostPath/path"), &["/sys", "/proc"]);
+        let is_folder =
+            matches!(text(volume, "/hostPath/type"), "" | "Directory" | "DirectoryOrCreate");
+        let is_of_kernel =
+            is_folder && is_within(text(volume, "/hostPath/path"), &["/sys", "/proc"]);
         if !is_of_kernel || mount["readOnly"] == true {
             return None;
         }
@@ -65,7 +80,9 @@ fn kernel_folders<'c>(spec: &Value, container: &'c Value) -> Option<Vec<&'c str>
 /// The link `root` of a process leads out of /proc.
 fn is_within(path: &str, folders: &[&str]) -> bool {
     let path = Path::new(path);
-    let leaves = path.components().any(|part| part == Component::ParentDir || part.as_os_str() == "root" || part.as_os_str() == "cwd");
+    let leaves = path.components().any(|part| {
+        part == Component::ParentDir || part.as_os_str() == "root" || part.as_os_str() == "cwd"
+    });
     !leaves && folders.iter().any(|folder| path.starts_with(folder))
 }
 
@@ -75,19 +92,31 @@ fn only_tunes(container: &Value, folders: &[&str]) -> bool {
     let script = match words.as_slice() {
         // The image decides what runs.
         _ if list(container, "/command").is_empty() => return false,
-        [shell, "-c" | "-ec" | "-ce" | "-xc" | "-exc", script] if matches!(program(shell), "sh" | "ash" | "bash") => (*script).to_owned(),
+        [shell, "-c" | "-ec" | "-ce" | "-xc" | "-exc", script]
+            if matches!(program(shell), "sh" | "ash" | "bash") =>
+        {
+            (*script).to_owned()
+        }
         // Without a shell, `>` and `&&` are plain arguments.
         [first, ..] if program(first) == "sysctl" => return sets_parameter(&words, folders),
         _ => return false,
     };
-    let lines: Vec<&str> = script.lines().filter(|line| !line.trim_start().starts_with('#')).collect();
-    let script = lines.join("\n").replace("\\\n", " ").replace("&&", ";").replace("||", ";").replace('>', " > ").replace('|', " | ");
+    let lines: Vec<&str> =
+        script.lines().filter(|line| !line.trim_start().starts_with('#')).collect();
+    let script = lines
+        .join("\n")
+        .replace("\\\n", " ")
+        .replace("&&", ";")
+        .replace("||", ";")
+        .replace('>', " > ")
+        .replace('|', " | ");
     if script.contains(['$', '`', '&', '<', '(', '\\']) {
         return false;
     }
     let mut tunes = false;
     for command in script.split([';', '\n']) {
-        let words: Vec<&str> = command.split_whitespace().map(|word| word.trim_matches(['"', '\''])).collect();
+        let words: Vec<&str> =
+            command.split_whitespace().map(|word| word.trim_matches(['"', '\''])).collect();
         if sets_parameter(&words, folders) {
             tunes = true;
         } else if !only_prepares(&words, folders) {
@@ -105,9 +134,12 @@ fn sets_parameter(words: &[&str], folders: &[&str]) -> bool {
     let is_option = |word: &&str| matches!(*word, "-w" | "-e" | "-q");
     let is_setting = |word: &&str| word.contains('=') && !word.starts_with('-');
     match words {
-        ["echo", _, ">", path] | ["echo", "-n", _, ">", path] | ["echo", _, "|", "tee", path] => is_within(path, folders),
+        ["echo", _, ">", path] | ["echo", "-n", _, ">", path] | ["echo", _, "|", "tee", path] => {
+            is_within(path, folders)
+        }
         [first, rest @ ..] if program(first) == "sysctl" => {
-            rest.iter().any(is_setting) && rest.iter().all(|word| is_option(word) || is_setting(word))
+            rest.iter().any(is_setting)
+                && rest.iter().all(|word| is_option(word) || is_setting(word))
         }
         _ => false,
     }
@@ -116,8 +148,14 @@ fn sets_parameter(words: &[&str], folders: &[&str]) -> bool {
 /// Commands that such scripts have beside their settings, and whose effect ends with the container.
 fn only_prepares(words: &[&str], folders: &[&str]) -> bool {
     match words {
-        [] | ["true"] | ["set", _] | ["install_packages", "procps"] | ["install_packages", "systemd", "procps"] => true,
-        ["sleep", seconds] => seconds.parse::<f64>().is_ok_and(|seconds| seconds <= MAX_SLEEP_SECONDS),
+        []
+        | ["true"]
+        | ["set", _]
+        | ["install_packages", "procps"]
+        | ["install_packages", "systemd", "procps"] => true,
+        ["sleep", seconds] => {
+            seconds.parse::<f64>().is_ok_and(|seconds| seconds <= MAX_SLEEP_SECONDS)
+        }
         ["mount", "-o", "remount,rw", path] | ["cat", path] => is_within(path, folders),
         ["echo", message @ ..] => !message.iter().any(|word| matches!(*word, ">" | "|")),
         _ => false,
@@ -141,8 +179,14 @@ mod tests {
     }
 
     #[rstest]
-    #[case("echo never > /sys/kernel/mm/transparent_hugepage/enabled && sysctl -w net.core.somaxconn=65535 && sleep 1", true)]
-    #[case("# a; b\ninstall_packages procps\nsysctl -w vm.overcommit_memory=1 || true\necho 'never'>/host-sys/kernel/mm/a\n", true)]
+    #[case(
+        "echo never > /sys/kernel/mm/transparent_hugepage/enabled && sysctl -w net.core.somaxconn=65535 && sleep 1",
+        true
+    )]
+    #[case(
+        "# a; b\ninstall_packages procps\nsysctl -w vm.overcommit_memory=1 || true\necho 'never'>/host-sys/kernel/mm/a\n",
+        true
+    )]
     #[case("echo 1 | tee /proc/sys/vm/overcommit_memory", true)]
     #[case("sleep 1", false)]
     #[case("sysctl -w a=1; sleep infinity", false)]
@@ -168,7 +212,11 @@ mod tests {
     #[case("securityContext", json!({}), false)]
     #[case("volumeMounts", json!([{ "name": "data", "mountPath": "/data" }]), false)]
     #[case("volumeMounts", json!([{ "name": "claim", "mountPath": "/sys" }]), false)]
-    fn the_container_may_hand_nothing_to_redis(#[case] field: &str, #[case] value: Value, #[case] expected: bool) {
+    fn the_container_may_hand_nothing_to_redis(
+        #[case] field: &str,
+        #[case] value: Value,
+        #[case] expected: bool,
+    ) {
         let mut spec = spec("sysctl -w a=1");
         spec["initContainers"][0][field] = value;
         assert_eq!(is_left_out(&spec, &spec["initContainers"][0]), expected);
@@ -180,7 +228,11 @@ mod tests {
     #[case(json!({}), json!({ "privileged": true, "runAsUser": 999 }), false)]
     #[case(json!({ "runAsNonRoot": true }), json!({ "privileged": true, "runAsUser": 0 }), false)]
     #[case(json!({ "runAsNonRoot": true }), json!({ "privileged": true, "runAsNonRoot": false }), true)]
-    fn only_root_can_set_parameters(#[case] of_pod: Value, #[case] own: Value, #[case] expected: bool) {
+    fn only_root_can_set_parameters(
+        #[case] of_pod: Value,
+        #[case] own: Value,
+        #[case] expected: bool,
+    ) {
         let mut spec = spec("sysctl -w a=1");
         spec["securityContext"] = of_pod;
         spec["initContainers"][0]["securityContext"] = own;

@@ -19,8 +19,9 @@ use crate::{
     base::wait::{Look, Until},
     manifest::{Object, ObjectKey, Place},
     targets::{
-        Applied, Attached, CLIENT_LABEL, Capability, ContainerRef, Disk, ExecOutput, Kill, Link, Loss, Order, Process, RESTARTS, Target,
-        TargetError, Unsupported, Volume, capacity, image::CLIENT_IMAGE, image_store::Pull, permanent_obstacle, schedulable,
+        Applied, Attached, CLIENT_LABEL, Capability, ContainerRef, Disk, ExecOutput, Kill, Link,
+        Loss, Order, Process, RESTARTS, Target, TargetError, Unsupported, Volume, capacity,
+        image::CLIENT_IMAGE, image_store::Pull, permanent_obstacle, schedulable,
     },
 };
 use async_trait::async_trait;
@@ -49,7 +50,9 @@ impl Target for LocalTarget {
         let reason = match &capability {
             Capability::MemoryLimit => facts().memory_limit.clone().err(),
             Capability::RunAsUser => facts().run_as_user.clone().err(),
-            Capability::PowerLoss => power::obstacle().await.map_err(|error| TargetError::broken("trying ptrace", error))?,
+            Capability::PowerLoss => power::obstacle()
+                .await
+                .map_err(|error| TargetError::broken("trying ptrace", error))?,
             Capability::NodeFaults
             | Capability::Partition
             | Capability::StorageClasses
@@ -60,19 +63,30 @@ impl Target for LocalTarget {
                 schedulable::enough(nodes.iter().map(|node| &**node), *wanted).err()
             }
             Capability::NetworkPolicies => {
-                let lacking =
-                    |error| format!("connections cannot be filtered: {error}; it takes nftables and a kernel that tracks connections");
+                let lacking = |error| {
+                    format!(
+                        "connections cannot be filtered: {error}; it takes nftables and a kernel that tracks connections"
+                    )
+                };
                 self.cluster.network.try_policies().await.err().map(lacking)
             }
             Capability::VolumeExpansion => {
                 let grows = |class: &Arc<Value>| {
-                    class["allowVolumeExpansion"] == true && class["provisioner"] == DISK && class["parameters"]["resizer"] == "true"
+                    class["allowVolumeExpansion"] == true
+                        && class["provisioner"] == DISK
+                        && class["parameters"]["resizer"] == "true"
                 };
-                (!classes().iter().any(grows)).then(|| "none of its classes has a resizer, as kind's `standard` has none".into())
+                (!classes().iter().any(grows)).then(|| {
+                    "none of its classes has a resizer, as kind's `standard` has none".into()
+                })
             }
             Capability::SharedStorage => {
-                let shared = |class: &Arc<Value>| class["provisioner"] == DISK && class["parameters"]["shared"] == "true";
-                (!classes().iter().any(shared)).then(|| "volumes stay on the node of their first pod, as with kind's `standard`".into())
+                let shared = |class: &Arc<Value>| {
+                    class["provisioner"] == DISK && class["parameters"]["shared"] == "true"
+                };
+                (!classes().iter().any(shared)).then(|| {
+                    "volumes stay on the node of their first pod, as with kind's `standard`".into()
+                })
             }
             Capability::Shell => nsenter().err(),
             Capability::Program(image) => {
@@ -86,7 +100,10 @@ impl Target for LocalTarget {
 
     async fn limit_hit(&self) -> Option<Unsupported> {
         if let Some(reason) = self.cluster.failed_order.get().cloned() {
-            return Some(Unsupported { capability: Capability::Field("the life of a Compose container".into()), reason });
+            return Some(Unsupported {
+                capability: Capability::Field("the life of a Compose container".into()),
+                reason,
+            });
         }
         users::refused(self).await
     }
@@ -101,7 +118,9 @@ impl Target for LocalTarget {
         if objects.iter().any(|object| object.kind() == "NetworkPolicy") {
             self.capability(Capability::NetworkPolicies).await?;
         }
-        let pods = objects.iter().filter_map(|object| object.json.pointer(fields::pod_spec(object.kind())?));
+        let pods = objects
+            .iter()
+            .filter_map(|object| object.json.pointer(fields::pod_spec(object.kind())?));
         let pulls: Vec<_> = pods.map(|pod| self.cluster.fetch_images(pod)).collect();
         futures::future::join_all(pulls).await;
         let _all_or_nothing = self.cluster.gate.write().await;
@@ -115,7 +134,13 @@ impl Target for LocalTarget {
     }
 
     async fn list(&self, kind: &str, namespace: Option<&str>) -> Result<Vec<Value>, TargetError> {
-        Ok(self.cluster.store.list(kind, namespace).iter().map(|object| Value::clone(object)).collect())
+        Ok(self
+            .cluster
+            .store
+            .list(kind, namespace)
+            .iter()
+            .map(|object| Value::clone(object))
+            .collect())
     }
 
     fn changes(&self) -> watch::Receiver<u64> {
@@ -130,7 +155,8 @@ impl Target for LocalTarget {
 
     async fn evict(&self, pod: &ObjectKey) -> Result<(), TargetError> {
         let object = self.live(pod)?;
-        eviction::evict(&self.cluster.store, &object).map_err(|reason| TargetError::Kept { pod: pod.clone(), reason })
+        eviction::evict(&self.cluster.store, &object)
+            .map_err(|reason| TargetError::Kept { pod: pod.clone(), reason })
     }
 
     async fn patch(&self, key: &ObjectKey, patch: &Value) -> Result<Value, TargetError> {
@@ -138,48 +164,73 @@ impl Target for LocalTarget {
         let mut changed = Value::clone(&live);
         merge::patch(&mut changed, patch);
         let patched =
-            api::change(&self.cluster.store, &live, changed, self.cluster.options.toleration).map_err(|refusal| refused(key, &refusal))?;
+            api::change(&self.cluster.store, &live, changed, self.cluster.options.toleration)
+                .map_err(|refusal| refused(key, &refusal))?;
         self.cluster.enforce_policies().await?;
         Ok(Value::clone(&patched))
     }
 
-    async fn exec(&self, container: &ContainerRef, command: &[&str], stdin: &[u8]) -> Result<ExecOutput, TargetError> {
+    async fn exec(
+        &self,
+        container: &ContainerRef,
+        command: &[&str],
+        stdin: &[u8],
+    ) -> Result<ExecOutput, TargetError> {
         let running = self.running(container)?;
         let command: Vec<String> = command.iter().map(|word| (*word).to_owned()).collect();
-        let failed = |code, words: String| Ok(ExecOutput { code, stdout: Vec::new(), stderr: words.into_bytes() });
+        let failed = |code, words: String| {
+            Ok(ExecOutput { code, stdout: Vec::new(), stderr: words.into_bytes() })
+        };
         match running.exec(&command, &[], stdin, None).await {
             Ok(output) => Ok(output),
             Err(ExecError::NotFound(words)) => failed(127, words),
             Err(ExecError::NotPermitted(words)) => failed(126, words),
             Err(ExecError::NotRunning) => Err(not_running(container)),
-            Err(error) => Err(TargetError::broken(format!("running {} in {}", command.join(" "), container.pod), error)),
+            Err(error) => Err(TargetError::broken(
+                format!("running {} in {}", command.join(" "), container.pod),
+                error,
+            )),
         }
     }
 
-    async fn attach(&self, container: &ContainerRef, command: &[&str]) -> Result<Attached, TargetError> {
+    async fn attach(
+        &self,
+        container: &ContainerRef,
+        command: &[&str],
+    ) -> Result<Attached, TargetError> {
         let running = self.running(container)?;
         let command: Vec<String> = command.iter().map(|word| (*word).to_owned()).collect();
         running.attach(&command).await.map_err(|error| match error {
             ExecError::NotRunning => not_running(container),
-            error => TargetError::broken(format!("starting {} in {}", command.join(" "), container.pod), error),
+            error => TargetError::broken(
+                format!("starting {} in {}", command.join(" "), container.pod),
+                error,
+            ),
         })
     }
 
     async fn logs(&self, container: &ContainerRef, previous: bool) -> Result<Vec<u8>, TargetError> {
         let (_, instance) = self.instance(container)?;
         let log = if previous {
-            let name = format!("previous terminated container {} of pod {}/{}", container.container, container.namespace, container.pod);
+            let name = format!(
+                "previous terminated container {} of pod {}/{}",
+                container.container, container.namespace, container.pod
+            );
             instance.previous.ok_or(TargetError::Missing(name))?
         } else {
             instance.log
         };
         match tokio::fs::read(&log).await {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
-            other => other.map_err(|error| TargetError::broken(format!("reading {}", log.display()), error)),
+            other => other
+                .map_err(|error| TargetError::broken(format!("reading {}", log.display()), error)),
         }
     }
 
-    async fn follow_logs(&self, container: &ContainerRef) -> Result<Pin<Box<dyn AsyncRead + Send>>, TargetError> {
+    async fn follow_logs(
+        &self,
+        container: &ContainerRef,
+    ) -> Result<Pin<Box<dyn AsyncRead + Send>>, TargetError> {
         let log = self.running(container)?.follow_log().await;
         log.map_err(|error| TargetError::broken(format!("following the log of {container}"), error))
     }
@@ -187,7 +238,11 @@ impl Target for LocalTarget {
     async fn process(&self, container: &ContainerRef) -> Result<Process, TargetError> {
         let (pod, instance) = self.instance(container)?;
         let restarts = instance.restarts;
-        Ok(Process { pod_uid: text(&pod, "/metadata/uid").to_owned(), restarts, started: alive(instance, container)?.started() })
+        Ok(Process {
+            pod_uid: text(&pod, "/metadata/uid").to_owned(),
+            restarts,
+            started: alive(instance, container)?.started(),
+        })
     }
 
     async fn kill(&self, container: &ContainerRef, how: Kill) -> Result<(), TargetError> {
@@ -196,18 +251,23 @@ impl Target for LocalTarget {
             Kill::Kill => Signal::SIGKILL,
         };
         let sent = self.running(container)?.signal(signal);
-        sent.map_err(|error| TargetError::broken(format!("sending {signal} to {}", container.pod), error))
+        sent.map_err(|error| {
+            TargetError::broken(format!("sending {signal} to {}", container.pod), error)
+        })
     }
 
     async fn order(&self, container: &ContainerRef, order: Order) -> Result<(), TargetError> {
         if order == Order::Remove {
             let pods = self.cluster.store.list("Pod", Some(&container.namespace));
-            if let Some(pod) = pods.iter().find(|pod| text(pod, "/metadata/name") == container.pod) {
+            if let Some(pod) = pods.iter().find(|pod| text(pod, "/metadata/name") == container.pod)
+            {
                 self.cluster.removals.add(pod);
             }
             return Ok(());
         }
-        self.cluster.orders.send_if_modified(|all| all.insert(container.clone(), order) != Some(order));
+        self.cluster
+            .orders
+            .send_if_modified(|all| all.insert(container.clone(), order) != Some(order));
         Ok(())
     }
 
@@ -262,7 +322,12 @@ impl Target for LocalTarget {
     async fn restart_everything(&self) -> Result<(), TargetError> {
         let cluster = &self.cluster;
         let stopped_time = cluster.gate.write().await;
-        let nodes: Vec<String> = cluster.store.list("Node", None).iter().map(|node| text(node, "/metadata/name").to_owned()).collect();
+        let nodes: Vec<String> = cluster
+            .store
+            .list("Node", None)
+            .iter()
+            .map(|node| text(node, "/metadata/name").to_owned())
+            .collect();
         for node in &nodes {
             cluster.nodes.set_power(node, false);
         }
@@ -295,7 +360,11 @@ impl Target for LocalTarget {
         self.client_with_labels(&container, &json!({ label: value })).await.map(|()| container)
     }
 
-    async fn client_with_labels(&self, container: &ContainerRef, labels: &Value) -> Result<(), TargetError> {
+    async fn client_with_labels(
+        &self,
+        container: &ContainerRef,
+        labels: &Value,
+    ) -> Result<(), TargetError> {
         let (namespace, store) = (&container.namespace, &self.cluster.store);
         let key = key_of("Pod", namespace, &container.pod);
         if store.get(&key).is_none() {
@@ -315,12 +384,17 @@ impl Target for LocalTarget {
             .met("the client pod to be ready", || async {
                 let pod = self.live(&key)?;
                 if let Some(obstacle) = permanent_obstacle(&pod, &container.container, RESTARTS) {
-                    return Err(TargetError::broken("starting the client pod", io::Error::other(obstacle.words)));
+                    return Err(TargetError::broken(
+                        "starting the client pod",
+                        io::Error::other(obstacle.words),
+                    ));
                 }
                 Ok(if pods::is_ready(&pod) {
                     Look::Ready(())
                 } else {
-                    Look::NotYet(json::condition(&pod, "Ready").unwrap_or(&pod["status"]).to_string())
+                    Look::NotYet(
+                        json::condition(&pod, "Ready").unwrap_or(&pod["status"]).to_string(),
+                    )
                 })
             })
             .await
@@ -328,8 +402,16 @@ impl Target for LocalTarget {
 
     async fn new_volumes_belong_to_root(&self) -> Result<(), TargetError> {
         // As if the cluster had been set up with disks in the place of directories; what is provisioned already stays as it is.
-        for class in self.cluster.store.list("StorageClass", None).iter().filter(|class| class["provisioner"] == LOCAL_PATH) {
-            self.cluster.store.update(&json::key(class), |class| class["provisioner"] = DISK.into());
+        for class in self
+            .cluster
+            .store
+            .list("StorageClass", None)
+            .iter()
+            .filter(|class| class["provisioner"] == LOCAL_PATH)
+        {
+            self.cluster
+                .store
+                .update(&json::key(class), |class| class["provisioner"] = DISK.into());
         }
         Ok(())
     }
@@ -344,11 +426,20 @@ impl Target for LocalTarget {
 
     fn skip_waits(&self, skip: crate::targets::Skip) {
         *self.cluster.skip.lock().unwrap_or_else(std::sync::PoisonError::into_inner) = skip;
-        self.cluster.skipped_until.lock().unwrap_or_else(std::sync::PoisonError::into_inner).clear();
+        self.cluster
+            .skipped_until
+            .lock()
+            .unwrap_or_else(std::sync::PoisonError::into_inner)
+            .clear();
     }
 
     fn skipped_until(&self, pod: &ObjectKey) -> Option<std::time::Instant> {
-        self.cluster.skipped_until.lock().unwrap_or_else(std::sync::PoisonError::into_inner).get(pod).copied()
+        self.cluster
+            .skipped_until
+            .lock()
+            .unwrap_or_else(std::sync::PoisonError::into_inner)
+            .get(pod)
+            .copied()
     }
 
     async fn make_volumes_resizable(&self) -> Result<(), TargetError> {
@@ -356,20 +447,43 @@ impl Target for LocalTarget {
         Ok(())
     }
 
-    async fn volume(&self, container: &ContainerRef, directory: &str) -> Result<Box<dyn Volume>, TargetError> {
+    async fn volume(
+        &self,
+        container: &ContainerRef,
+        directory: &str,
+    ) -> Result<Box<dyn Volume>, TargetError> {
         let volume = storage::InMemory::around(&self.source_of(container, directory)?);
-        Ok(Box::new(volume.ok_or_else(|| TargetError::Missing(format!("resizable volume at {directory} in {container}")))?))
+        Ok(Box::new(volume.ok_or_else(|| {
+            TargetError::Missing(format!("resizable volume at {directory} in {container}"))
+        })?))
     }
 
-    async fn watch_disk(&self, container: &ContainerRef, directory: &str) -> Result<watch::Receiver<Disk>, TargetError> {
+    async fn watch_disk(
+        &self,
+        container: &ContainerRef,
+        directory: &str,
+    ) -> Result<watch::Receiver<Disk>, TargetError> {
         let (source, (pod, _)) = (self.source_of(container, directory)?, self.instance(container)?);
         let shares = |other: &Running| {
-            other.mounts().iter().any(|mount| !mount.read_only && (mount.source.starts_with(&source) || source.starts_with(&mount.source)))
+            other.mounts().iter().any(|mount| {
+                !mount.read_only
+                    && (mount.source.starts_with(&source) || source.starts_with(&mount.source))
+            })
         };
-        let containers = self.kubelets.pod(text(&pod, "/metadata/uid")).map(|pod| pod.running()).unwrap_or_default();
-        let pids: Vec<i32> =
-            containers.into_iter().filter(shares).flat_map(|running| running.processes()).map(|process| process.pid).collect();
-        power::watch(&source, &pids).await.map_err(|error| TargetError::broken(format!("tracing {container}"), error))
+        let containers = self
+            .kubelets
+            .pod(text(&pod, "/metadata/uid"))
+            .map(|pod| pod.running())
+            .unwrap_or_default();
+        let pids: Vec<i32> = containers
+            .into_iter()
+            .filter(shares)
+            .flat_map(|running| running.processes())
+            .map(|process| process.pid)
+            .collect();
+        power::watch(&source, &pids)
+            .await
+            .map_err(|error| TargetError::broken(format!("tracing {container}"), error))
     }
 
     /// Twice nsenter: the first enters the node, where the second finds the container's process under the number that it has here. As root
@@ -377,15 +491,24 @@ impl Target for LocalTarget {
     async fn shell(&self, container: &ContainerRef) -> Result<String, TargetError> {
         let pid = self.running(container)?.pid();
         nsenter().map_err(|reason| Unsupported { capability: Capability::Shell, reason })?;
-        let node =
-            node::outside().ok_or_else(|| TargetError::broken("naming the node", io::Error::other("its number outside is unknown")))?;
-        Ok(format!("nsenter --preserve-credentials -U -m -p -t {node} nsenter -m -u -i -n -p -t {pid} sh"))
+        let node = node::outside().ok_or_else(|| {
+            TargetError::broken(
+                "naming the node",
+                io::Error::other("its number outside is unknown"),
+            )
+        })?;
+        Ok(format!(
+            "nsenter --preserve-credentials -U -m -p -t {node} nsenter -m -u -i -n -p -t {pid} sh"
+        ))
     }
 
     async fn down(&self) -> Result<(), TargetError> {
         self.tasks.lock().await.shutdown().await;
         self.kubelets.end().await;
-        let (name, has_mounts) = (self.cluster.options.name.clone(), self.cluster.resizable_volumes.load(Ordering::Relaxed));
+        let (name, has_mounts) = (
+            self.cluster.options.name.clone(),
+            self.cluster.resizable_volumes.load(Ordering::Relaxed),
+        );
         let removed = tokio::task::spawn_blocking(move || {
             if has_mounts { storage::remove_with_mounts(&name) } else { storage::remove(&name) }?;
             match std::fs::remove_dir_all(kubelet::logs(&name)) {
@@ -394,7 +517,8 @@ impl Target for LocalTarget {
             }
         });
         let removed = removed.await.map_err(io::Error::other).flatten();
-        removed.map_err(|error| TargetError::broken("removing the cluster's volumes and logs", error))
+        removed
+            .map_err(|error| TargetError::broken("removing the cluster's volumes and logs", error))
     }
 }
 
@@ -406,12 +530,13 @@ impl LocalTarget {
     fn instance(&self, container: &ContainerRef) -> Result<(Arc<Value>, Instance), TargetError> {
         let ContainerRef { namespace, pod, container } = container;
         let object = self.cluster.store.get(&key_of("Pod", namespace, pod));
-        let object = object.ok_or_else(|| TargetError::Missing(format!("pod {namespace}/{pod}")))?;
+        let object =
+            object.ok_or_else(|| TargetError::Missing(format!("pod {namespace}/{pod}")))?;
         let runtime = self.kubelets.pod(text(&object, "/metadata/uid"));
         let instance = runtime.and_then(|runtime| runtime.container(container));
-        instance
-            .map(|instance| (object, instance))
-            .ok_or_else(|| TargetError::Missing(format!("container {container} of pod {namespace}/{pod}")))
+        instance.map(|instance| (object, instance)).ok_or_else(|| {
+            TargetError::Missing(format!("container {container} of pod {namespace}/{pod}"))
+        })
     }
 
     fn running(&self, container: &ContainerRef) -> Result<Running, TargetError> {
@@ -421,21 +546,35 @@ impl LocalTarget {
     /// Where the volume that holds a directory of the container is on this machine.
     fn source_of(&self, container: &ContainerRef, directory: &str) -> Result<PathBuf, TargetError> {
         let running = self.running(container)?;
-        let mount = running.mounts().iter().rfind(|mount| Path::new(directory).starts_with(&mount.target));
-        mount.map(|mount| mount.source.clone()).ok_or_else(|| TargetError::Missing(format!("volume at {directory} in {container}")))
+        let mount =
+            running.mounts().iter().rfind(|mount| Path::new(directory).starts_with(&mount.target));
+        mount
+            .map(|mount| mount.source.clone())
+            .ok_or_else(|| TargetError::Missing(format!("volume at {directory} in {container}")))
     }
 
     fn known(&self, node: &str) -> Result<(), TargetError> {
-        if self.cluster.nodes.has(node) && node != OBSERVER { Ok(()) } else { Err(TargetError::Missing(format!("node {node}"))) }
+        if self.cluster.nodes.has(node) && node != OBSERVER {
+            Ok(())
+        } else {
+            Err(TargetError::Missing(format!("node {node}")))
+        }
     }
 }
 
 fn refused(key: &ObjectKey, refusal: &Refusal) -> TargetError {
-    TargetError::Refused { key: key.clone(), place: Place::of_file("(no file)"), reason: refusal.to_string() }
+    TargetError::Refused {
+        key: key.clone(),
+        place: Place::of_file("(no file)"),
+        reason: refusal.to_string(),
+    }
 }
 
 fn alive(instance: Instance, container: &ContainerRef) -> Result<Running, TargetError> {
-    instance.running.filter(|running| running.exit().is_none()).ok_or_else(|| not_running(container))
+    instance
+        .running
+        .filter(|running| running.exit().is_none())
+        .ok_or_else(|| not_running(container))
 }
 
 fn not_running(container: &ContainerRef) -> TargetError {
@@ -447,23 +586,30 @@ fn not_frozen(container: &ContainerRef, error: FreezeError) -> TargetError {
     match error {
         FreezeError::NotRunning => not_running(container),
         FreezeError::TimedOut(timed_out) => timed_out.into(),
-        FreezeError::Signal(error) => TargetError::broken(format!("stopping the processes of {}", container.pod), error),
+        FreezeError::Signal(error) => {
+            TargetError::broken(format!("stopping the processes of {}", container.pod), error)
+        }
     }
 }
 
 /// Why no shell can be opened from outside, if so.
 fn nsenter() -> Result<(), String> {
-    which::which("nsenter").map(drop).map_err(|_| "nsenter is not installed (package util-linux)".into())
+    which::which("nsenter")
+        .map(drop)
+        .map_err(|_| "nsenter is not installed (package util-linux)".into())
 }
 
 /// The pod as it was applied, without what the cluster added.
 fn again(pod: &Value) -> Value {
     let mut again = pod.clone();
     if let Some(fields) = again.as_object_mut() {
-        fields.retain(|name, _| matches!(name.as_str(), "apiVersion" | "kind" | "metadata" | "spec"));
+        fields
+            .retain(|name, _| matches!(name.as_str(), "apiVersion" | "kind" | "metadata" | "spec"));
     }
     if let Some(metadata) = again["metadata"].as_object_mut() {
-        metadata.retain(|name, _| matches!(name.as_str(), "name" | "namespace" | "labels" | "annotations"));
+        metadata.retain(|name, _| {
+            matches!(name.as_str(), "name" | "namespace" | "labels" | "annotations")
+        });
     }
     if let Some(spec) = again["spec"].as_object_mut() {
         spec.shift_remove("nodeName");

@@ -21,7 +21,9 @@ pub enum EnterError {
     )]
     RunDirectory(String),
     /// A program is missing.
-    #[error("{program} is not installed; it comes with the package {package} (Debian, Ubuntu: apt-get install {package})")]
+    #[error(
+        "{program} is not installed; it comes with the package {package} (Debian, Ubuntu: apt-get install {package})"
+    )]
     NoProgram {
         /// Its name.
         program: &'static str,
@@ -37,7 +39,9 @@ pub enum EnterError {
         cause: io::Error,
     },
     /// The keeper was killed.
-    #[error("the process that keeps this run was ended by signal {0}; what it left has been removed")]
+    #[error(
+        "the process that keeps this run was ended by signal {0}; what it left has been removed"
+    )]
     KeeperKilled(i32),
 }
 
@@ -47,13 +51,17 @@ pub(super) fn explain(stage: Stage, errno: Option<i32>, message: String) -> Ente
         errno.map(nix::errno::Errno::from_raw),
         Some(nix::errno::Errno::EPERM | nix::errno::Errno::EACCES | nix::errno::Errno::ENOSPC)
     );
-    let forbidden = |what| EnterError::Forbidden { what, remedy: namespaces_remedy(&ThisHost::default()) };
+    let forbidden =
+        |what| EnterError::Forbidden { what, remedy: namespaces_remedy(&ThisHost::default()) };
     match stage {
         Stage::RunDirectory => EnterError::RunDirectory(message),
         Stage::UserNamespace | Stage::PidNamespace | Stage::MountNamespace if refused => {
             forbidden(format!("this machine gives this user no namespaces ({message})"))
         }
         Stage::Proc if refused => forbidden(format!("a /proc of its own is refused ({message})")),
-        _ => EnterError::Start { doing: "starting the node".into(), cause: io::Error::other(message) },
+        _ => EnterError::Start {
+            doing: "starting the node".into(),
+            cause: io::Error::other(message),
+        },
     }
 }

@@ -59,7 +59,9 @@ pub fn dispatch(run: fn(Vec<OsString>) -> ExitCode) -> Option<ExitCode> {
     Some(match role.to_str()? {
         KEEPER => parsed(&orders, |orders| keeper::run(&orders, &rest)),
         trial::ROLE => trial::enter(),
-        WITHIN if rest == [trial::ROLE] => parsed(&orders, |orders| be_node(orders, rest, |_| trial::report())),
+        WITHIN if rest == [trial::ROLE] => {
+            parsed(&orders, |orders| be_node(orders, rest, |_| trial::report()))
+        }
         WITHIN => parsed(&orders, |orders| be_node(orders, rest, run)),
         container::INIT => container::init(&orders),
         container::EXEC => container::exec(&orders),
@@ -69,7 +71,10 @@ pub fn dispatch(run: fn(Vec<OsString>) -> ExitCode) -> Option<ExitCode> {
     })
 }
 
-fn parsed<T: serde::de::DeserializeOwned>(orders: &str, play: impl FnOnce(T) -> ExitCode) -> ExitCode {
+fn parsed<T: serde::de::DeserializeOwned>(
+    orders: &str,
+    play: impl FnOnce(T) -> ExitCode,
+) -> ExitCode {
     match serde_json::from_str(orders) {
         Ok(orders) => play(orders),
         Err(error) => {
@@ -86,7 +91,10 @@ fn parsed<T: serde::de::DeserializeOwned>(orders: &str, play: impl FnOnce(T) -> 
 ///
 /// # Errors
 /// [`EnterError`] with the remedy when there can be no node here.
-#[expect(clippy::needless_pass_by_value, reason = "they are the caller's own arguments, and it has no use for them afterwards")]
+#[expect(
+    clippy::needless_pass_by_value,
+    reason = "they are the caller's own arguments, and it has no use for them afterwards"
+)]
 pub fn enter(arguments: Vec<OsString>) -> Result<ExitCode, EnterError> {
     if facts::nft().is_none() {
         return Err(EnterError::NoProgram { program: "nft", package: "nftables" });
@@ -163,10 +171,15 @@ pub fn inside() -> bool {
 }
 
 fn through_keeper(arguments: &[OsString], sweep: bool) -> Result<ExitCode, EnterError> {
-    let bases = if sweep { run_directory::bases() } else { vec![run_directory::base().map_err(EnterError::RunDirectory)?] };
+    let bases = if sweep {
+        run_directory::bases()
+    } else {
+        vec![run_directory::base().map_err(EnterError::RunDirectory)?]
+    };
     let signals = ending_signals();
-    let before =
-        signals.thread_swap_mask(nix::sys::signal::SigmaskHow::SIG_BLOCK).map_err(|error| start("blocking signals")(error.into()))?;
+    let before = signals
+        .thread_swap_mask(nix::sys::signal::SigmaskHow::SIG_BLOCK)
+        .map_err(|error| start("blocking signals")(error.into()))?;
     let mut code = Ok(ExitCode::SUCCESS);
     for base in bases {
         code = with_keeper(arguments, base, sweep, &signals);
@@ -178,13 +191,20 @@ fn through_keeper(arguments: &[OsString], sweep: bool) -> Result<ExitCode, Enter
     code
 }
 
-fn with_keeper(arguments: &[OsString], base: PathBuf, sweep: bool, signals: &SigSet) -> Result<ExitCode, EnterError> {
+fn with_keeper(
+    arguments: &[OsString],
+    base: PathBuf,
+    sweep: bool,
+    signals: &SigSet,
+) -> Result<ExitCode, EnterError> {
     let status = Inherited::written().map_err(start("making a pipe"))?;
     let go = Inherited::read().map_err(start("making a pipe"))?;
     let outer = Pid::this().as_raw();
     let orders = KeeperOrders { status: status.number(), go: go.number(), outer, base, sweep };
     let mut command = Command::new("/proc/self/exe");
-    command.arg(KEEPER).arg(serde_json::to_string(&orders).map_err(|error| start("writing orders")(error.into()))?);
+    command.arg(KEEPER).arg(
+        serde_json::to_string(&orders).map_err(|error| start("writing orders")(error.into()))?,
+    );
     // A process group of its own: what the terminal sends to ours reaches the node once, through us.
     command.args(arguments).process_group(0);
     if sweep {
@@ -199,18 +219,24 @@ fn with_keeper(arguments: &[OsString], base: PathBuf, sweep: bool, signals: &Sig
     let mut failure = None;
     while let Some(line) = status::hear(&mut status).map_err(start("hearing from the keeper"))? {
         match line {
-            Status::Unshared => match id_map::write(pid_of(&keeper).map_err(start("naming the keeper"))?) {
-                Ok(reason) => {
-                    let word = format!("mapped:{}", reason.unwrap_or_default());
-                    go.write_all(word.as_bytes()).map_err(start("speaking to the keeper"))?;
-                    // It reads to the end.
-                    go = fs::File::open("/dev/null").map_err(start("opening /dev/null"))?;
+            Status::Unshared => {
+                match id_map::write(pid_of(&keeper).map_err(start("naming the keeper"))?) {
+                    Ok(reason) => {
+                        let word = format!("mapped:{}", reason.unwrap_or_default());
+                        go.write_all(word.as_bytes()).map_err(start("speaking to the keeper"))?;
+                        // It reads to the end.
+                        go = fs::File::open("/dev/null").map_err(start("opening /dev/null"))?;
+                    }
+                    Err(error) => {
+                        failure = Some(explain(
+                            Stage::UserNamespace,
+                            error.raw_os_error(),
+                            format!("writing the id maps: {error}"),
+                        ));
+                        break;
+                    }
                 }
-                Err(error) => {
-                    failure = Some(explain(Stage::UserNamespace, error.raw_os_error(), format!("writing the id maps: {error}")));
-                    break;
-                }
-            },
+            }
             Status::Running => break,
             Status::Failed { stage, errno, message } => {
                 failure = Some(explain(stage, errno, message));
@@ -254,7 +280,13 @@ fn watch(keeper: &mut Child, signals: &SigSet) -> io::Result<std::process::ExitS
 fn ending_signals() -> SigSet {
     let ignored = fs::read_to_string("/proc/self/status")
         .ok()
-        .and_then(|text| u64::from_str_radix(text.lines().find_map(|line| line.strip_prefix("SigIgn:"))?.trim(), 16).ok())
+        .and_then(|text| {
+            u64::from_str_radix(
+                text.lines().find_map(|line| line.strip_prefix("SigIgn:"))?.trim(),
+                16,
+            )
+            .ok()
+        })
         .unwrap_or(0);
     let mut set = SigSet::empty();
     set.add(Signal::SIGCHLD);
@@ -266,7 +298,11 @@ fn ending_signals() -> SigSet {
     set
 }
 
-fn be_node(orders: Orders, arguments: Vec<OsString>, run: fn(Vec<OsString>) -> ExitCode) -> ExitCode {
+fn be_node(
+    orders: Orders,
+    arguments: Vec<OsString>,
+    run: fn(Vec<OsString>) -> ExitCode,
+) -> ExitCode {
     name_process(c"conform-node");
     open_files::raise();
     let mut status = match status::open_inherited(orders.status, true, false) {
@@ -290,20 +326,30 @@ fn be_node(orders: Orders, arguments: Vec<OsString>, run: fn(Vec<OsString>) -> E
 }
 
 fn settle(orders: &Orders) -> Result<(), (Stage, &'static str, io::Error)> {
-    set_pdeathsig(Signal::SIGKILL).map_err(|error| (Stage::Start, "asking to die with the keeper", error.into()))?;
+    set_pdeathsig(Signal::SIGKILL)
+        .map_err(|error| (Stage::Start, "asking to die with the keeper", error.into()))?;
     // The keeper may have died before it was asked; this /proc is still the outer one.
     let keeper = Path::new("/proc").join(orders.keeper.to_string()).join("stat");
     if start_of(&keeper).ok() != Some(orders.keeper_started) {
         return Err((Stage::Start, "starting the node", io::Error::other("the keeper is gone")));
     }
-    SigSet::empty().thread_set_mask().map_err(|error| (Stage::Start, "unblocking signals", error.into()))?;
+    SigSet::empty()
+        .thread_set_mask()
+        .map_err(|error| (Stage::Start, "unblocking signals", error.into()))?;
     // In a session of its own the node may read from the user's terminal, which belongs to another process group.
     setsid().map_err(|error| (Stage::Start, "starting a session", error.into()))?;
-    unshare(CloneFlags::CLONE_NEWNS).map_err(|error| (Stage::MountNamespace, "making a mount namespace", error.into()))?;
+    unshare(CloneFlags::CLONE_NEWNS)
+        .map_err(|error| (Stage::MountNamespace, "making a mount namespace", error.into()))?;
     mount(None::<&str>, "/", None::<&str>, MsFlags::MS_REC | MsFlags::MS_PRIVATE, None::<&str>)
         .map_err(|error| (Stage::MountNamespace, "making mounts private", error.into()))?;
-    mount(Some("proc"), "/proc", Some("proc"), MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC, None::<&str>)
-        .map_err(|error| (Stage::Proc, "mounting /proc", error.into()))
+    mount(
+        Some("proc"),
+        "/proc",
+        Some("proc"),
+        MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC,
+        None::<&str>,
+    )
+    .map_err(|error| (Stage::Proc, "mounting /proc", error.into()))
 }
 
 /// Distinguishes a process from a later one with its id. Fails if there is none.

@@ -12,11 +12,24 @@ pub(super) const ROLE: &str = "__trial";
 
 /// Tries in a new process, because only one with a single thread can enter the node.
 pub(crate) fn trial() -> Option<Trial> {
-    let tried =
-        Command::new("/proc/self/exe").arg(ROLE).stdin(Stdio::null()).output().map_err(|error| error.to_string()).and_then(|output| {
+    let tried = Command::new("/proc/self/exe")
+        .arg(ROLE)
+        .stdin(Stdio::null())
+        .output()
+        .map_err(|error| error.to_string())
+        .and_then(|output| {
             // If the node cannot be cleaned up, that failure follows its report.
-            let last = serde_json::Deserializer::from_slice(&output.stdout).into_iter().map_while(Result::ok).last();
-            last.ok_or_else(|| format!("the trial ended with {}: {}", output.status, String::from_utf8_lossy(&output.stderr).trim()))
+            let last = serde_json::Deserializer::from_slice(&output.stdout)
+                .into_iter()
+                .map_while(Result::ok)
+                .last();
+            last.ok_or_else(|| {
+                format!(
+                    "the trial ended with {}: {}",
+                    output.status,
+                    String::from_utf8_lossy(&output.stderr).trim()
+                )
+            })
         });
     Some(tried.unwrap_or_else(|reason| Trial::Failed { reason }))
 }

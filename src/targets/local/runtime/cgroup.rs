@@ -32,8 +32,10 @@ pub(super) fn base() -> Result<&'static Cgroup, &'static str> {
 
 /// Tries the groups that this process is in, the nearest first: with v2 only one without processes of its own can give memory on.
 fn make_base() -> Result<Cgroup, String> {
-    let mounts = fs::read_to_string("/proc/self/mountinfo").map_err(|error| format!("/proc/self/mountinfo: {error}"))?;
-    let own = fs::read_to_string("/proc/self/cgroup").map_err(|error| format!("/proc/self/cgroup: {error}"))?;
+    let mounts = fs::read_to_string("/proc/self/mountinfo")
+        .map_err(|error| format!("/proc/self/mountinfo: {error}"))?;
+    let own = fs::read_to_string("/proc/self/cgroup")
+        .map_err(|error| format!("/proc/self/cgroup: {error}"))?;
     let name = this_node::run_directory().file_name().unwrap_or_default().to_string_lossy();
     let mut refused = Vec::new();
     for (mount, group, version) in hierarchies(&mounts, &own) {
@@ -48,22 +50,35 @@ fn make_base() -> Result<Cgroup, String> {
         }
     }
     // The nearest is the one that may be delegated to us.
-    Err(refused.into_iter().next().unwrap_or_else(|| "no control group with the memory controller is mounted".into()))
+    Err(refused
+        .into_iter()
+        .next()
+        .unwrap_or_else(|| "no control group with the memory controller is mounted".into()))
 }
 
 fn try_base(path: &Path, version: CgroupVersion) -> Result<(), String> {
     // Written before it is made, so that the keeper finds it whenever this process ends.
-    let record =
-        |text: &str| File::options().create(true).append(true).open(this_node::run_directory().join(CGROUPS))?.write_all(text.as_bytes());
-    record(&format!("{}\n", path.display())).map_err(|error| format!("writing it down: {error}"))?;
+    let record = |text: &str| {
+        File::options()
+            .create(true)
+            .append(true)
+            .open(this_node::run_directory().join(CGROUPS))?
+            .write_all(text.as_bytes())
+    };
+    record(&format!("{}\n", path.display()))
+        .map_err(|error| format!("writing it down: {error}"))?;
     fs::create_dir(path).map_err(|error| error.to_string())?;
     let tried = || -> Result<(), String> {
         if version == CgroupVersion::V2 {
-            fs::write(path.join("cgroup.subtree_control"), "+memory").map_err(|error| format!("passing memory on: {error}"))?;
+            fs::write(path.join("cgroup.subtree_control"), "+memory")
+                .map_err(|error| format!("passing memory on: {error}"))?;
         }
         let child = Cgroup { path: path.join("tried"), version };
         fs::create_dir(&child.path).map_err(|error| error.to_string())?;
-        let result = child.limit(64 << 20).map_err(|error| format!("setting a limit: {error}")).and_then(|()| can_join(&child.path));
+        let result = child
+            .limit(64 << 20)
+            .map_err(|error| format!("setting a limit: {error}"))
+            .and_then(|()| can_join(&child.path));
         fs::remove_dir(&child.path).map_err(|error| error.to_string())?;
         result
     };
@@ -91,7 +106,11 @@ fn hierarchies(mounts: &str, own: &str) -> Vec<(PathBuf, PathBuf, CgroupVersion)
         let group = own.lines().find_map(|line| {
             let mut fields = line.splitn(3, ':');
             let (number, controllers, path) = (fields.next()?, fields.next()?, fields.next()?);
-            let mine = if version == CgroupVersion::V1 { controllers.split(',').any(|name| name == "memory") } else { number == "0" };
+            let mine = if version == CgroupVersion::V1 {
+                controllers.split(',').any(|name| name == "memory")
+            } else {
+                number == "0"
+            };
             mine.then_some(path)
         });
         let Some(group) = group else { continue };
@@ -118,7 +137,13 @@ impl Cgroup {
     fn limit(&self, bytes: u64) -> io::Result<()> {
         let set = |file: &str, value: &str| match fs::write(self.path.join(file), value) {
             // Swap is not counted, or there is none.
-            Err(error) if file.contains("sw") && matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::PermissionDenied) => {
+            Err(error)
+                if file.contains("sw")
+                    && matches!(
+                        error.kind(),
+                        io::ErrorKind::NotFound | io::ErrorKind::PermissionDenied
+                    ) =>
+            {
                 Ok(())
             }
             other => other,
@@ -139,9 +164,12 @@ impl Cgroup {
 
     /// Whether the kernel has killed one of its processes for memory.
     pub(super) fn killed(&self) -> bool {
-        let file = if self.version == CgroupVersion::V1 { "memory.oom_control" } else { "memory.events" };
-        fs::read_to_string(self.path.join(file))
-            .is_ok_and(|text| text.lines().any(|line| line.strip_prefix("oom_kill ").is_some_and(|count| count.trim() != "0")))
+        let file =
+            if self.version == CgroupVersion::V1 { "memory.oom_control" } else { "memory.events" };
+        fs::read_to_string(self.path.join(file)).is_ok_and(|text| {
+            text.lines()
+                .any(|line| line.strip_prefix("oom_kill ").is_some_and(|count| count.trim() != "0"))
+        })
     }
 }
 
@@ -156,7 +184,11 @@ fn can_join(cgroup: &Path) -> Result<(), String> {
         .stdin(Stdio::null())
         .output()
         .map_err(|error| format!("starting a process to try: {error}"))?;
-    if output.status.success() { Ok(()) } else { Err(String::from_utf8_lossy(&output.stderr).trim().to_owned()) }
+    if output.status.success() {
+        Ok(())
+    } else {
+        Err(String::from_utf8_lossy(&output.stderr).trim().to_owned())
+    }
 }
 
 /// The process that tries.
@@ -188,8 +220,18 @@ mod tests {
             "30 24 0:26 / /sys/fs/cgroup/memory rw,relatime - cgroup cgroup rw,memory\n31 24 0:27 / /sys/fs/cgroup/cpu rw - cgroup cgroup rw,cpu\n",
             "4:memory:/a/b\n1:cpu:/\n0::/\n",
         );
-        assert_eq!(v1, [("/sys/fs/cgroup/memory".into(), "/sys/fs/cgroup/memory/a/b".into(), CgroupVersion::V1)]);
-        let v2 = hierarchies("30 24 0:26 /docker/x /sys/fs/cgroup rw - cgroup2 cgroup2 rw\n", "0::/docker/x/y\n");
+        assert_eq!(
+            v1,
+            [(
+                "/sys/fs/cgroup/memory".into(),
+                "/sys/fs/cgroup/memory/a/b".into(),
+                CgroupVersion::V1
+            )]
+        );
+        let v2 = hierarchies(
+            "30 24 0:26 /docker/x /sys/fs/cgroup rw - cgroup2 cgroup2 rw\n",
+            "0::/docker/x/y\n",
+        );
         assert_eq!(v2, [("/sys/fs/cgroup".into(), "/sys/fs/cgroup/y".into(), CgroupVersion::V2)]);
     }
 }

@@ -18,7 +18,9 @@ use nix::{
         signal::SigSet,
         stat::{Mode, umask},
     },
-    unistd::{Gid, Uid, chdir, dup, dup2_stdin, dup2_stdout, setgroups, setresgid, setresuid, setsid},
+    unistd::{
+        Gid, Uid, chdir, dup, dup2_stdin, dup2_stdout, setgroups, setresgid, setresuid, setsid,
+    },
 };
 use std::{
     fs::{self, File},
@@ -81,7 +83,12 @@ fn start(plan: &Path) -> io::Result<(File, StartError)> {
     unshare(CloneFlags::CLONE_NEWNS | CloneFlags::CLONE_NEWCGROUP)?;
     let refusal = match mounts::enter(&plan) {
         Ok(()) => become_command(&plan, &plan.spec.command, &[]),
-        Err(error) if matches!(error.kind(), io::ErrorKind::NotADirectory | io::ErrorKind::ReadOnlyFilesystem) => {
+        Err(error)
+            if matches!(
+                error.kind(),
+                io::ErrorKind::NotADirectory | io::ErrorKind::ReadOnlyFilesystem
+            ) =>
+        {
             StartError::Impossible(error.to_string())
         }
         Err(error) => error.into(),
@@ -95,7 +102,10 @@ fn join(joining: &Joining) -> StartError {
         let mounts = File::open(format!("/proc/{}/ns/mnt", joining.pid))?;
         // In this order: systemd mounts cgroup v2 with `nsdelegate`, which lets no process move in from outside its cgroup namespace.
         join_cgroup(&plan)?;
-        setns(File::open(format!("/proc/{}/ns/cgroup", joining.pid))?, CloneFlags::CLONE_NEWCGROUP)?;
+        setns(
+            File::open(format!("/proc/{}/ns/cgroup", joining.pid))?,
+            CloneFlags::CLONE_NEWCGROUP,
+        )?;
         setns(mounts, CloneFlags::CLONE_NEWNS)?;
         Ok(plan)
     };
@@ -107,8 +117,9 @@ fn join(joining: &Joining) -> StartError {
 
 fn join_cgroup(plan: &Plan) -> io::Result<()> {
     match &plan.cgroup {
-        Some(cgroup) => fs::write(cgroup.join("cgroup.procs"), "0")
-            .map_err(|error| io::Error::new(error.kind(), format!("joining {}: {error}", cgroup.display()))),
+        Some(cgroup) => fs::write(cgroup.join("cgroup.procs"), "0").map_err(|error| {
+            io::Error::new(error.kind(), format!("joining {}: {error}", cgroup.display()))
+        }),
         None => Ok(()),
     }
 }
@@ -123,7 +134,11 @@ fn become_command(plan: &Plan, command: &[String], environment: &[(String, Strin
     if !variables.iter().any(|(name, _)| name == "HOME") {
         variables.push(("HOME".into(), home(plan.spec.user.0)));
     }
-    let path = variables.iter().rev().find(|(name, _)| name == "PATH").map_or(DEFAULT_PATH, |(_, value)| value.as_str());
+    let path = variables
+        .iter()
+        .rev()
+        .find(|(name, _)| name == "PATH")
+        .map_or(DEFAULT_PATH, |(_, value)| value.as_str());
     let Some((name, arguments)) = command.split_first() else {
         return StartError::Impossible("no command is given".into());
     };
@@ -133,37 +148,49 @@ fn become_command(plan: &Plan, command: &[String], environment: &[(String, Strin
     };
     let error = Command::new(program).arg0(name).args(arguments).env_clear().envs(variables).exec();
     match error.raw_os_error().map(Errno::from_raw) {
-        Some(Errno::ENOENT) => StartError::NotFound(format!("exec: \"{name}\": no such file or directory")),
-        Some(Errno::EACCES | Errno::EPERM) => StartError::NotPermitted(format!("exec: \"{name}\": permission denied")),
-        Some(Errno::ENOEXEC) => StartError::Impossible(format!("exec \"{name}\": exec format error")),
+        Some(Errno::ENOENT) => {
+            StartError::NotFound(format!("exec: \"{name}\": no such file or directory"))
+        }
+        Some(Errno::EACCES | Errno::EPERM) => {
+            StartError::NotPermitted(format!("exec: \"{name}\": permission denied"))
+        }
+        Some(Errno::ENOEXEC) => {
+            StartError::Impossible(format!("exec \"{name}\": exec format error"))
+        }
         _ => StartError::Failed(format!("exec \"{name}\": {error}")),
     }
 }
 
 fn take_on(plan: &Plan) -> Result<(), StartError> {
-    let failed = |doing: &'static str| move |error: Errno| StartError::Failed(format!("{doing}: {error}"));
+    let failed =
+        |doing: &'static str| move |error: Errno| StartError::Failed(format!("{doing}: {error}"));
     SigSet::empty().thread_set_mask().map_err(failed("unblocking signals"))?;
     umask(Mode::from_bits_truncate(0o022));
     setsid().map_err(failed("starting a session"))?;
     chdir(&plan.spec.directory).map_err(|error| match error {
-        Errno::ENOTDIR | Errno::EACCES | Errno::ENOENT => {
-            StartError::Impossible(format!("chdir to \"{}\": {error}", plan.spec.directory.display()))
-        }
+        Errno::ENOTDIR | Errno::EACCES | Errno::ENOENT => StartError::Impossible(format!(
+            "chdir to \"{}\": {error}",
+            plan.spec.directory.display()
+        )),
         _ => StartError::Failed(format!("chdir to \"{}\": {error}", plan.spec.directory.display())),
     })?;
     let (uid, gid, ref groups) = plan.spec.user;
     let impossible = |what: &str, error: Errno| match error {
-        Errno::EINVAL => StartError::Impossible(format!("{what} does not exist on this machine: {error}")),
+        Errno::EINVAL => {
+            StartError::Impossible(format!("{what} does not exist on this machine: {error}"))
+        }
         _ => StartError::Failed(format!("becoming {what}: {error}")),
     };
     if plan.set_groups {
         let groups: Vec<_> = groups.iter().copied().map(Gid::from_raw).collect();
-        setgroups(&groups).map_err(|error| impossible(&format!("one of the groups {groups:?}"), error))?;
+        setgroups(&groups)
+            .map_err(|error| impossible(&format!("one of the groups {groups:?}"), error))?;
     }
     let (group, user) = (Gid::from_raw(gid), Uid::from_raw(uid));
     setresgid(group, group, group).map_err(|error| impossible(&format!("group {gid}"), error))?;
     let (drop, add) = &plan.spec.capabilities;
-    bound(&root::capabilities(drop, add)).map_err(|error| StartError::Failed(format!("giving up capabilities: {error}")))?;
+    bound(&root::capabilities(drop, add))
+        .map_err(|error| StartError::Failed(format!("giving up capabilities: {error}")))?;
     setresuid(user, user, user).map_err(|error| impossible(&format!("user {uid}"), error))?;
     if plan.spec.no_new_privileges {
         prctl::set_no_new_privs().map_err(failed("giving up new privileges"))?;
@@ -173,7 +200,8 @@ fn take_on(plan: &Plan) -> Result<(), StartError> {
 
 /// Keeps only these in the bounding set: root has them after exec, every other user has none.
 fn bound(keep: &[String]) -> Result<(), caps::errors::CapsError> {
-    let keep: Vec<Capability> = keep.iter().filter_map(|name| format!("CAP_{name}").parse().ok()).collect();
+    let keep: Vec<Capability> =
+        keep.iter().filter_map(|name| format!("CAP_{name}").parse().ok()).collect();
     for capability in caps::runtime::thread_all_supported() {
         if !keep.contains(&capability) {
             caps::drop(None, CapSet::Bounding, capability)?;
@@ -189,7 +217,8 @@ fn home(uid: u32) -> String {
         .lines()
         .find_map(|line| {
             let fields: Vec<_> = line.split(':').collect();
-            (fields.get(2) == Some(&uid.as_str())).then(|| fields.get(5).map_or_else(|| "/".to_owned(), |home| (*home).to_owned()))
+            (fields.get(2) == Some(&uid.as_str()))
+                .then(|| fields.get(5).map_or_else(|| "/".to_owned(), |home| (*home).to_owned()))
         })
         .unwrap_or_else(|| "/".into())
 }
@@ -202,7 +231,9 @@ fn find(name: &str, path: &str) -> Result<PathBuf, StartError> {
     for directory in path.split(':').filter(|directory| !directory.is_empty()) {
         let candidate = Path::new(directory).join(name);
         match fs::metadata(&candidate) {
-            Ok(metadata) if metadata.is_file() && metadata.permissions().mode() & 0o111 != 0 => return Ok(candidate),
+            Ok(metadata) if metadata.is_file() && metadata.permissions().mode() & 0o111 != 0 => {
+                return Ok(candidate);
+            }
             Ok(metadata) if metadata.is_file() => forbidden = true,
             _ => {}
         }

@@ -33,13 +33,20 @@ pub struct Facts {
 #[must_use]
 pub fn facts() -> &'static Facts {
     static FACTS: OnceLock<Facts> = OnceLock::new();
-    let memory_limit = || cgroup::base().map(|_| ()).map_err(|reason| format!("{reason}; `redis-conformance doctor` shows the fix"));
+    let memory_limit = || {
+        cgroup::base()
+            .map(|_| ())
+            .map_err(|reason| format!("{reason}; `redis-conformance doctor` shows the fix"))
+    };
     FACTS.get_or_init(|| Facts { run_as_user: try_user(), memory_limit: memory_limit() })
 }
 
 /// The same for the check of the host, which adds the remedies.
 pub(in crate::targets::local) fn trial() -> pods::Trial {
-    pods::Trial::Entered { no_other_users: try_user().err(), no_memory_limits: cgroup::base().err().map(str::to_owned) }
+    pods::Trial::Entered {
+        no_other_users: try_user().err(),
+        no_memory_limits: cgroup::base().err().map(str::to_owned),
+    }
 }
 
 fn try_user() -> Result<(), String> {

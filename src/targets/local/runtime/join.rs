@@ -68,7 +68,13 @@ impl Joined {
 }
 
 impl Running {
-    async fn join(&self, command: &[String], environment: &[(String, String)], input: Stdio, errors: Stdio) -> Result<Joined, ExecError> {
+    async fn join(
+        &self,
+        command: &[String],
+        environment: &[(String, String)],
+        input: Stdio,
+        errors: Stdio,
+    ) -> Result<Joined, ExecError> {
         if self.exit().is_some() {
             return Err(ExecError::NotRunning);
         }
@@ -104,7 +110,12 @@ impl Running {
         match spawned {
             Ok(child) => Ok(Joined { child, answer, orders }),
             // Its namespaces go when it goes.
-            Err(_) if processes::process(self.inner.pid).is_none_or(|process| process.state == 'Z') => Err(ExecError::NotRunning),
+            Err(_)
+                if processes::process(self.inner.pid)
+                    .is_none_or(|process| process.state == 'Z') =>
+            {
+                Err(ExecError::NotRunning)
+            }
             Err(error) => Err(error.into()),
         }
     }
@@ -125,25 +136,35 @@ impl Running {
         let pid = joined.child.id().and_then(|pid| i32::try_from(pid).ok());
         let output = match timeout {
             None => finish(&mut joined.child, stdin).await?,
-            Some(after) => match tokio::time::timeout(after, finish(&mut joined.child, stdin)).await {
-                Ok(output) => output?,
-                Err(_) => {
-                    if let Some(pid) = pid {
-                        processes::kill_tree(&self.inner.pid_namespace, pid).await.map_err(io::Error::other)?;
+            Some(after) => {
+                match tokio::time::timeout(after, finish(&mut joined.child, stdin)).await {
+                    Ok(output) => output?,
+                    Err(_) => {
+                        if let Some(pid) = pid {
+                            processes::kill_tree(&self.inner.pid_namespace, pid)
+                                .await
+                                .map_err(io::Error::other)?;
+                        }
+                        joined.child.wait().await?;
+                        return Err(ExecError::TimedOut { after });
                     }
-                    joined.child.wait().await?;
-                    return Err(ExecError::TimedOut { after });
                 }
-            },
+            }
         };
         match joined.refusal() {
             None => Ok(output),
             Some(StartError::NotFound(message)) => Err(ExecError::NotFound(message)),
             Some(StartError::NotPermitted(message)) => Err(ExecError::NotPermitted(message)),
-            Some(_) if self.exit().is_some() || processes::process(self.inner.pid).is_none_or(|process| process.state == 'Z') => {
+            Some(_)
+                if self.exit().is_some()
+                    || processes::process(self.inner.pid)
+                        .is_none_or(|process| process.state == 'Z') =>
+            {
                 Err(ExecError::NotRunning)
             }
-            Some(StartError::Impossible(message) | StartError::Failed(message)) => Err(ExecError::Failed(io::Error::other(message))),
+            Some(StartError::Impossible(message) | StartError::Failed(message)) => {
+                Err(ExecError::Failed(io::Error::other(message)))
+            }
         }
     }
 
@@ -176,7 +197,9 @@ async fn finish(child: &mut Child, stdin: &[u8]) -> io::Result<ExecOutput> {
         }
     };
     let (mut stdout, mut stderr) = (Vec::new(), Vec::new());
-    let mut reading = Box::pin(async { tokio::join!(feed, collect(output, &mut stdout), collect(errors, &mut stderr)) });
+    let mut reading = Box::pin(async {
+        tokio::join!(feed, collect(output, &mut stdout), collect(errors, &mut stderr))
+    });
     let status = tokio::select! {
         read = &mut reading => {
             read.1.and(read.2)?;

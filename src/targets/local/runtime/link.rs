@@ -40,8 +40,17 @@ pub(super) fn connect() -> io::Result<Handle> {
 }
 
 /// The loopback device up, with these addresses beside 127.0.0.1, and this range routed to it.
-pub(super) async fn loopback(handle: &Handle, addresses: &[Ipv4Addr], range: Option<(Ipv4Addr, u8, Ipv4Addr)>) -> io::Result<()> {
-    handle.link().change(LinkUnspec::new_with_index(LOOPBACK).up().build()).execute().await.map_err(io_error)?;
+pub(super) async fn loopback(
+    handle: &Handle,
+    addresses: &[Ipv4Addr],
+    range: Option<(Ipv4Addr, u8, Ipv4Addr)>,
+) -> io::Result<()> {
+    handle
+        .link()
+        .change(LinkUnspec::new_with_index(LOOPBACK).up().build())
+        .execute()
+        .await
+        .map_err(io_error)?;
     for address in addresses {
         add_own(handle, *address).await?;
     }
@@ -77,8 +86,16 @@ pub(super) async fn nowhere(handle: &Handle, range: Ipv4Addr, prefix: u8) -> io:
         .set_info_data(InfoData::Veth(InfoVeth::Peer(peer)))
         .build();
     handle.link().add(pair).execute().await.map_err(io_error)?;
-    handle.link().change(LinkUnspec::new_with_index(there).up().build()).execute().await.map_err(io_error)?;
-    let route = RouteMessageBuilder::<Ipv4Addr>::new().destination_prefix(range, prefix).output_interface(here).scope(RouteScope::Link);
+    handle
+        .link()
+        .change(LinkUnspec::new_with_index(there).up().build())
+        .execute()
+        .await
+        .map_err(io_error)?;
+    let route = RouteMessageBuilder::<Ipv4Addr>::new()
+        .destination_prefix(range, prefix)
+        .output_interface(here)
+        .scope(RouteScope::Link);
     handle.route().add(route.build()).execute().await.map_err(io_error)
 }
 
@@ -108,33 +125,70 @@ pub(super) async fn tie(
         .build();
     hub.link().add(pair).execute().await.map_err(io_error)?;
     let hub_side = async {
-        hub.neighbours().add(index, address.into()).link_layer_address(&there).execute().await.map_err(io_error)?;
+        hub.neighbours()
+            .add(index, address.into())
+            .link_layer_address(&there)
+            .execute()
+            .await
+            .map_err(io_error)?;
         route(hub, index, address, node).await
     };
     let pod_side = async {
         loopback(pod, &[], None).await?;
         // Only now: a peer that comes up before it has its other end is refused.
-        pod.link().change(LinkUnspec::new_with_index(ETH0).up().build()).execute().await.map_err(io_error)?;
+        pod.link()
+            .change(LinkUnspec::new_with_index(ETH0).up().build())
+            .execute()
+            .await
+            .map_err(io_error)?;
         pod.address().add(ETH0, address.into(), 32).execute().await.map_err(io_error)?;
-        pod.neighbours().add(ETH0, NEXT_HOP.into()).link_layer_address(&here).execute().await.map_err(io_error)?;
-        let route = RouteMessageBuilder::<Ipv4Addr>::new().gateway(NEXT_HOP).output_interface(ETH0).pref_source(address).onlink().build();
+        pod.neighbours()
+            .add(ETH0, NEXT_HOP.into())
+            .link_layer_address(&here)
+            .execute()
+            .await
+            .map_err(io_error)?;
+        let route = RouteMessageBuilder::<Ipv4Addr>::new()
+            .gateway(NEXT_HOP)
+            .output_interface(ETH0)
+            .pref_source(address)
+            .onlink()
+            .build();
         pod.route().add(route).execute().await.map_err(io_error)
     };
     tokio::try_join!(hub_side, pod_side).map(|_| ())
 }
 
 fn pod_route(index: u32, address: Ipv4Addr) -> RouteMessageBuilder<Ipv4Addr> {
-    RouteMessageBuilder::<Ipv4Addr>::new().destination_prefix(address, 32).output_interface(index).scope(RouteScope::Link)
+    RouteMessageBuilder::<Ipv4Addr>::new()
+        .destination_prefix(address, 32)
+        .output_interface(index)
+        .scope(RouteScope::Link)
 }
 
 /// Makes the way to a pod. One that went a moment ago may have had the address.
-pub(super) async fn route(hub: &Handle, index: u32, address: Ipv4Addr, node: Ipv4Addr) -> io::Result<()> {
-    hub.route().add(pod_route(index, address).pref_source(node).build()).replace().execute().await.map_err(io_error)
+pub(super) async fn route(
+    hub: &Handle,
+    index: u32,
+    address: Ipv4Addr,
+    node: Ipv4Addr,
+) -> io::Result<()> {
+    hub.route()
+        .add(pod_route(index, address).pref_source(node).build())
+        .replace()
+        .execute()
+        .await
+        .map_err(io_error)
 }
 
 /// Lets an address lead [`nowhere`] while no pod has it.
 pub(super) async fn reserve(hub: &Handle, address: Ipv4Addr) -> io::Result<()> {
-    hub.route().add(pod_route(NOWHERE[0], address).priority(LAST_RESORT).build()).replace().execute().await.map_err(io_error)
+    hub.route()
+        .add(pod_route(NOWHERE[0], address).priority(LAST_RESORT).build())
+        .replace()
+        .execute()
+        .await
+        .map_err(io_error)
 }
 
 /// Takes away the way to a pod; one that is gone (its plug is pulled) is no error.
@@ -147,5 +201,9 @@ pub(super) async fn forget(hub: &Handle, index: u32, address: Ipv4Addr) -> io::R
 
 /// Takes a pod's hub end down, as pulling the plug: what it sends and what is sent to it is lost without a word.
 pub(super) async fn unplug(hub: &Handle, index: u32) -> io::Result<()> {
-    hub.link().change(LinkUnspec::new_with_index(index).down().build()).execute().await.map_err(io_error)
+    hub.link()
+        .change(LinkUnspec::new_with_index(index).down().build())
+        .execute()
+        .await
+        .map_err(io_error)
 }

@@ -23,7 +23,9 @@ const PER_REFUSED_PAGE: std::time::Duration = std::time::Duration::from_millis(2
 
 /// Appends what comes out of the pipe until all its writers are gone. The channel changes after each write and closes at the end.
 pub(super) fn pump(from: OwnedFd, log: &Path) -> io::Result<(JoinHandle<()>, watch::Receiver<()>)> {
-    let mut from = Box::pin(StreamReader::new(stream::try_unfold(Receiver::from_owned_fd(from)?, next_page).fuse()));
+    let mut from = Box::pin(StreamReader::new(
+        stream::try_unfold(Receiver::from_owned_fd(from)?, next_page).fuse(),
+    ));
     let log = log.to_owned();
     let (written, changes) = watch::channel(());
     let task = tokio::spawn(async move {
@@ -42,7 +44,9 @@ async fn next_page(mut pipe: Receiver) -> io::Result<Option<(io::Cursor<Vec<u8>>
     let mut page = Vec::with_capacity(PAGE);
     let is_flooded = pipe.read_buf(&mut page).await? == PAGE;
     if is_flooded
-        && ["NOAUTH", "Unable to AUTH"].iter().any(|refusal| String::from_utf8_lossy(&page).contains(refusal))
+        && ["NOAUTH", "Unable to AUTH"]
+            .iter()
+            .any(|refusal| String::from_utf8_lossy(&page).contains(refusal))
         && !pipe.ready(Interest::READABLE).await?.is_read_closed()
     {
         crate::base::wait::pause(PER_REFUSED_PAGE).await;
@@ -51,7 +55,10 @@ async fn next_page(mut pipe: Receiver) -> io::Result<Option<(io::Cursor<Vec<u8>>
 }
 
 /// Streams a log until its pump has ended. The open file outlives the log's removal.
-pub(super) async fn follow(log: &Path, changes: watch::Receiver<()>) -> io::Result<Pin<Box<dyn AsyncRead + Send>>> {
+pub(super) async fn follow(
+    log: &Path,
+    changes: watch::Receiver<()>,
+) -> io::Result<Pin<Box<dyn AsyncRead + Send>>> {
     let follower = Follower { file: open(log).await?.0, log: log.to_owned(), changes };
     Ok(Box::pin(StreamReader::new(stream::try_unfold(follower, Follower::next_chunk).fuse())))
 }
@@ -98,7 +105,12 @@ async fn open(log: &Path) -> io::Result<(File, u64)> {
     Ok((file, size))
 }
 
-async fn copy(from: &mut (impl AsyncRead + Unpin), log: &Path, limit: u64, written: &watch::Sender<()>) -> io::Result<()> {
+async fn copy(
+    from: &mut (impl AsyncRead + Unpin),
+    log: &Path,
+    limit: u64,
+    written: &watch::Sender<()>,
+) -> io::Result<()> {
     let (mut file, mut size) = open(log).await?;
     let mut buffer = vec![0; 16 << 10];
     loop {

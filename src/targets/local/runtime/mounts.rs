@@ -39,7 +39,8 @@ pub(super) fn enter(plan: &Plan) -> io::Result<()> {
     match &plan.overlay {
         Some(overlay) => {
             // A kept root has the container's own changes, and its links may lead out of it.
-            let is_first_start = !overlay.upper.join("files").exists() && fs::read_dir(root)?.next().is_none();
+            let is_first_start =
+                !overlay.upper.join("files").exists() && fs::read_dir(root)?.next().is_none();
             overlaid(overlay, root, plan.spec.root.kept.is_some())?;
             if is_first_start {
                 restore_directories(overlay, root)?;
@@ -55,7 +56,13 @@ pub(super) fn enter(plan: &Plan) -> io::Result<()> {
     sys(&root.join("sys"))?;
     cgroup(&root.join("sys/fs/cgroup"), plan.spec.memory)?;
     // Volumes wait in /dev until the old root is gone. While it lies over the new one, a link such as `/var/run -> ../run` leads into it.
-    let volumes = || plan.spec.mounts.iter().enumerate().map(|(number, volume)| (PathBuf::from(format!("volume-{number}")), volume));
+    let volumes = || {
+        plan.spec
+            .mounts
+            .iter()
+            .enumerate()
+            .map(|(number, volume)| (PathBuf::from(format!("volume-{number}")), volume))
+    };
     for (name, volume) in volumes() {
         let waiting = root.join("dev").join(name);
         make_target(&waiting, &volume.source)?;
@@ -69,7 +76,8 @@ pub(super) fn enter(plan: &Plan) -> io::Result<()> {
     for (name, volume) in volumes() {
         let target = Path::new("/").join(&volume.target);
         make_target(&target, &name)?;
-        mount(Some(&name), &target, NONE, MsFlags::MS_MOVE, NONE).map_err(doing(format!("mounting a volume at {}", target.display())))?;
+        mount(Some(&name), &target, NONE, MsFlags::MS_MOVE, NONE)
+            .map_err(doing(format!("mounting a volume at {}", target.display())))?;
         let removed = if name.is_dir() { fs::remove_dir(&name) } else { fs::remove_file(&name) };
         removed.map_err(doing("removing a mount point from /dev"))?;
     }
@@ -84,7 +92,10 @@ pub(super) fn enter(plan: &Plan) -> io::Result<()> {
     if let Err(error) = fs::create_dir_all(&plan.spec.directory)
         && error.kind() != io::ErrorKind::AlreadyExists
     {
-        return Err(doing(format!("making the working directory {}", plan.spec.directory.display()))(error));
+        return Err(doing(format!(
+            "making the working directory {}",
+            plan.spec.directory.display()
+        ))(error));
     }
     if plan.spec.root.read_only {
         remount_read_only(Path::new("/"))?;
@@ -106,10 +117,20 @@ fn overlaid(overlay: &Overlay, root: &Path, is_kept: bool) -> io::Result<()> {
         }
         // The merged root has the owner and the mode of the upper one.
         fs::set_permissions(&upper, fs::metadata(lower)?.permissions())?;
-        let word = |path: &Path| path.display().to_string().replace('\\', "\\\\").replace(',', "\\,").replace(':', "\\:");
-        let options = format!("lowerdir={},upperdir={},workdir={},userxattr", word(lower), word(&upper), word(&work));
+        let word = |path: &Path| {
+            path.display().to_string().replace('\\', "\\\\").replace(',', "\\,").replace(':', "\\:")
+        };
+        let options = format!(
+            "lowerdir={},upperdir={},workdir={},userxattr",
+            word(lower),
+            word(&upper),
+            word(&work)
+        );
         mount(Some("overlay"), root, Some("overlay"), MsFlags::empty(), Some(options.as_str()))
-            .map_err(doing(format!("laying a container's files over the image {}", lower.display())))
+            .map_err(doing(format!(
+                "laying a container's files over the image {}",
+                lower.display()
+            )))
     };
     let is_earlier_copy = fs::read_dir(root)?.next().is_some();
     if is_earlier_copy {
@@ -121,8 +142,14 @@ fn overlaid(overlay: &Overlay, root: &Path, is_kept: bool) -> io::Result<()> {
         }
     } else if let Err(error) = layers(upper) {
         tracing::debug!(%error, "a container's files are kept in memory");
-        mount(Some("tmpfs"), upper, Some("tmpfs"), MsFlags::MS_NOSUID | MsFlags::MS_NODEV, Some("mode=755"))
-            .map_err(doing("mounting memory for a container's files"))?;
+        mount(
+            Some("tmpfs"),
+            upper,
+            Some("tmpfs"),
+            MsFlags::MS_NOSUID | MsFlags::MS_NODEV,
+            Some("mode=755"),
+        )
+        .map_err(doing("mounting memory for a container's files"))?;
         if let Err(error) = layers(upper) {
             tracing::debug!(%error, "a container's files are a copy of its image");
             umount2(upper, MntFlags::MNT_DETACH).map_err(doing("letting go of memory"))?;
@@ -152,7 +179,8 @@ fn overlaid(overlay: &Overlay, root: &Path, is_kept: bool) -> io::Result<()> {
 fn restore_directories(overlay: &Overlay, root: &Path) -> io::Result<()> {
     for (path, (mode, uid, gid)) in &overlay.directories {
         let place = root.join(below_root(path));
-        let restored = lchown(&place, Some(*uid), Some(*gid)).and_then(|()| fs::set_permissions(&place, fs::Permissions::from_mode(*mode)));
+        let restored = lchown(&place, Some(*uid), Some(*gid))
+            .and_then(|()| fs::set_permissions(&place, fs::Permissions::from_mode(*mode)));
         restored.map_err(doing(format!("giving {} its owner", path.display())))?;
     }
     Ok(())
@@ -160,7 +188,10 @@ fn restore_directories(overlay: &Overlay, root: &Path) -> io::Result<()> {
 
 /// Copies an image for a container. Kernels before 5.11 lay nothing over it for ordinary users.
 fn copied(lower: &Path, root: &Path) -> io::Result<()> {
-    let copy = Command::new("cp").args(["--archive", "--reflink=auto", "--no-target-directory"]).args([lower, root]).output();
+    let copy = Command::new("cp")
+        .args(["--archive", "--reflink=auto", "--no-target-directory"])
+        .args([lower, root])
+        .output();
     let copy = copy.map_err(doing("copying the image for a container"))?;
     if !copy.status.success() {
         let words = String::from_utf8_lossy(&copy.stderr).trim().to_owned();
@@ -171,11 +202,8 @@ fn copied(lower: &Path, root: &Path) -> io::Result<()> {
 
 /// Binds with everything below (mounts of the machine are locked to each other), read-only where asked.
 fn bind(source: &Path, target: &Path, read_only: bool) -> io::Result<()> {
-    mount(Some(source), target, NONE, MsFlags::MS_BIND | MsFlags::MS_REC, NONE).map_err(doing(format!(
-        "mounting {} at {}",
-        source.display(),
-        target.display()
-    )))?;
+    mount(Some(source), target, NONE, MsFlags::MS_BIND | MsFlags::MS_REC, NONE)
+        .map_err(doing(format!("mounting {} at {}", source.display(), target.display())))?;
     if read_only { remount_read_only(target) } else { Ok(()) }
 }
 
@@ -195,13 +223,18 @@ fn remount_read_only(target: &Path) -> io::Result<()> {
             wanted |= keep;
         }
     }
-    mount(NONE, target, NONE, wanted, NONE).map_err(doing(format!("making {} read-only", target.display())))
+    mount(NONE, target, NONE, wanted, NONE)
+        .map_err(doing(format!("making {} read-only", target.display())))
 }
 
 /// A missing mount point is made: a file for a file, else a directory.
 fn make_target(target: &Path, source: &Path) -> io::Result<()> {
-    if fs::metadata(source).map_err(doing(format!("opening the volume {}", source.display())))?.is_dir() {
-        return fs::create_dir_all(target).map_err(doing(format!("making the mount point {}", target.display())));
+    if fs::metadata(source)
+        .map_err(doing(format!("opening the volume {}", source.display())))?
+        .is_dir()
+    {
+        return fs::create_dir_all(target)
+            .map_err(doing(format!("making the mount point {}", target.display())));
     }
     if target.is_file() {
         return Ok(());
@@ -219,8 +252,14 @@ fn make_target(target: &Path, source: &Path) -> io::Result<()> {
 
 fn devices(dev: &Path) -> io::Result<()> {
     let safe = MsFlags::MS_NOSUID | MsFlags::MS_NOEXEC;
-    mount(Some("tmpfs"), dev, Some("tmpfs"), MsFlags::MS_NOSUID | MsFlags::MS_STRICTATIME, Some("mode=755,size=65536k"))
-        .map_err(doing("mounting /dev"))?;
+    mount(
+        Some("tmpfs"),
+        dev,
+        Some("tmpfs"),
+        MsFlags::MS_NOSUID | MsFlags::MS_STRICTATIME,
+        Some("mode=755,size=65536k"),
+    )
+    .map_err(doing("mounting /dev"))?;
     for name in ["null", "zero", "full", "random", "urandom", "tty"] {
         let target = dev.join(name);
         fs::File::create(&target).map_err(doing("making a device"))?;
@@ -238,9 +277,22 @@ fn devices(dev: &Path) -> io::Result<()> {
     for name in ["pts", "shm"] {
         fs::create_dir(dev.join(name)).map_err(doing("making a directory in /dev"))?;
     }
-    mount(Some("devpts"), &dev.join("pts"), Some("devpts"), safe, Some("newinstance,ptmxmode=0666,mode=620"))
-        .map_err(doing("mounting /dev/pts"))?;
-    mount(Some("shm"), &dev.join("shm"), Some("tmpfs"), safe | MsFlags::MS_NODEV, Some(SHARED_MEMORY)).map_err(doing("mounting /dev/shm"))
+    mount(
+        Some("devpts"),
+        &dev.join("pts"),
+        Some("devpts"),
+        safe,
+        Some("newinstance,ptmxmode=0666,mode=620"),
+    )
+    .map_err(doing("mounting /dev/pts"))?;
+    mount(
+        Some("shm"),
+        &dev.join("shm"),
+        Some("tmpfs"),
+        safe | MsFlags::MS_NODEV,
+        Some(SHARED_MEMORY),
+    )
+    .map_err(doing("mounting /dev/shm"))
 }
 
 fn proc(proc: &Path) -> io::Result<()> {
@@ -276,10 +328,12 @@ fn cgroup(folder: &Path, memory: Option<u64>) -> io::Result<()> {
         return Ok(());
     }
     let safe = MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC;
-    mount(Some("tmpfs"), folder, Some("tmpfs"), safe, Some("mode=755,size=64k")).map_err(doing("mounting /sys/fs/cgroup"))?;
+    mount(Some("tmpfs"), folder, Some("tmpfs"), safe, Some("mode=755,size=64k"))
+        .map_err(doing("mounting /sys/fs/cgroup"))?;
     let limit = memory.map_or_else(|| "max".to_owned(), |bytes| bytes.to_string());
     for (name, content) in [("cgroup.controllers", "memory"), ("memory.max", limit.as_str())] {
-        fs::write(folder.join(name), format!("{content}\n")).map_err(doing(format!("writing /sys/fs/cgroup/{name}")))?;
+        fs::write(folder.join(name), format!("{content}\n"))
+            .map_err(doing(format!("writing /sys/fs/cgroup/{name}")))?;
     }
     remount_read_only(folder)
 }

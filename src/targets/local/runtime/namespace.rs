@@ -22,7 +22,8 @@ impl Namespaces {
         on_thread(move || {
             let mut flags = vec![("net", CloneFlags::CLONE_NEWNET)];
             if hostname.is_some() {
-                flags.extend([("uts", CloneFlags::CLONE_NEWUTS), ("ipc", CloneFlags::CLONE_NEWIPC)]);
+                flags
+                    .extend([("uts", CloneFlags::CLONE_NEWUTS), ("ipc", CloneFlags::CLONE_NEWIPC)]);
             }
             unshare(flags.iter().map(|(_, flag)| *flag).collect())?;
             if let Some(hostname) = hostname {
@@ -30,7 +31,8 @@ impl Namespaces {
             }
             let made = prepare()?;
             let open = |name| File::open(format!("/proc/thread-self/ns/{name}")).map(OwnedFd::from);
-            let opened: io::Result<Vec<_>> = flags.into_iter().map(|(name, flag)| Ok((open(name)?, flag))).collect();
+            let opened: io::Result<Vec<_>> =
+                flags.into_iter().map(|(name, flag)| Ok((open(name)?, flag))).collect();
             Ok((Self(Arc::new(opened?)), made))
         })
         .await
@@ -43,7 +45,10 @@ impl Namespaces {
     }
 
     /// Does blocking work within; what it starts or opens belongs there.
-    pub(super) async fn inside<T: Send + 'static>(&self, work: impl FnOnce() -> io::Result<T> + Send + 'static) -> io::Result<T> {
+    pub(super) async fn inside<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> io::Result<T> + Send + 'static,
+    ) -> io::Result<T> {
         let these = self.clone();
         on_thread(move || {
             for (namespace, flag) in these.0.iter() {
@@ -56,7 +61,9 @@ impl Namespaces {
 }
 
 /// Does blocking work on a thread that ends with it and knows the runtime.
-async fn on_thread<T: Send + 'static>(work: impl FnOnce() -> io::Result<T> + Send + 'static) -> io::Result<T> {
+async fn on_thread<T: Send + 'static>(
+    work: impl FnOnce() -> io::Result<T> + Send + 'static,
+) -> io::Result<T> {
     let runtime = Handle::current();
     let (done, result) = oneshot::channel();
     std::thread::Builder::new().name("namespace".into()).spawn(move || {
@@ -72,7 +79,10 @@ pub(super) fn set_sysctls(settings: &[(&str, &str)]) -> io::Result<()> {
     for (name, value) in settings {
         match fs::write(format!("/proc/sys/{name}"), value) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                return Err(io::Error::new(error.kind(), format!("setting {name} to {value}: {error}")));
+                return Err(io::Error::new(
+                    error.kind(),
+                    format!("setting {name} to {value}: {error}"),
+                ));
             }
             _ => {}
         }

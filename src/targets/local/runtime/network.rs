@@ -86,16 +86,25 @@ impl Network {
         .map_err(broken("making the namespace"))?;
         let (range, prefix) = services::CLUSTER_IPS;
         // The hub plays the host of Compose containers too. It has no route out, and refuses each port that is not published.
-        link::loopback(&netlink, &[Self::NODE, Self::NAME_SERVER, HOST_GATEWAY], Some((range, prefix, Self::NODE)))
-            .await
-            .map_err(broken("setting up the addresses"))?;
+        link::loopback(
+            &netlink,
+            &[Self::NODE, Self::NAME_SERVER, HOST_GATEWAY],
+            Some((range, prefix, Self::NODE)),
+        )
+        .await
+        .map_err(broken("setting up the addresses"))?;
         let (pods, prefix) = Self::PODS;
-        link::nowhere(&netlink, pods, prefix).await.map_err(broken("making the link that leads nowhere"))?;
+        link::nowhere(&netlink, pods, prefix)
+            .await
+            .map_err(broken("making the link that leads nowhere"))?;
         // Asked once for a second: as long as a connection attempt waits before it repeats itself.
-        hub.inside(|| set_sysctls(&[("net/ipv4/neigh/nowhere/mcast_solicit", "1")])).await.map_err(broken("setting it up"))?;
+        hub.inside(|| set_sysctls(&[("net/ipv4/neigh/nowhere/mcast_solicit", "1")]))
+            .await
+            .map_err(broken("setting it up"))?;
         let names = Arc::new(RwLock::new(Arc::new(Names::default())));
-        let resolver =
-            resolver::start(&hub, SocketAddr::from((Self::NAME_SERVER, 53)), &names).await.map_err(broken("starting the resolver"))?;
+        let resolver = resolver::start(&hub, SocketAddr::from((Self::NAME_SERVER, 53)), &names)
+            .await
+            .map_err(broken("starting the resolver"))?;
         let network = Self {
             name: name.to_owned(),
             hub,
@@ -116,7 +125,9 @@ impl Network {
     /// [`TargetError::Broken`] when `nft` refuses.
     pub async fn set_services(&self, rules: &[ServiceRule]) -> Result<(), TargetError> {
         let mut hosts = vec![HOST_GATEWAY];
-        hosts.extend(self.addresses.lock().unwrap_or_else(PoisonError::into_inner).of_host.iter().copied());
+        hosts.extend(
+            self.addresses.lock().unwrap_or_else(PoisonError::into_inner).of_host.iter().copied(),
+        );
         self.load("setting the Services", services::rules(rules, &hosts, Self::NODE)).await
     }
 
@@ -124,13 +135,27 @@ impl Network {
     ///
     /// # Errors
     /// [`TargetError::Broken`] when the kernel refuses.
-    pub(in crate::targets::local) async fn add_host_address(&self, address: Ipv4Addr) -> Result<(), TargetError> {
-        let is_new = !Self::is_own(address) && self.addresses.lock().unwrap_or_else(PoisonError::into_inner).of_host.insert(address);
+    pub(in crate::targets::local) async fn add_host_address(
+        &self,
+        address: Ipv4Addr,
+    ) -> Result<(), TargetError> {
+        let is_new = !Self::is_own(address)
+            && self
+                .addresses
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner)
+                .of_host
+                .insert(address);
         if !is_new {
             return Ok(());
         }
         let added = link::add_own(&self.netlink, address).await;
-        added.map_err(|error| TargetError::broken(format!("giving {address} to the host of the network {}", self.name), error))
+        added.map_err(|error| {
+            TargetError::broken(
+                format!("giving {address} to the host of the network {}", self.name),
+                error,
+            )
+        })
     }
 
     /// Replaces what is cut between pods: a table of its own, so that Services change nothing of it, nor it of them.
@@ -151,7 +176,9 @@ impl Network {
 
     async fn load(&self, doing: &str, rules: String) -> Result<(), TargetError> {
         let loaded = self.hub.inside(move || services::load(&rules)).await;
-        loaded.map_err(|error| TargetError::broken(format!("{doing} of the network {}", self.name), error))
+        loaded.map_err(|error| {
+            TargetError::broken(format!("{doing} of the network {}", self.name), error)
+        })
     }
 
     /// Whether policies can be enforced here: loads every kind of rule that they need, and takes it away at once.
@@ -159,7 +186,8 @@ impl Network {
     /// # Errors
     /// What is lacking.
     pub async fn try_policies(&self) -> io::Result<()> {
-        let text = policies::rules("tried", &policies::example(), Self::NODE) + &links::no_rules("tried");
+        let text =
+            policies::rules("tried", &policies::example(), Self::NODE) + &links::no_rules("tried");
         self.hub.inside(move || services::load(&text)).await
     }
 
@@ -171,7 +199,9 @@ impl Network {
     /// Whether the name of a Service leads to this address.
     pub(in crate::targets::local) fn has_service_name(&self, address: Ipv4Addr) -> bool {
         let names = self.names.read().unwrap_or_else(PoisonError::into_inner);
-        names.addresses.iter().any(|(name, addresses)| name.ends_with(".svc.cluster.local") && addresses.contains(&address))
+        names.addresses.iter().any(|(name, addresses)| {
+            name.ends_with(".svc.cluster.local") && addresses.contains(&address)
+        })
     }
 
     /// Connects from the node, as a probe does.
@@ -201,7 +231,8 @@ impl Network {
             addresses.last = addresses.last.wrapping_add(1);
             let [high, low] = addresses.last.to_be_bytes();
             let address = Ipv4Addr::new(10, 244, high, low);
-            if !matches!(low, 0 | 255) && !Self::is_own(address) && addresses.taken.insert(address) {
+            if !matches!(low, 0 | 255) && !Self::is_own(address) && addresses.taken.insert(address)
+            {
                 return Some(address);
             }
         }
@@ -229,6 +260,8 @@ impl Network {
 
 /// Connects from within namespaces: a socket stays where it was made.
 pub(super) async fn dial(from: &Namespaces, to: SocketAddr) -> io::Result<TcpStream> {
-    let socket = from.inside(move || if to.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }).await?;
+    let socket = from
+        .inside(move || if to.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() })
+        .await?;
     socket.connect(to).await
 }

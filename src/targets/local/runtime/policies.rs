@@ -46,7 +46,9 @@ impl Peers {
         match self {
             Self::All => true,
             Self::Pods(addresses) => addresses.contains(&address),
-            Self::Block(block, except) => block.has(address) && !except.iter().any(|block| block.has(address)),
+            Self::Block(block, except) => {
+                block.has(address) && !except.iter().any(|block| block.has(address))
+            }
         }
     }
 }
@@ -112,7 +114,11 @@ pub(super) fn rules(table: &str, isolations: &[Isolation], node: Ipv4Addr) -> St
         let _ = writeln!(rules, "  drop\n }}");
     }
     let judged = [("saddr", egress), ("daddr", ingress)].map(|(end, isolated)| {
-        if isolated.is_empty() { String::new() } else { format!("  ip {end} vmap {{ {} }}\n", isolated.join(", ")) }
+        if isolated.is_empty() {
+            String::new()
+        } else {
+            format!("  ip {end} vmap {{ {} }}\n", isolated.join(", "))
+        }
     });
     let _ = writeln!(
         rules,
@@ -132,14 +138,17 @@ fn of(peers: &Peers, end: &str) -> String {
             format!("ip {end} {{ {} }} ", addresses.join(", "))
         }
         Peers::Block(block, except) => {
-            let except: String = except.iter().map(|block| format!("ip {end} != {block} ")).collect();
+            let except: String =
+                except.iter().map(|block| format!("ip {end} != {block} ")).collect();
             format!("ip {end} {block} {except}")
         }
     }
 }
 
 fn at(ports: Option<Ports>) -> String {
-    ports.map_or_else(String::new, |Ports { protocol, range: (first, last) }| format!("{protocol} dport {first}-{last} "))
+    ports.map_or_else(String::new, |Ports { protocol, range: (first, last) }| {
+        format!("{protocol} dport {first}-{last} ")
+    })
 }
 
 /// Every kind of rule that there may be.
@@ -147,9 +156,15 @@ pub(super) fn example() -> Vec<Isolation> {
     let (pod, other) = (Ipv4Addr::new(10, 244, 0, 2), Ipv4Addr::new(10, 244, 0, 3));
     let block = Peers::Block(Block(Ipv4Addr::new(10, 0, 0, 0), 8), vec![Block(other, 32)]);
     let ports = |protocol, first, last| Some(Ports { protocol, range: (first, last) });
-    let allowed = [(Peers::All, ports("udp", 53, 53)), (Peers::Pods([other].into()), ports("tcp", 6379, 6380)), (block, None)];
+    let allowed = [
+        (Peers::All, ports("udp", 53, 53)),
+        (Peers::Pods([other].into()), ports("tcp", 6379, 6380)),
+        (block, None),
+    ];
     let allowed: BTreeSet<Allowed> = allowed.map(|(peers, ports)| Allowed { peers, ports }).into();
-    [Direction::Ingress, Direction::Egress].map(|direction| Isolation { pod, direction, allowed: allowed.clone() }).into()
+    [Direction::Ingress, Direction::Egress]
+        .map(|direction| Isolation { pod, direction, allowed: allowed.clone() })
+        .into()
 }
 
 #[cfg(test)]
@@ -186,7 +201,10 @@ mod tests {
     #[case("10.1.2.3/33", None)]
     #[case("10.1.2.3", None)]
     #[case("fd00::/8", None)]
-    fn a_block_is_its_first_address_and_how_many_bits_count(#[case] text: &str, #[case] block: Option<&str>) {
+    fn a_block_is_its_first_address_and_how_many_bits_count(
+        #[case] text: &str,
+        #[case] block: Option<&str>,
+    ) {
         assert_eq!(Block::parse(text).map(|block| block.to_string()).as_deref(), block);
     }
 }

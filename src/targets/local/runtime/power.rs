@@ -18,17 +18,28 @@ fn tracer() -> Command {
 /// Why processes cannot be traced here, if they cannot.
 pub(in crate::targets::local) async fn obstacle() -> io::Result<Option<String>> {
     Ok(match serde_json::from_slice(&tracer().output().await?.stdout)? {
-        Report::Failed(why) => Some(format!("ptrace is refused ({why}); allow it in kernel.yama.ptrace_scope or the seccomp profile")),
+        Report::Failed(why) => Some(format!(
+            "ptrace is refused ({why}); allow it in kernel.yama.ptrace_scope or the seccomp profile"
+        )),
         _ => None,
     })
 }
 
 /// Returns once the processes are traced. Dropping the receiver ends the tracing, and then nothing is dropped.
-pub(in crate::targets::local) async fn watch(volume: &Path, pids: &[i32]) -> io::Result<watch::Receiver<Disk>> {
+pub(in crate::targets::local) async fn watch(
+    volume: &Path,
+    pids: &[i32],
+) -> io::Result<watch::Receiver<Disk>> {
     let mut child = tracer().arg(volume).args(pids.iter().map(i32::to_string)).spawn()?;
-    let mut lines = BufReader::new(child.stdout.take().ok_or_else(|| io::Error::other("the tracer has no output"))?).lines();
+    let mut lines = BufReader::new(
+        child.stdout.take().ok_or_else(|| io::Error::other("the tracer has no output"))?,
+    )
+    .lines();
     let parse = |line: io::Result<Option<String>>| {
-        line.ok().flatten().and_then(|line| serde_json::from_str(&line).ok()).unwrap_or_else(|| Report::Failed("the tracer ended".into()))
+        line.ok()
+            .flatten()
+            .and_then(|line| serde_json::from_str(&line).ok())
+            .unwrap_or_else(|| Report::Failed("the tracer ended".into()))
     };
     if let Report::Failed(why) = parse(lines.next_line().await) {
         return Err(io::Error::other(why));

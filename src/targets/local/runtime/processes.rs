@@ -89,12 +89,16 @@ fn stop(these: Vec<ProcessInfo>, asked: &mut BTreeMap<i32, usize>) -> io::Result
 
 /// Every thread is stopped or has ended, or, if that will do, sleeps in the kernel.
 fn is_stopped(pid: i32, asleep: bool) -> bool {
-    let Ok(threads) = fs::read_dir(Path::new("/proc").join(pid.to_string()).join("task")) else { return true };
+    let Ok(threads) = fs::read_dir(Path::new("/proc").join(pid.to_string()).join("task")) else {
+        return true;
+    };
     threads
         .filter_map(Result::ok)
         .filter_map(|thread| fs::read_to_string(thread.path().join("stat")).ok())
         .filter_map(|stat| parse(&stat))
-        .all(|thread| matches!(thread.state, 'T' | 't' | 'Z' | 'X') || asleep && thread.state == 'D')
+        .all(|thread| {
+            matches!(thread.state, 'T' | 't' | 'Z' | 'X') || asleep && thread.state == 'D'
+        })
 }
 
 /// Sends a signal; a process that is gone is no error.
@@ -114,7 +118,8 @@ pub(super) async fn freeze(namespace: &str) -> Result<(), FreezeError> {
 /// Lets everything in the namespace run on and waits until each is seen running.
 pub(super) async fn thaw(namespace: &str) -> Result<(), FreezeError> {
     looking("every process to run on", || {
-        let stopped: Vec<_> = of_namespace(namespace).into_iter().filter(|process| process.state == 'T').collect();
+        let stopped: Vec<_> =
+            of_namespace(namespace).into_iter().filter(|process| process.state == 'T').collect();
         for process in &stopped {
             send(process.pid, Signal::SIGCONT)?;
         }
@@ -145,7 +150,10 @@ pub(super) async fn kill_tree(namespace: &str, first: i32) -> Result<(), FreezeE
     })
     .await?;
     looking("the command to be ended", || {
-        let left: Vec<_> = of_namespace(namespace).into_iter().filter(|process| tree.contains(&process.pid)).collect();
+        let left: Vec<_> = of_namespace(namespace)
+            .into_iter()
+            .filter(|process| tree.contains(&process.pid))
+            .collect();
         for process in &left {
             send(process.pid, Signal::SIGKILL)?;
         }
@@ -168,7 +176,10 @@ pub enum FreezeError {
     NotRunning,
 }
 
-async fn looking(what: &str, mut left: impl FnMut() -> io::Result<Vec<ProcessInfo>>) -> Result<(), FreezeError> {
+async fn looking(
+    what: &str,
+    mut left: impl FnMut() -> io::Result<Vec<ProcessInfo>>,
+) -> Result<(), FreezeError> {
     Until::within(LIMIT)
         .every(Duration::from_millis(1))
         .met(what, || {
@@ -178,7 +189,12 @@ async fn looking(what: &str, mut left: impl FnMut() -> io::Result<Vec<ProcessInf
                 Ok(if left.is_empty() {
                     Look::Ready(())
                 } else {
-                    let seen: Vec<_> = left.iter().map(|process| format!("{} {} {}", process.pid, process.name, process.state)).collect();
+                    let seen: Vec<_> = left
+                        .iter()
+                        .map(|process| {
+                            format!("{} {} {}", process.pid, process.name, process.state)
+                        })
+                        .collect();
                     Look::NotYet(seen.join(", "))
                 })
             }
@@ -194,7 +210,10 @@ mod tests {
     fn a_name_may_look_like_the_rest_of_the_line() -> Result<(), &'static str> {
         let stat = "42 (a) S 9 (b) T 1 42 7 0 -1 4194560 1 2 3 4 5 6 7 8 20 0 1 0 12345 9 9";
         let process = parse(stat).ok_or("it can be read")?;
-        assert_eq!((process.pid, process.parent, process.session, process.state, process.start_ticks), (42, 1, 7, 'T', 12345));
+        assert_eq!(
+            (process.pid, process.parent, process.session, process.state, process.start_ticks),
+            (42, 1, 7, 'T', 12345)
+        );
         assert_eq!(process.name, "a) S 9 (b");
         Ok(())
     }

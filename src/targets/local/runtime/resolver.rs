@@ -31,12 +31,18 @@ type Shared = Arc<RwLock<Arc<Names>>>;
 
 /// One thread for the resolvers of all clusters, and for nothing else. Redis and Sentinels stand still while they look a name up, and a
 /// Sentinel that stalled for two seconds takes part in nothing for thirty; the threads that everything else shares may be busy as long.
-static THREAD: LazyLock<io::Result<Runtime>> =
-    LazyLock::new(|| Builder::new_multi_thread().worker_threads(1).thread_name("resolver").enable_all().build());
+static THREAD: LazyLock<io::Result<Runtime>> = LazyLock::new(|| {
+    Builder::new_multi_thread().worker_threads(1).thread_name("resolver").enable_all().build()
+});
 
 /// Serves until the returned set is dropped.
-pub(super) async fn start(hub: &Namespaces, at: SocketAddr, names: &Shared) -> io::Result<JoinSet<()>> {
-    let thread = THREAD.as_ref().map_err(|error| io::Error::new(error.kind(), error.to_string()))?.handle();
+pub(super) async fn start(
+    hub: &Namespaces,
+    at: SocketAddr,
+    names: &Shared,
+) -> io::Result<JoinSet<()>> {
+    let thread =
+        THREAD.as_ref().map_err(|error| io::Error::new(error.kind(), error.to_string()))?.handle();
     let (udp, tcp) = hub
         .inside(move || {
             let udp = std::net::UdpSocket::bind(at)?;
@@ -113,7 +119,8 @@ fn answer(question: &[u8], names: &Names, turn: usize, udp: bool) -> Option<Vec<
     if query.has_flags(PacketFlag::RESPONSE) {
         return None;
     }
-    let limit = query.opt().map_or(UDP_LIMIT, |opt| usize::from(opt.udp_packet_size).max(UDP_LIMIT));
+    let limit =
+        query.opt().map_or(UDP_LIMIT, |opt| usize::from(opt.udp_packet_size).max(UDP_LIMIT));
     let asked = query.questions.first()?.clone().into_owned();
     let recursion = query.has_flags(PacketFlag::RECURSION_DESIRED);
     let mut reply = query.into_reply();
@@ -125,7 +132,13 @@ fn answer(question: &[u8], names: &Names, turn: usize, udp: bool) -> Option<Vec<
     if recursion {
         reply.set_flags(PacketFlag::RECURSION_DESIRED);
     }
-    let (records, exists) = records(&asked.qname.to_string().to_ascii_lowercase(), &asked.qname, asked.qtype, names, turn);
+    let (records, exists) = records(
+        &asked.qname.to_string().to_ascii_lowercase(),
+        &asked.qname,
+        asked.qtype,
+        names,
+        turn,
+    );
     reply.answers = records;
     *reply.rcode_mut() = if exists { RCODE::NoError } else { RCODE::NameError };
     let bytes = reply.build_bytes_vec_compressed().ok()?;
@@ -159,7 +172,13 @@ fn record<'a>(of: &Name<'_>, data: RData<'a>) -> ResourceRecord<'a> {
 }
 
 /// What there is, and whether the name exists at all: a name with other records, or above one with records, is empty, not unknown.
-fn records<'a>(asked: &str, written: &Name<'_>, kind: QTYPE, names: &Names, turn: usize) -> (Vec<ResourceRecord<'a>>, bool) {
+fn records<'a>(
+    asked: &str,
+    written: &Name<'_>,
+    kind: QTYPE,
+    names: &Names,
+    turn: usize,
+) -> (Vec<ResourceRecord<'a>>, bool) {
     let wants = |kind_of: TYPE| kind == QTYPE::TYPE(kind_of) || kind == QTYPE::ANY;
     let mut found = Vec::new();
     let mut current = asked.trim_end_matches('.').to_owned();
@@ -175,11 +194,14 @@ fn records<'a>(asked: &str, written: &Name<'_>, kind: QTYPE, names: &Names, turn
         owner = target_name;
     }
     if wants(TYPE::A)
-        && let Some(addresses) = names.addresses.get(&current).filter(|addresses| !addresses.is_empty())
+        && let Some(addresses) =
+            names.addresses.get(&current).filter(|addresses| !addresses.is_empty())
     {
         let first = turn % addresses.len();
         let (after, before) = addresses.split_at(first);
-        found.extend(before.iter().chain(after).map(|address| record(&owner, RData::A(A::from(*address)))));
+        found.extend(
+            before.iter().chain(after).map(|address| record(&owner, RData::A(A::from(*address)))),
+        );
     }
     if wants(TYPE::SRV)
         && let Some(services) = names.services.get(&current)
@@ -205,12 +227,18 @@ fn exists(asked: &str, names: &Names) -> bool {
     names.addresses.keys().any(known)
         || names.services.keys().any(known)
         || names.aliases.keys().any(known)
-        || reverse(asked).is_some_and(|address| names.addresses.values().flatten().any(|known| *known == address))
+        || reverse(asked).is_some_and(|address| {
+            names.addresses.values().flatten().any(|known| *known == address)
+        })
 }
 
 /// The address that a name under `in-addr.arpa` stands for.
 fn reverse(name: &str) -> Option<Ipv4Addr> {
-    let mut octets: Vec<u8> = name.strip_suffix(".in-addr.arpa")?.split('.').map(|part| part.parse().ok()).collect::<Option<_>>()?;
+    let mut octets: Vec<u8> = name
+        .strip_suffix(".in-addr.arpa")?
+        .split('.')
+        .map(|part| part.parse().ok())
+        .collect::<Option<_>>()?;
     octets.reverse();
     <[u8; 4]>::try_from(octets).ok().map(Ipv4Addr::from)
 }
@@ -226,18 +254,34 @@ mod tests {
         Names {
             addresses: [
                 (redis.clone(), vec![Ipv4Addr::new(10, 96, 0, 20)]),
-                ("many.shop.svc.cluster.local".into(), (1..=60).map(|n| Ipv4Addr::new(10, 244, 0, n)).collect()),
+                (
+                    "many.shop.svc.cluster.local".into(),
+                    (1..=60).map(|n| Ipv4Addr::new(10, 244, 0, n)).collect(),
+                ),
                 ("none.shop.svc.cluster.local".into(), vec![]),
             ]
             .into(),
-            services: [("_redis._tcp.redis.shop.svc.cluster.local".into(), vec![(6379, redis.clone())])].into(),
-            aliases: [("cache.shop.svc.cluster.local".into(), redis), ("out.shop.svc.cluster.local".into(), "example.org".into())].into(),
+            services: [(
+                "_redis._tcp.redis.shop.svc.cluster.local".into(),
+                vec![(6379, redis.clone())],
+            )]
+            .into(),
+            aliases: [
+                ("cache.shop.svc.cluster.local".into(), redis),
+                ("out.shop.svc.cluster.local".into(), "example.org".into()),
+            ]
+            .into(),
         }
     }
 
     fn ask(name: &str, kind: TYPE, udp: bool) -> Packet<'static> {
         let mut query = Packet::new_query(7);
-        query.questions.push(Question::new(Name::new_unchecked(name).into_owned(), kind.into(), QCLASS::CLASS(CLASS::IN), false));
+        query.questions.push(Question::new(
+            Name::new_unchecked(name).into_owned(),
+            kind.into(),
+            QCLASS::CLASS(CLASS::IN),
+            false,
+        ));
         let bytes = query.build_bytes_vec().expect("a question can be written");
         let reply = answer(&bytes, &names(), 0, udp).expect("a question is answered");
         Packet::parse(reply.leak()).expect("the answer can be read")
@@ -256,7 +300,12 @@ mod tests {
     #[case("_redis._tcp.redis.shop.svc.cluster.local", TYPE::SRV, RCODE::NoError, 1)]
     #[case("20.0.96.10.in-addr.arpa", TYPE::PTR, RCODE::NoError, 1)]
     #[case("21.0.96.10.in-addr.arpa", TYPE::PTR, RCODE::NameError, 0)]
-    fn names_are_known_empty_or_unknown(#[case] name: &str, #[case] kind: TYPE, #[case] code: RCODE, #[case] count: usize) {
+    fn names_are_known_empty_or_unknown(
+        #[case] name: &str,
+        #[case] kind: TYPE,
+        #[case] code: RCODE,
+        #[case] count: usize,
+    ) {
         let reply = ask(name, kind, true);
         assert_eq!((reply.rcode(), reply.answers.len()), (code, count));
     }

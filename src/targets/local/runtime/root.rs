@@ -37,19 +37,34 @@ const CAPABILITIES: [&str; 14] = [
 /// Where the programs of this machine are: a directory is mounted, a symbolic link repeated.
 const MACHINE: [&str; 9] = ["usr", "bin", "sbin", "lib", "lib32", "lib64", "libx32", "nix", "gnu"];
 /// What programs need of this machine's `/etc`.
-const ETC: [&str; 9] =
-    ["ld.so.cache", "ld.so.conf", "ld.so.conf.d", "ssl", "ca-certificates", "pki", "alternatives", "localtime", "services"];
+const ETC: [&str; 9] = [
+    "ld.so.cache",
+    "ld.so.conf",
+    "ld.so.conf.d",
+    "ssl",
+    "ca-certificates",
+    "pki",
+    "alternatives",
+    "localtime",
+    "services",
+];
 /// What an image shows to root alone, or has for what the container or the kernel writes; a program that lies there on this machine is neither.
 const ITS_OWN: [&str; 5] = ["root", "tmp", "dev", "proc", "run"];
 /// Below which such a program goes instead.
 const OPEN: &str = "opt";
 /// Directories too common to be shown to a container because a program lies in them.
-const TOO_COMMON: [&str; 12] = ["etc", "home", "root", "tmp", "var", "run", "dev", "proc", "sys", "data", "mnt", "srv"];
+const TOO_COMMON: [&str; 12] =
+    ["etc", "home", "root", "tmp", "var", "run", "dev", "proc", "sys", "data", "mnt", "srv"];
 
 const HOSTS: &str = "127.0.0.1\tlocalhost\n::1\tlocalhost ip6-localhost ip6-loopback\n";
 
 /// Lays out the root in `directory` and says how to enter it. Where this machine gives only a single user, everything is its own.
-pub(super) fn build(mut spec: ContainerSpec, directory: &Path, many_users: bool, cgroup: Option<&Path>) -> io::Result<Plan> {
+pub(super) fn build(
+    mut spec: ContainerSpec,
+    directory: &Path,
+    many_users: bool,
+    cgroup: Option<&Path>,
+) -> io::Result<Plan> {
     let cgroup = cgroup.map(Path::to_owned);
     if let Some(lower) = spec.root.lower.take() {
         let (root, upper) = (directory.join("root"), directory.join("upper"));
@@ -58,8 +73,16 @@ pub(super) fn build(mut spec: ContainerSpec, directory: &Path, many_users: bool,
         }
         spec.mounts = [files(&spec, &directory.join("files"))?, spec.mounts].concat();
         relative_to_root(&mut spec);
-        let overlay = Overlay { lower, upper, directories: std::mem::take(&mut spec.root.directories) };
-        return Ok(Plan { root, overlay: Some(overlay), binds: Vec::new(), spec, set_groups: many_users, cgroup });
+        let overlay =
+            Overlay { lower, upper, directories: std::mem::take(&mut spec.root.directories) };
+        return Ok(Plan {
+            root,
+            overlay: Some(overlay),
+            binds: Vec::new(),
+            spec,
+            set_groups: many_users,
+            cgroup,
+        });
     }
     let tree = Tree { root: directory.join("root"), local: directory.join("local") };
     for path in [&tree.root, &tree.local] {
@@ -93,7 +116,10 @@ pub(super) fn build(mut spec: ContainerSpec, directory: &Path, many_users: bool,
     // A volume at /etc does not hide the pod's `resolv.conf` and `hosts`.
     if spec.mounts.iter().any(|mount| mount.target == Path::new("/etc") && !mount.read_only) {
         let mut files = files(&spec, &directory.join("files"))?;
-        files.retain(|file| file.target.parent() == Some(Path::new("/etc")) && spec.mounts.iter().all(|mount| mount.target != file.target));
+        files.retain(|file| {
+            file.target.parent() == Some(Path::new("/etc"))
+                && spec.mounts.iter().all(|mount| mount.target != file.target)
+        });
         spec.mounts.extend(files);
     }
     relative_to_root(&mut spec);
@@ -137,10 +163,15 @@ impl Tree {
         if MACHINE.iter().any(|name| path.starts_with(name)) {
             return Err(io::Error::new(
                 io::ErrorKind::ReadOnlyFilesystem,
-                format!("/{} would lie among this machine's own programs; /usr/local is the container's", path.display()),
+                format!(
+                    "/{} would lie among this machine's own programs; /usr/local is the container's",
+                    path.display()
+                ),
             ));
         }
-        let path = path.strip_prefix("var/run").map_or_else(|_| path.clone(), |below| Path::new("run").join(below));
+        let path = path
+            .strip_prefix("var/run")
+            .map_or_else(|_| path.clone(), |below| Path::new("run").join(below));
         Ok(self.root.join(path))
     }
 }
@@ -166,7 +197,8 @@ fn write(path: &Path, content: &[u8], mode: u32) -> io::Result<()> {
     if let Some(parent) = path.parent() {
         make_directories(parent)?;
     }
-    let mut file = fs::File::options().create(true).truncate(true).write(true).mode(0o600).open(path)?;
+    let mut file =
+        fs::File::options().create(true).truncate(true).write(true).mode(0o600).open(path)?;
     file.write_all(content)?;
     file.set_permissions(Permissions::from_mode(mode))
 }
@@ -175,8 +207,9 @@ fn own(path: &Path, uid: u32, gid: u32) -> io::Result<()> {
     if uid == 0 && gid == 0 {
         return Ok(());
     }
-    chown(path, Some(uid), Some(gid))
-        .map_err(|error| io::Error::new(error.kind(), format!("giving {} to {uid}:{gid}: {error}", path.display())))
+    chown(path, Some(uid), Some(gid)).map_err(|error| {
+        io::Error::new(error.kind(), format!("giving {} to {uid}:{gid}: {error}", path.display()))
+    })
 }
 
 fn bind(source: impl Into<PathBuf>, target: impl Into<PathBuf>) -> Mount {
@@ -245,18 +278,27 @@ fn etc(tree: &Tree, spec: &ContainerSpec, binds: &mut Vec<Mount>) -> io::Result<
 fn programs(tree: &Tree, spec: &ContainerSpec, binds: &mut Vec<Mount>) -> io::Result<()> {
     let mut copies: BTreeMap<PathBuf, PathBuf> = BTreeMap::new();
     for (name, path) in &spec.root.programs {
-        let program =
-            fs::canonicalize(path).map_err(|error| io::Error::new(error.kind(), format!("the program {}: {error}", path.display())))?;
+        let program = fs::canonicalize(path).map_err(|error| {
+            io::Error::new(error.kind(), format!("the program {}: {error}", path.display()))
+        })?;
         let place = below_root(&Path::new("/usr/local/bin").join(name));
-        let is_of_the_machine = !place.starts_with("usr/local") && MACHINE.iter().any(|shown| place.starts_with(shown));
+        let is_of_the_machine =
+            !place.starts_with("usr/local") && MACHINE.iter().any(|shown| place.starts_with(shown));
         if is_of_the_machine && program == Path::new("/").join(&place) {
             // In place already.
             continue;
         }
-        let at = place.strip_prefix("usr/local").map_or_else(|_| tree.root.join(&place), |below| tree.local.join(below));
+        let at = place
+            .strip_prefix("usr/local")
+            .map_or_else(|_| tree.root.join(&place), |below| tree.local.join(below));
         let beside = shown_with_its_directory(&program, spec);
-        let environments = virtual_env::folders_for(&program, beside.as_ref().map(|shown| shown.source.as_path()));
-        let seen = binds.iter().find(|bind| bind.read_only && program.starts_with(&bind.source) && !program.starts_with("/usr/local"));
+        let environments =
+            virtual_env::folders_for(&program, beside.as_ref().map(|shown| shown.source.as_path()));
+        let seen = binds.iter().find(|bind| {
+            bind.read_only
+                && program.starts_with(&bind.source)
+                && !program.starts_with("/usr/local")
+        });
         if !is_open(beside.as_ref().map(|shown| shown.source.as_path()), &program)? {
             if let Some(copy) = copies.get(&program) {
                 fs::hard_link(copy, &at)?;
@@ -318,14 +360,21 @@ fn is_open(directory: Option<&Path>, program: &Path) -> io::Result<bool> {
 /// something of the container.
 fn shown_with_its_directory(program: &Path, spec: &ContainerSpec) -> Option<Mount> {
     let directory = program.parent()?;
-    let directory = if matches!(directory.file_name()?.to_str(), Some("bin" | "sbin")) { directory.parent()? } else { directory };
+    let directory = if matches!(directory.file_name()?.to_str(), Some("bin" | "sbin")) {
+        directory.parent()?
+    } else {
+        directory
+    };
     let place = below_root(directory);
     let common = place.components().count() < 2 || place.starts_with("usr/local");
     let first = place.components().next()?.as_os_str().to_str()?;
     let own = TOO_COMMON.contains(&first) && place.components().count() < 3;
-    let target = if ITS_OWN.contains(&first) { Path::new(OPEN).join(&place) } else { place.clone() };
-    let hides = |path: &Path| below_root(path).starts_with(&target) || target.starts_with(below_root(path));
-    let taken = spec.root.directories.keys().any(|path| hides(path)) || spec.mounts.iter().any(|mount| hides(&mount.target));
+    let target =
+        if ITS_OWN.contains(&first) { Path::new(OPEN).join(&place) } else { place.clone() };
+    let hides =
+        |path: &Path| below_root(path).starts_with(&target) || target.starts_with(below_root(path));
+    let taken = spec.root.directories.keys().any(|path| hides(path))
+        || spec.mounts.iter().any(|mount| hides(&mount.target));
     (!common && !own && !taken).then(|| bind(directory, target))
 }
 
@@ -335,10 +384,14 @@ pub(super) fn capabilities(drop: &[String], add: &[String]) -> Vec<String> {
         let name = name.to_ascii_uppercase();
         name.strip_prefix("CAP_").map_or(name.clone(), str::to_owned)
     };
-    let (drop, add): (Vec<_>, Vec<_>) = (drop.iter().map(plain).collect(), add.iter().map(plain).collect());
+    let (drop, add): (Vec<_>, Vec<_>) =
+        (drop.iter().map(plain).collect(), add.iter().map(plain).collect());
     let all = |names: &[String]| names.iter().any(|name| name == "ALL");
     let mut kept: Vec<String> = if all(&add) {
-        caps::all().iter().map(|capability| capability.to_string().trim_start_matches("CAP_").to_owned()).collect()
+        caps::all()
+            .iter()
+            .map(|capability| capability.to_string().trim_start_matches("CAP_").to_owned())
+            .collect()
     } else if all(&drop) {
         Vec::new()
     } else {
@@ -366,15 +419,24 @@ mod tests {
     #[case(&["all"], &["NET_BIND_SERVICE"], 1)]
     #[case(&["CAP_CHOWN"], &[], 13)]
     #[case(&[], &["SYS_ADMIN", "CAP_CHOWN"], 15)]
-    fn capabilities_are_the_usual_ones_changed(#[case] drop: &[&str], #[case] add: &[&str], #[case] count: usize) {
+    fn capabilities_are_the_usual_ones_changed(
+        #[case] drop: &[&str],
+        #[case] add: &[&str],
+        #[case] count: usize,
+    ) {
         assert_eq!(capabilities(&strings(drop), &strings(add)).len(), count);
     }
 
     #[rstest]
     #[case("/tmp/tools", "/opt/tools/program")]
     #[case("/tmp/tools/program", "/opt/tools")]
-    fn a_program_is_seen_below_what_is_shown_of_it(#[case] directory: &str, #[case] expected: &str) {
-        let seen = seen_at(Path::new("/tmp/tools/program"), Path::new(directory), Path::new("opt/tools")).expect("below it");
+    fn a_program_is_seen_below_what_is_shown_of_it(
+        #[case] directory: &str,
+        #[case] expected: &str,
+    ) {
+        let seen =
+            seen_at(Path::new("/tmp/tools/program"), Path::new(directory), Path::new("opt/tools"))
+                .expect("below it");
         assert_eq!(seen.to_str(), Some(expected));
     }
 
@@ -389,7 +451,10 @@ mod tests {
     #[case("/usr/local/bin/program", None)]
     #[case("/home/ann/program", None)]
     #[case("/program", None)]
-    fn a_program_brings_its_directory_unless_that_shows_too_much(#[case] program: &str, #[case] expected: Option<(&str, &str)>) {
+    fn a_program_brings_its_directory_unless_that_shows_too_much(
+        #[case] program: &str,
+        #[case] expected: Option<(&str, &str)>,
+    ) {
         let spec = ContainerSpec::example(&["true"]);
         let expected = expected.map(|(directory, target)| bind(directory, target));
         assert_eq!(shown_with_its_directory(Path::new(program), &spec), expected);
@@ -413,7 +478,8 @@ mod tests {
         fs::set_permissions(bin.join("program"), Permissions::from_mode(program))?;
         fs::set_permissions(&bin, Permissions::from_mode(0o755))?;
         fs::set_permissions(&prefix, Permissions::from_mode(directory))?;
-        let (shown, alone) = (is_open(Some(&prefix), &bin.join("program"))?, is_open(None, &bin.join("program"))?);
+        let (shown, alone) =
+            (is_open(Some(&prefix), &bin.join("program"))?, is_open(None, &bin.join("program"))?);
         assert_eq!((shown, alone), (open, program == 0o755));
         Ok(())
     }

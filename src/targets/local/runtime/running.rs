@@ -65,19 +65,26 @@ pub(super) struct Inner {
 static STARTED: AtomicU64 = AtomicU64::new(1);
 
 /// Starts a container in a pod's namespaces.
-pub(super) async fn start(namespaces: &Namespaces, spec: ContainerSpec) -> Result<Running, StartError> {
+pub(super) async fn start(
+    namespaces: &Namespaces,
+    spec: ContainerSpec,
+) -> Result<Running, StartError> {
     let id = format!("{}-{}", STARTED.fetch_add(1, Ordering::Relaxed), safe(&spec.name));
     let directory = this_node::run_directory().join("containers").join(&id);
     let prepared = {
         let (directory, spec) = (directory.clone(), spec.clone());
-        tokio::task::spawn_blocking(move || prepare(spec, &id, &directory)).await.map_err(io::Error::other)?
+        tokio::task::spawn_blocking(move || prepare(spec, &id, &directory))
+            .await
+            .map_err(io::Error::other)?
     };
     let (begun, cgroup) = match prepared {
         Ok(cgroup) => {
             let cgroup = cgroup.map(Arc::new);
             (begin(namespaces, &directory, &spec, cgroup.clone()).await, cgroup)
         }
-        Err(error) if error.kind() == io::ErrorKind::ReadOnlyFilesystem => (Err(StartError::Impossible(error.to_string())), None),
+        Err(error) if error.kind() == io::ErrorKind::ReadOnlyFilesystem => {
+            (Err(StartError::Impossible(error.to_string())), None)
+        }
         Err(error) => (Err(error.into()), None),
     };
     match &begun {
@@ -101,7 +108,8 @@ fn prepare(spec: ContainerSpec, id: &str, directory: &Path) -> io::Result<Option
     if let Some(parent) = spec.log.parent() {
         fs::create_dir_all(parent)?;
     }
-    let mut plan = root::build(spec, directory, facts.run_as_user.is_ok(), cgroup.as_ref().map(Cgroup::path))?;
+    let mut plan =
+        root::build(spec, directory, facts.run_as_user.is_ok(), cgroup.as_ref().map(Cgroup::path))?;
     if let Some(folder) = plan.spec.root.kept.clone() {
         kept::use_kept_root(&mut plan, directory, &folder)?;
     }
@@ -139,7 +147,10 @@ async fn begin(
         })
         .await?;
     let (pump, logged) = log::pump(OwnedFd::from(output), &log)?;
-    let pid = child.id().and_then(|pid| i32::try_from(pid).ok()).ok_or_else(|| io::Error::other("the process has no PID"))?;
+    let pid = child
+        .id()
+        .and_then(|pid| i32::try_from(pid).ok())
+        .ok_or_else(|| io::Error::other("the process has no PID"))?;
     let mut answer = Vec::new();
     if let Some(mut stdout) = child.stdout.take() {
         // It is closed by exec, so that an empty answer means that the command runs.
@@ -153,7 +164,8 @@ async fn begin(
         pump.abort();
         return Err(serde_json::from_slice::<StartError>(&answer).map_err(io::Error::other)?);
     }
-    let start_ticks = process.ok_or_else(|| io::Error::other("the process is not in /proc"))?.start_ticks;
+    let start_ticks =
+        process.ok_or_else(|| io::Error::other("the process is not in /proc"))?.start_ticks;
     let inner = Inner {
         pid,
         pid_namespace: pid_namespace.unwrap_or_default(),
@@ -174,17 +186,27 @@ async fn begin(
 }
 
 /// Waits for the end on a task of its own and keeps it for everybody who asks.
-fn follow(mut child: Child, pump: JoinHandle<()>, cgroup: Option<Arc<Cgroup>>) -> watch::Receiver<Option<Exit>> {
+fn follow(
+    mut child: Child,
+    pump: JoinHandle<()>,
+    cgroup: Option<Arc<Cgroup>>,
+) -> watch::Receiver<Option<Exit>> {
     let (report, exit) = watch::channel(None);
     tokio::spawn(async move {
-        let status = child.wait().await.inspect_err(|error| tracing::error!(%error, "how a container's process ended cannot be learnt"));
+        let status = child.wait().await.inspect_err(
+            |error| tracing::error!(%error, "how a container's process ended cannot be learnt"),
+        );
         // A reader after the end finds the whole log. Nobody writes any more: the kernel has ended the whole PID namespace.
         if tokio::time::timeout(LAST_OUTPUT, pump).await.is_err() {
             tracing::warn!("a container's last output was not written in time");
         }
         let signal = status.as_ref().ok().and_then(ExitStatusExt::signal);
-        let code = status.ok().and_then(|status| status.code()).unwrap_or_else(|| 128 + signal.unwrap_or(0));
-        let out_of_memory = signal == Some(Signal::SIGKILL as i32) && cgroup.is_some_and(|cgroup| cgroup.killed());
+        let code = status
+            .ok()
+            .and_then(|status| status.code())
+            .unwrap_or_else(|| 128 + signal.unwrap_or(0));
+        let out_of_memory =
+            signal == Some(Signal::SIGKILL as i32) && cgroup.is_some_and(|cgroup| cgroup.killed());
         // Nobody may be interested.
         let _ = report.send(Some(Exit { code, signal, out_of_memory }));
     });
@@ -286,13 +308,19 @@ impl Running {
     /// Whether the main process is stopped.
     #[must_use]
     pub fn frozen(&self) -> bool {
-        processes::process(self.inner.pid).is_some_and(|process| process.state == 'T' && process.start_ticks == self.inner.start_ticks)
+        processes::process(self.inner.pid).is_some_and(|process| {
+            process.state == 'T' && process.start_ticks == self.inner.start_ticks
+        })
     }
 
     /// The processes of the container.
     #[must_use]
     pub fn processes(&self) -> Vec<ProcessInfo> {
-        if self.exit().is_some() { Vec::new() } else { processes::of_namespace(&self.inner.pid_namespace) }
+        if self.exit().is_some() {
+            Vec::new()
+        } else {
+            processes::of_namespace(&self.inner.pid_namespace)
+        }
     }
 
     /// Its volumes, in the order of their depth.

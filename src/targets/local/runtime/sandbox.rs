@@ -32,10 +32,19 @@ impl Sandbox {
     ///
     /// # Errors
     /// [`TargetError::Broken`] when the address is taken or the kernel refuses.
-    pub async fn create(network: &Arc<Network>, hostname: &str, address: Option<Ipv4Addr>) -> Result<Arc<Self>, TargetError> {
+    pub async fn create(
+        network: &Arc<Network>,
+        hostname: &str,
+        address: Option<Ipv4Addr>,
+    ) -> Result<Arc<Self>, TargetError> {
         let doing = || format!("making the sandbox {hostname}");
         let taken = network.take(address).ok_or_else(|| {
-            TargetError::broken(doing(), io::Error::other(address.map_or("no address is free".into(), |a| format!("{a} is taken"))))
+            TargetError::broken(
+                doing(),
+                io::Error::other(
+                    address.map_or("no address is free".into(), |a| format!("{a} is taken")),
+                ),
+            )
         })?;
         match Self::tied(network, hostname, taken, address.is_some()).await {
             Ok(sandbox) => Ok(Arc::new(sandbox)),
@@ -46,7 +55,12 @@ impl Sandbox {
         }
     }
 
-    async fn tied(network: &Arc<Network>, hostname: &str, address: Ipv4Addr, is_fixed: bool) -> io::Result<Self> {
+    async fn tied(
+        network: &Arc<Network>,
+        hostname: &str,
+        address: Ipv4Addr,
+        is_fixed: bool,
+    ) -> io::Result<Self> {
         let (namespaces, netlink) = Namespaces::create(Some(hostname.to_owned()), || {
             set_sysctls(&[
                 // As container engines: any user may listen on port 80, and ping.
@@ -61,7 +75,13 @@ impl Sandbox {
         }
         let index = network.next_link();
         link::tie(network.netlink(), &netlink, &namespaces, index, address, Network::NODE).await?;
-        Ok(Self { network: Arc::clone(network), namespaces, address, link: index, removed: AtomicBool::new(false) })
+        Ok(Self {
+            network: Arc::clone(network),
+            namespaces,
+            address,
+            link: index,
+            removed: AtomicBool::new(false),
+        })
     }
 
     /// The pod's address.
@@ -95,7 +115,10 @@ impl Sandbox {
     }
 
     /// While it is not reachable, its address is like one that no pod has.
-    pub(in crate::targets::local) async fn set_reachable(&self, is_reachable: bool) -> io::Result<()> {
+    pub(in crate::targets::local) async fn set_reachable(
+        &self,
+        is_reachable: bool,
+    ) -> io::Result<()> {
         let hub = self.network.netlink();
         if is_reachable {
             link::route(hub, self.link, self.address, Network::NODE).await
@@ -116,6 +139,8 @@ impl Sandbox {
         let result = link::forget(self.network.netlink(), self.link, self.address).await;
         self.network.give_back(self.address);
         self.network.bury(self.namespaces.clone());
-        result.map_err(|error| TargetError::broken(format!("removing the sandbox {}", self.address), error))
+        result.map_err(|error| {
+            TargetError::broken(format!("removing the sandbox {}", self.address), error)
+        })
     }
 }

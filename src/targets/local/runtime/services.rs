@@ -43,15 +43,30 @@ pub(super) fn rules(services: &[ServiceRule], hosts: &[Ipv4Addr], node: Ipv4Addr
         if let [(ip, port)] = service.endpoints[..] {
             let _ = writeln!(chains, "  meta l4proto {protocol} dnat to {ip}:{port}");
         } else {
-            let choice =
-                if service.client_affinity { format!("jhash ip saddr mod {count} seed 0x1") } else { format!("numgen random mod {count}") };
-            let to: Vec<_> = service.endpoints.iter().enumerate().map(|(n, (ip, port))| format!("{n} : {ip} . {port}")).collect();
-            let _ = writeln!(chains, "  meta l4proto {protocol} dnat ip to {choice} map {{ {} }}", to.join(", "));
+            let choice = if service.client_affinity {
+                format!("jhash ip saddr mod {count} seed 0x1")
+            } else {
+                format!("numgen random mod {count}")
+            };
+            let to: Vec<_> = service
+                .endpoints
+                .iter()
+                .enumerate()
+                .map(|(n, (ip, port))| format!("{n} : {ip} . {port}"))
+                .collect();
+            let _ = writeln!(
+                chains,
+                "  meta l4proto {protocol} dnat ip to {choice} map {{ {} }}",
+                to.join(", ")
+            );
         }
         let _ = writeln!(chains, " }}");
     }
-    let dispatch =
-        if map.is_empty() { String::new() } else { format!("  meta l4proto . ip daddr . th dport vmap {{ {} }}\n", map.join(", ")) };
+    let dispatch = if map.is_empty() {
+        String::new()
+    } else {
+        format!("  meta l4proto . ip daddr . th dport vmap {{ {} }}\n", map.join(", "))
+    };
     let hairpin = if selves.is_empty() {
         String::new()
     } else {
@@ -71,9 +86,14 @@ pub(super) fn rules(services: &[ServiceRule], hosts: &[Ipv4Addr], node: Ipv4Addr
     let (resolver, name_server) = (Network::RESOLVER, Network::NAME_SERVER);
     let names = format!("  ip daddr {resolver} dnat to {name_server}\n");
     let served = places.iter().filter(|(protocol, ..)| *protocol == "udp");
-    let served: Vec<_> = served.map(|(_, address, port)| format!("  ip daddr {address} udp dport {port} accept\n")).collect();
+    let served: Vec<_> = served
+        .map(|(_, address, port)| format!("  ip daddr {address} udp dport {port} accept\n"))
+        .collect();
     // Before addresses are translated, since the kernel remembers the endpoint of each UDP client's port.
-    let datagrams = format!("{}  ip daddr {network}/{prefix} ip daddr != {resolver} meta l4proto udp reject\n", served.concat());
+    let datagrams = format!(
+        "{}  ip daddr {network}/{prefix} ip daddr != {resolver} meta l4proto udp reject\n",
+        served.concat()
+    );
     format!(
         "table ip services\ndelete table ip services\ntable ip services {{\n{chains} chain dispatch {{\n{dispatch} }}\n \
          chain refuse_datagrams {{\n  type filter hook prerouting priority -150\n{datagrams} }}\n \
@@ -87,8 +107,14 @@ pub(super) fn rules(services: &[ServiceRule], hosts: &[Ipv4Addr], node: Ipv4Addr
 
 /// Loads rules into the network namespace of this thread; blocks for some milliseconds.
 pub(super) fn load(rules: &str) -> io::Result<()> {
-    let program = super::facts::nft().ok_or_else(|| io::Error::other("nft is not installed (package nftables)"))?;
-    let mut nft = Command::new(program).args(["-f", "-"]).stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::piped()).spawn()?;
+    let program = super::facts::nft()
+        .ok_or_else(|| io::Error::other("nft is not installed (package nftables)"))?;
+    let mut nft = Command::new(program)
+        .args(["-f", "-"])
+        .stdin(Stdio::piped())
+        .stdout(Stdio::null())
+        .stderr(Stdio::piped())
+        .spawn()?;
     if let Some(mut stdin) = nft.stdin.take() {
         stdin.write_all(rules.as_bytes())?;
     }
@@ -96,7 +122,10 @@ pub(super) fn load(rules: &str) -> io::Result<()> {
     if output.status.success() {
         return Ok(());
     }
-    Err(io::Error::other(format!("nft refuses the rules: {}", String::from_utf8_lossy(&output.stderr).trim())))
+    Err(io::Error::other(format!(
+        "nft refuses the rules: {}",
+        String::from_utf8_lossy(&output.stderr).trim()
+    )))
 }
 
 #[cfg(test)]
@@ -106,7 +135,12 @@ mod tests {
     const NODE: Ipv4Addr = Ipv4Addr::new(10, 244, 0, 1);
 
     fn service(endpoints: &[(Ipv4Addr, u16)]) -> ServiceRule {
-        ServiceRule { address: Some(Ipv4Addr::new(10, 96, 1, 1)), port: 80, endpoints: endpoints.to_vec(), ..ServiceRule::default() }
+        ServiceRule {
+            address: Some(Ipv4Addr::new(10, 96, 1, 1)),
+            port: 80,
+            endpoints: endpoints.to_vec(),
+            ..ServiceRule::default()
+        }
     }
 
     #[test]
@@ -122,8 +156,16 @@ mod tests {
         let two = (Ipv4Addr::new(10, 244, 0, 3), 6379);
         assert!(rules(&[service(&[one])], &[], NODE).contains("dnat to 10.244.0.2:6379"));
         let several = rules(&[service(&[one, two])], &[], NODE);
-        assert!(several.contains("numgen random mod 2 map { 0 : 10.244.0.2 . 6379, 1 : 10.244.0.3 . 6379 }"), "{several}");
-        assert!(several.contains("{ 10.244.0.2 . 10.244.0.2, 10.244.0.3 . 10.244.0.3 }"), "{several}");
+        assert!(
+            several.contains(
+                "numgen random mod 2 map { 0 : 10.244.0.2 . 6379, 1 : 10.244.0.3 . 6379 }"
+            ),
+            "{several}"
+        );
+        assert!(
+            several.contains("{ 10.244.0.2 . 10.244.0.2, 10.244.0.3 . 10.244.0.3 }"),
+            "{several}"
+        );
     }
 
     #[test]
@@ -137,13 +179,18 @@ mod tests {
     #[test]
     fn a_connection_to_any_address_of_the_host_comes_from_the_gateway() {
         let host = Ipv4Addr::new(192, 0, 2, 7);
-        let published = ServiceRule { address: Some(host), ..service(&[(Ipv4Addr::new(10, 244, 0, 2), 1)]) };
-        assert!(rules(&[published], &[HOST_GATEWAY, host], NODE).contains("ct original ip daddr 192.0.2.7 snat to 172.17.0.1\n"));
+        let published =
+            ServiceRule { address: Some(host), ..service(&[(Ipv4Addr::new(10, 244, 0, 2), 1)]) };
+        assert!(
+            rules(&[published], &[HOST_GATEWAY, host], NODE)
+                .contains("ct original ip daddr 192.0.2.7 snat to 172.17.0.1\n")
+        );
     }
 
     #[test]
     fn a_headless_service_has_no_rule() {
-        let headless = ServiceRule { address: None, ..service(&[(Ipv4Addr::new(10, 244, 0, 2), 1)]) };
+        let headless =
+            ServiceRule { address: None, ..service(&[(Ipv4Addr::new(10, 244, 0, 2), 1)]) };
         assert_eq!(rules(&[headless], &[], NODE), rules(&[], &[], NODE));
     }
 }

@@ -38,7 +38,13 @@ pub fn memory(name: &str, mode: u32, bytes: Option<u64>) -> io::Result<PathBuf> 
         directory(name, mode)?;
         let size = bytes.map_or_else(String::new, |bytes| format!(",size={bytes}"));
         let options = format!("mode={mode:o}{size}");
-        mount(Some("tmpfs"), &path, Some("tmpfs"), MsFlags::MS_NOSUID | MsFlags::MS_NODEV, Some(options.as_str()))?;
+        mount(
+            Some("tmpfs"),
+            &path,
+            Some("tmpfs"),
+            MsFlags::MS_NOSUID | MsFlags::MS_NODEV,
+            Some(options.as_str()),
+        )?;
     }
     Ok(path)
 }
@@ -51,14 +57,18 @@ impl InMemory {
     pub(in crate::targets::local) fn around(path: &Path) -> Option<Self> {
         let device = |path: &Path| fs::metadata(path).ok().map(|metadata| metadata.dev());
         let volumes = this_node::run_directory().join("volumes");
-        let mut above = path.ancestors().take_while(|above| above.starts_with(&volumes) && *above != volumes);
-        above.find(|above| above.parent().is_some_and(|parent| device(parent) != device(above))).map(|top| Self(top.to_owned()))
+        let mut above =
+            path.ancestors().take_while(|above| above.starts_with(&volumes) && *above != volumes);
+        above
+            .find(|above| above.parent().is_some_and(|parent| device(parent) != device(above)))
+            .map(|top| Self(top.to_owned()))
     }
 }
 
 impl Volume for InMemory {
     fn used(&self) -> Result<u64, TargetError> {
-        let usage = statvfs(&self.0).map_err(|error| TargetError::broken("measuring a volume", error))?;
+        let usage =
+            statvfs(&self.0).map_err(|error| TargetError::broken("measuring a volume", error))?;
         Ok((usage.blocks() - usage.blocks_free()) * usage.fragment_size())
     }
 
@@ -67,9 +77,17 @@ impl Volume for InMemory {
             // A size of 0 means no limit.
             let size = bytes.max(self.used()?).max(1);
             let flags = MsFlags::MS_REMOUNT | MsFlags::MS_NOSUID | MsFlags::MS_NODEV;
-            match mount(None::<&str>, &self.0, None::<&str>, flags, Some(format!("size={size}").as_str())) {
+            match mount(
+                None::<&str>,
+                &self.0,
+                None::<&str>,
+                flags,
+                Some(format!("size={size}").as_str()),
+            ) {
                 Err(Errno::EINVAL) if self.used()? > size => {}
-                resized => return resized.map_err(|error| TargetError::broken("resizing a volume", error)),
+                resized => {
+                    return resized.map_err(|error| TargetError::broken("resizing a volume", error));
+                }
             }
         }
     }
@@ -128,9 +146,13 @@ pub fn give_to_group(path: &Path, gid: u32) -> io::Result<()> {
 }
 
 fn place(name: &str) -> io::Result<PathBuf> {
-    let plain = !name.is_empty() && Path::new(name).components().all(|component| matches!(component, Component::Normal(_)));
+    let plain = !name.is_empty()
+        && Path::new(name).components().all(|component| matches!(component, Component::Normal(_)));
     if !plain {
-        return Err(io::Error::new(io::ErrorKind::InvalidInput, format!("{name:?} is no name of a volume")));
+        return Err(io::Error::new(
+            io::ErrorKind::InvalidInput,
+            format!("{name:?} is no name of a volume"),
+        ));
     }
     Ok(this_node::run_directory().join("volumes").join(name))
 }

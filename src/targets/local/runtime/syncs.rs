@@ -43,7 +43,11 @@ pub(super) enum Report {
 type Lengths = HashMap<(u64, u64), (File, u64)>;
 
 pub(in crate::targets::local) fn main(volume: &str, pids: &[OsString]) -> ExitCode {
-    let result = if volume.is_empty() { ptrace::traceme().map(|()| 0).map_err(Into::into) } else { trace(volume, pids) };
+    let result = if volume.is_empty() {
+        ptrace::traceme().map(|()| 0).map_err(Into::into)
+    } else {
+        trace(volume, pids)
+    };
     match report(&result.map_or_else(|error| Report::Failed(error.to_string()), Report::Dropped)) {
         Ok(()) => ExitCode::SUCCESS,
         Err(_) => ExitCode::FAILURE,
@@ -54,7 +58,10 @@ fn report(report: &Report) -> io::Result<()> {
     writeln!(io::stdout(), "{}", serde_json::to_string(report)?)
 }
 
-#[expect(clippy::disallowed_methods, reason = "the tracer is a process of its own, which holds on to the volume in this way")]
+#[expect(
+    clippy::disallowed_methods,
+    reason = "the tracer is a process of its own, which holds on to the volume in this way"
+)]
 fn trace(volume: &str, pids: &[OsString]) -> io::Result<u64> {
     // A container may replace a part of the path by a link.
     env::set_current_dir(volume)?;
@@ -70,18 +77,23 @@ fn trace(volume: &str, pids: &[OsString]) -> io::Result<u64> {
 
 /// Attaches to the threads that are new, and returns whether there were any. The kernel attaches later threads and children.
 fn attach(tasks: &Path, known: &mut HashSet<Pid>) -> io::Result<bool> {
-    let options =
-        Options::PTRACE_O_TRACECLONE | Options::PTRACE_O_TRACEFORK | Options::PTRACE_O_TRACEVFORK | Options::PTRACE_O_TRACESYSGOOD;
+    let options = Options::PTRACE_O_TRACECLONE
+        | Options::PTRACE_O_TRACEFORK
+        | Options::PTRACE_O_TRACEVFORK
+        | Options::PTRACE_O_TRACESYSGOOD;
     let before = known.len();
     // A probe's process may have ended.
     for task in fs::read_dir(tasks).into_iter().flatten().flatten() {
-        let thread = Pid::from_raw(task.file_name().to_string_lossy().parse().map_err(io::Error::other)?);
+        let thread =
+            Pid::from_raw(task.file_name().to_string_lossy().parse().map_err(io::Error::other)?);
         if !known.insert(thread) {
             continue;
         }
         let is_done = || {
             let status = fs::read_to_string(task.path().join("status")).unwrap_or_default();
-            status.is_empty() || status.contains("(zombie)") || status.contains(&format!("TracerPid:\t{}\n", std::process::id()))
+            status.is_empty()
+                || status.contains("(zombie)")
+                || status.contains(&format!("TracerPid:\t{}\n", std::process::id()))
         };
         match ptrace::seize(thread, options).and_then(|()| ptrace::interrupt(thread)) {
             Err(Errno::EPERM) if is_done() => {}
@@ -94,11 +106,14 @@ fn attach(tasks: &Path, known: &mut HashSet<Pid>) -> io::Result<bool> {
 /// Runs until no thread is left. A sync covers what was written when it began, and counts once it has succeeded.
 fn follow(synced: &mut Lengths) -> io::Result<()> {
     let mut under_way = HashMap::<Pid, Lengths>::new();
-    let input = std::thread::Builder::new().spawn(|| io::copy(&mut io::stdin(), &mut io::sink()))?;
+    let input =
+        std::thread::Builder::new().spawn(|| io::copy(&mut io::stdin(), &mut io::sink()))?;
     loop {
         let (thread, signal) = match waitpid(None, Some(WaitPidFlag::__WALL)) {
             Ok(WaitStatus::PtraceSyscall(thread)) => {
-                let Some((call, descriptor, result)) = unless_gone(system_call(thread))? else { continue };
+                let Some((call, descriptor, result)) = unless_gone(system_call(thread))? else {
+                    continue;
+                };
                 if let Some(covered) = under_way.remove(&thread) {
                     synced.extend(covered.into_iter().filter(|_| result == 0));
                     report(&Report::SyncEnded)?;
@@ -124,7 +139,9 @@ fn follow(synced: &mut Lengths) -> io::Result<()> {
 
 fn synced_by(thread: Pid, call: i64, descriptor: u64) -> io::Result<Option<Vec<PathBuf>>> {
     Ok(match call {
-        libc::SYS_fsync | libc::SYS_fdatasync => Some(vec![format!("/proc/{thread}/fd/{descriptor}").into()]),
+        libc::SYS_fsync | libc::SYS_fdatasync => {
+            Some(vec![format!("/proc/{thread}/fd/{descriptor}").into()])
+        }
         libc::SYS_sync | libc::SYS_syncfs => Some(files(Path::new("."))?),
         _ => None,
     })
@@ -146,7 +163,11 @@ fn truncate(volume: &Path, synced: &Lengths) -> io::Result<u64> {
         let now = fs::symlink_metadata(&path)?;
         let kept = synced.get(&(now.dev(), now.ino())).map_or(0, |(_, length)| *length);
         if kept < now.len() {
-            File::options().write(true).custom_flags(libc::O_NOFOLLOW).open(&path)?.set_len(kept)?;
+            File::options()
+                .write(true)
+                .custom_flags(libc::O_NOFOLLOW)
+                .open(&path)?
+                .set_len(kept)?;
             dropped += now.len() - kept;
         }
     }
@@ -204,7 +225,11 @@ mod tests {
         fs::write(outside.path().join("other"), "other")?;
         std::os::unix::fs::symlink(outside.path(), at("link"))?;
         assert_eq!(truncate(volume.path(), &synced)?, 12);
-        assert_eq!(["log", "new", "link/other"].map(|name| fs::read_to_string(at(name)).unwrap_or_default()), ["synced", "", "other"]);
+        assert_eq!(
+            ["log", "new", "link/other"]
+                .map(|name| fs::read_to_string(at(name)).unwrap_or_default()),
+            ["synced", "", "other"]
+        );
         Ok(())
     }
 }

@@ -11,11 +11,22 @@ use std::{
 /// An environment counts if the script's first line names it, or if it is the script's `folder` or lies directly in that.
 pub(super) fn folders_for(script: &Path, folder: Option<&Path>) -> Vec<PathBuf> {
     let Some(interpreter) = interpreter_of(script) else { return Vec::new() };
-    let mut candidates: Vec<PathBuf> = interpreter.ancestors().nth(2).into_iter().chain(folder).map(Path::to_owned).collect();
-    candidates.extend(folder.and_then(|folder| fs::read_dir(folder).ok()).into_iter().flatten().flatten().map(|entry| entry.path()));
+    let mut candidates: Vec<PathBuf> =
+        interpreter.ancestors().nth(2).into_iter().chain(folder).map(Path::to_owned).collect();
+    candidates.extend(
+        folder
+            .and_then(|folder| fs::read_dir(folder).ok())
+            .into_iter()
+            .flatten()
+            .flatten()
+            .map(|entry| entry.path()),
+    );
 
     let mut folders = Vec::new();
-    for environment in candidates.into_iter().filter(|path| path.is_absolute() && path.join("pyvenv.cfg").is_file()) {
+    for environment in candidates
+        .into_iter()
+        .filter(|path| path.is_absolute() && path.join("pyvenv.cfg").is_file())
+    {
         folders.extend(installations(&environment));
         folders.push(environment);
     }
@@ -36,11 +47,19 @@ fn installations(environment: &Path) -> Vec<PathBuf> {
     const MOST_LINKS: usize = 40;
 
     let follow = |link: &PathBuf| Some(link.with_file_name("").join(fs::read_link(link).ok()?));
-    let chain = std::iter::successors(Some(environment.join("bin/python")), follow).take(MOST_LINKS);
-    chain.filter_map(|python| Some(python.ancestors().nth(2)?.to_owned())).filter(|prefix| has_standard_library(prefix)).collect()
+    let chain =
+        std::iter::successors(Some(environment.join("bin/python")), follow).take(MOST_LINKS);
+    chain
+        .filter_map(|python| Some(python.ancestors().nth(2)?.to_owned()))
+        .filter(|prefix| has_standard_library(prefix))
+        .collect()
 }
 
 /// Keeps a link in a repository from showing any other folder of this machine to a container.
 fn has_standard_library(prefix: &Path) -> bool {
-    fs::read_dir(prefix.join("lib")).into_iter().flatten().flatten().any(|entry| entry.path().join("os.py").is_file())
+    fs::read_dir(prefix.join("lib"))
+        .into_iter()
+        .flatten()
+        .flatten()
+        .any(|entry| entry.path().join("os.py").is_file())
 }

@@ -8,7 +8,10 @@ use serde_json::{Value, json};
 use std::{fs, path::Path, process::Command};
 
 fn read(name: &str) -> String {
-    fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/suite/twins/faults").join(name)).expect("a fixture")
+    fs::read_to_string(
+        Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/suite/twins/faults").join(name),
+    )
+    .expect("a fixture")
 }
 
 fn write_system(folder: &Path, feature: &str) -> std::io::Result<()> {
@@ -22,7 +25,8 @@ fn write_system(folder: &Path, feature: &str) -> std::io::Result<()> {
         }
 
         let next = manifests.replace("release: first", "release: next");
-        for (name, text) in [(cells[0].to_owned(), manifests), (format!("{}-next", cells[0]), next)] {
+        for (name, text) in [(cells[0].to_owned(), manifests), (format!("{}-next", cells[0]), next)]
+        {
             fs::write(folder.join(format!("{name}.yaml")), text)?;
             variants[&name] = json!({"manifests": format!("{name}.yaml")});
         }
@@ -30,7 +34,10 @@ fn write_system(folder: &Path, feature: &str) -> std::io::Result<()> {
 
     fs::create_dir(folder.join("features"))?;
     for name in [feature, "steps"] {
-        fs::write(folder.join(format!("features/{name}.feature")), read(&format!("{name}.feature")))?;
+        fs::write(
+            folder.join(format!("features/{name}.feature")),
+            read(&format!("{name}.feature")),
+        )?;
     }
     let config = json!({"systems": {"own": {"features": "features", "manifests": "durable.yaml", "variants": variants}}});
     fs::write(folder.join("redis-conformance.yaml"), config.to_string())
@@ -50,12 +57,14 @@ fn verify(feature: &str) -> anyhow::Result<()> {
     let folder = tempfile::tempdir()?;
     write_system(folder.path(), feature)?;
     let mut program = Command::new(env!("CARGO_BIN_EXE_redis-conformance"));
-    let output = program.args(["verify", "own", "--format", "json"]).current_dir(&folder).output()?;
+    let output =
+        program.args(["verify", "own", "--format", "json"]).current_dir(&folder).output()?;
     assert!(!output.stdout.is_empty(), "{}", String::from_utf8_lossy(&output.stderr));
     let report: Value = serde_json::from_slice(&output.stdout)?;
 
     let text = read(&format!("{feature}.feature"));
-    let rules: Vec<&str> = text.lines().filter_map(|line| line.trim().strip_prefix("Rule: ")).collect();
+    let rules: Vec<&str> =
+        text.lines().filter_map(|line| line.trim().strip_prefix("Rule: ")).collect();
     let guarantees = report["guarantees"].as_array().expect("guarantees");
     assert_eq!(guarantees.len(), rules.len());
     for (guarantee, expected) in guarantees.iter().zip(rules) {

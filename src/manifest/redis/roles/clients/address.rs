@@ -23,8 +23,13 @@ pub(in crate::manifest) struct Address {
 impl Address {
     /// `None` if the text is no such address.
     pub(in crate::manifest) fn parse(text: &str) -> Option<Self> {
-        let (text, mut address) = (text.trim().trim_start_matches('[').trim_end_matches(']'), Self::default());
-        let parts = || text.split([',', ';']).map(|part| part.trim().trim_matches(['"', '\''])).filter(|part| !part.is_empty());
+        let (text, mut address) =
+            (text.trim().trim_start_matches('[').trim_end_matches(']'), Self::default());
+        let parts = || {
+            text.split([',', ';'])
+                .map(|part| part.trim().trim_matches(['"', '\'']))
+                .filter(|part| !part.is_empty())
+        };
         if parts().all(|part| part.contains("://")) {
             parts().try_for_each(|url| address.read_url(url))?;
         } else if parts().next()?.contains("://") {
@@ -36,7 +41,9 @@ impl Address {
                         address.tls.get_or_insert(false);
                         address.read_option(name, value);
                     }
-                    None => address.hosts.extend(part.split([' ', ';']).map(host).collect::<Option<Vec<_>>>()?),
+                    None => address
+                        .hosts
+                        .extend(part.split([' ', ';']).map(host).collect::<Option<Vec<_>>>()?),
                 }
             }
         }
@@ -45,8 +52,11 @@ impl Address {
 
     /// The hosts in any text, such as a script: words with a scheme, a port or dots. With `bare`, each word counts.
     pub(super) fn within(text: &str, bare: bool) -> impl Iterator<Item = Self> {
-        let words = text.split(|letter: char| letter.is_whitespace() || ",;\"'=()[]{}".contains(letter));
-        words.filter(move |word| bare || word.contains(['.', ':'])).filter_map(move |word| Self::of_word(word, bare))
+        let words =
+            text.split(|letter: char| letter.is_whitespace() || ",;\"'=()[]{}".contains(letter));
+        words
+            .filter(move |word| bare || word.contains(['.', ':']))
+            .filter_map(move |word| Self::of_word(word, bare))
     }
 
     fn of_word(word: &str, bare: bool) -> Option<Self> {
@@ -56,17 +66,27 @@ impl Address {
         let (authority, path) = rest.split_once(['/', '?']).unwrap_or((rest, ""));
         // The port of a URL may be filled in later.
         let without_port = authority.split_once(':').filter(|_| has_scheme).map(|(name, _)| name);
-        let (name, port) = [authority].into_iter().chain(without_port).filter(|text| !is_placeholder(text)).find_map(host)?;
+        let (name, port) = [authority]
+            .into_iter()
+            .chain(without_port)
+            .filter(|text| !is_placeholder(text))
+            .find_map(host)?;
         let looks_like_a_host = has_scheme || port.is_some() || name.contains('.');
-        (bare || looks_like_a_host).then(|| Self { hosts: vec![(name, port)], database: path.parse().ok(), ..Self::default() })
+        (bare || looks_like_a_host).then(|| Self {
+            hosts: vec![(name, port)],
+            database: path.parse().ok(),
+            ..Self::default()
+        })
     }
 
     fn read_url(&mut self, url: &str) -> Option<()> {
         let (scheme, rest) = url.split_once("://")?;
         let scheme = scheme.to_lowercase();
         let has = |words: &[&str]| scheme.split(['+', '-']).any(|word| words.contains(&word));
-        let has_tls_scheme =
-            scheme.split(['+', '-']).filter_map(|word| word.strip_suffix('s')).any(|word| products::SCHEMES.contains(&word));
+        let has_tls_scheme = scheme
+            .split(['+', '-'])
+            .filter_map(|word| word.strip_suffix('s'))
+            .any(|word| products::SCHEMES.contains(&word));
         self.is_url = has(&products::SCHEMES) || has_tls_scheme || has(&["sentinel"]);
         if has(&["socket", "unix"]) || !self.is_url && !has(&["tcp", "tls"]) {
             return None;
@@ -78,7 +98,9 @@ impl Address {
         if login.contains(['/', '?', '#']) && !is_placeholder(login) {
             self.flaw = Some("its password has a `/`, `?` or `#` that is not percent-encoded");
         }
-        let decoded = |text: &str| (!text.is_empty()).then(|| String::from_utf8_lossy(&percent_decoded(text)).into_owned());
+        let decoded = |text: &str| {
+            (!text.is_empty()).then(|| String::from_utf8_lossy(&percent_decoded(text)).into_owned())
+        };
         (self.user, self.password) = (decoded(user), decoded(password));
         let (rest, fragment) = rest.split_once('#').unwrap_or((rest, ""));
         let (rest, query) = rest.split_once('?').unwrap_or((rest, ""));
@@ -107,7 +129,9 @@ impl Address {
             "user" | "username" => self.user = text,
             "db" | "database" | "defaultdatabase" => self.database = value.parse().ok(),
             "ssl" | "tls" => self.tls = Some(value.eq_ignore_ascii_case("true")),
-            "servicename" | "mastername" | "sentinelmasterid" => (self.master, self.has_sentinels) = (text, true),
+            "servicename" | "mastername" | "sentinelmasterid" => {
+                (self.master, self.has_sentinels) = (text, true)
+            }
             _ => {}
         }
     }
@@ -123,7 +147,8 @@ fn host(text: &str) -> Option<(String, Option<u16>)> {
         Some((name, port)) => (name, Some(port.parse().ok()?)),
         None => (text, None),
     };
-    let is_name = !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte));
+    let is_name = !name.is_empty()
+        && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte));
     is_name.then(|| (name.to_lowercase(), port))
 }
 
@@ -134,8 +159,10 @@ mod tests {
 
     fn summary(address: &Address) -> String {
         let Address { hosts, master, user, password, database, tls, .. } = address;
-        let hosts: Vec<String> = hosts.iter().map(|(host, port)| format!("{host}:{}", port.unwrap_or(0))).collect();
-        let [master, user, password] = [master, user, password].map(|text| text.as_deref().unwrap_or("-"));
+        let hosts: Vec<String> =
+            hosts.iter().map(|(host, port)| format!("{host}:{}", port.unwrap_or(0))).collect();
+        let [master, user, password] =
+            [master, user, password].map(|text| text.as_deref().unwrap_or("-"));
         format!("{} {master} {user} {password} {} {tls:?}", hosts.join("+"), database.unwrap_or(0))
     }
 
@@ -144,10 +171,19 @@ mod tests {
     #[case("a:26379, b:26379", "a:26379+b:26379 - - - 0 None")]
     #[case("rediss://ann:p%40w,1@Cache:6380/2", "cache:6380 - ann p@w,1 2 Some(true)")]
     #[case("redis://cache?db=3&password=pw", "cache:0 - - pw 3 Some(false)")]
-    #[case("sentinel://:pw@a:26379/1;sentinel://:pw@b:26379/1", "a:26379+b:26379 - - pw 1 Some(false)")]
-    #[case("redis+sentinel://:pw@a:26379,b:26379/main/4", "a:26379+b:26379 main - pw 4 Some(false)")]
+    #[case(
+        "sentinel://:pw@a:26379/1;sentinel://:pw@b:26379/1",
+        "a:26379+b:26379 - - pw 1 Some(false)"
+    )]
+    #[case(
+        "redis+sentinel://:pw@a:26379,b:26379/main/4",
+        "a:26379+b:26379 main - pw 4 Some(false)"
+    )]
     #[case("redis-sentinel://a/0#main", "a:0 main - - 0 Some(false)")]
-    #[case("a:6379,b:6379,password=p;w=,ssl=True,user=ann,defaultDatabase=2,serviceName=main", "a:6379+b:6379 main ann p;w= 2 Some(true)")]
+    #[case(
+        "a:6379,b:6379,password=p;w=,ssl=True,user=ann,defaultDatabase=2,serviceName=main",
+        "a:6379+b:6379 main ann p;w= 2 Some(true)"
+    )]
     fn an_address_is_read(#[case] text: &str, #[case] expected: &str) {
         assert_eq!(summary(&Address::parse(text).expect("an address")), expected);
     }
@@ -171,9 +207,16 @@ mod tests {
     #[case("tcp://redis:$PORT", false, vec![("redis", None, None)])]
     #[case("redis-cli -h redis.a.svc ping", false, vec![("redis.a.svc", None, None)])]
     #[case("name: redis", false, vec![])]
-    fn hosts_are_found_in_texts(#[case] text: &str, #[case] bare: bool, #[case] hosts: Vec<(&str, Option<u16>, Option<u32>)>) {
+    fn hosts_are_found_in_texts(
+        #[case] text: &str,
+        #[case] bare: bool,
+        #[case] hosts: Vec<(&str, Option<u16>, Option<u32>)>,
+    ) {
         let found: Vec<_> = Address::within(text, bare).collect();
-        let seen: Vec<_> = found.iter().map(|address| (address.hosts[0].0.as_str(), address.hosts[0].1, address.database)).collect();
+        let seen: Vec<_> = found
+            .iter()
+            .map(|address| (address.hosts[0].0.as_str(), address.hosts[0].1, address.database))
+            .collect();
         assert_eq!(seen, hosts);
     }
 

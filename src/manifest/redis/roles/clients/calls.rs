@@ -10,8 +10,19 @@ use crate::{
 };
 
 /// Programs that take a bare host name as an operand.
-const NETWORK_TOOLS: [&str; 11] =
-    ["nc", "ncat", "netcat", "telnet", "nslookup", "dig", "host", "getent", "wait-for", "wait-for-it", "wait4x"];
+const NETWORK_TOOLS: [&str; 11] = [
+    "nc",
+    "ncat",
+    "netcat",
+    "telnet",
+    "nslookup",
+    "dig",
+    "host",
+    "getent",
+    "wait-for",
+    "wait-for-it",
+    "wait4x",
+];
 
 /// A host that a command names.
 pub(crate) struct Call {
@@ -27,13 +38,21 @@ pub(crate) struct Call {
 impl Call {
     /// Those of its start, hooks and probes, and of the mounted scripts that these may run.
     pub(crate) fn all_of(set: &Index<'_>, container: &Container<'_>) -> Vec<Self> {
-        let possible = Script::up_to(set, container).pop().map(|script| script.possible).unwrap_or_default();
+        let possible =
+            Script::up_to(set, container).pop().map(|script| script.possible).unwrap_or_default();
         let mut all = Vec::new();
-        for (commands, is_run) in [(Script::all_commands(set, container), true), (possible, false)] {
+        for (commands, is_run) in [(Script::all_commands(set, container), true), (possible, false)]
+        {
             for command in commands.iter().filter(|command| !command.is_followed) {
                 let is_certain = is_run && (is_redis_tool(command) || is_network_tool(command));
                 for (host, port) in hosts(command) {
-                    all.push(Self { workload: container.workload.object.key(), host, port, place: command.place.clone(), is_certain });
+                    all.push(Self {
+                        workload: container.workload.object.key(),
+                        host,
+                        port,
+                        place: command.place.clone(),
+                        is_certain,
+                    });
                 }
             }
         }
@@ -56,9 +75,17 @@ fn is_network_tool(command: &Command) -> bool {
 
 fn hosts(command: &Command) -> Vec<(String, Option<u16>)> {
     let arguments = command.arguments();
-    let option = |names: &[&str]| arguments.windows(2).rfind(|pair| names.contains(&pair[0].as_str())).map(|pair| pair[1].as_str());
+    let option = |names: &[&str]| {
+        arguments
+            .windows(2)
+            .rfind(|pair| names.contains(&pair[0].as_str()))
+            .map(|pair| pair[1].as_str())
+    };
     let mut port = option(&["-p", "--port"]);
-    let mut found: Vec<Address> = option(&["-h", "--host"]).into_iter().flat_map(|host| Address::within(host, true)).collect();
+    let mut found: Vec<Address> = option(&["-h", "--host"])
+        .into_iter()
+        .flat_map(|host| Address::within(host, true))
+        .collect();
 
     if is_redis_tool(command) && !command.has_argument("--cluster") {
         // Its other arguments are keys and values, and `jobs:1` is no address.
@@ -68,14 +95,25 @@ fn hosts(command: &Command) -> Vec<(String, Option<u16>)> {
         let subcommands = usize::from(matches!(command.program(), "wait4x" | "getent"));
         let operands = arguments.iter().skip(subcommands).take_while(|word| *word != "--");
         found.extend(operands.flat_map(|word| Address::within(word, true)));
-        let host_and_port = arguments.windows(2).find(|pair| !pair[0].starts_with('-') && pair[1].parse::<u16>().is_ok());
+        let host_and_port = arguments
+            .windows(2)
+            .find(|pair| !pair[0].starts_with('-') && pair[1].parse::<u16>().is_ok());
         port = port.or(host_and_port.map(|pair| pair[1].as_str()));
     } else {
-        found.extend(command.words.iter().flat_map(|word| Address::within(word, word.to_lowercase().contains("host="))));
+        found.extend(
+            command
+                .words
+                .iter()
+                .flat_map(|word| Address::within(word, word.to_lowercase().contains("host="))),
+        );
     }
 
     let port = port.and_then(|text| text.parse().ok());
-    found.into_iter().flat_map(|address| address.hosts).map(|(host, own)| (host, own.or(port))).collect()
+    found
+        .into_iter()
+        .flat_map(|address| address.hosts)
+        .map(|(host, own)| (host, own.or(port)))
+        .collect()
 }
 
 #[cfg(test)]

@@ -43,7 +43,11 @@ impl Services {
         let mut all = Self::default();
         for (rank, service) in services.enumerate() {
             all.names.insert(service.key.name.clone());
-            all.ranked.entry(service.key.namespace.clone()).or_default().entry(service.key.name.clone()).or_insert((rank, service));
+            all.ranked
+                .entry(service.key.namespace.clone())
+                .or_default()
+                .entry(service.key.name.clone())
+                .or_insert((rank, service));
         }
         all
     }
@@ -54,8 +58,14 @@ impl Services {
 
     /// The first one that a name [`leads_to`].
     fn find(&self, host: &str, from: &str) -> Option<&ServicePort> {
-        let namespaces = host.split('.').skip(1).take(2).chain([from]).filter_map(|namespace| self.ranked.get(namespace));
-        let named = namespaces.flat_map(|services| host.split('.').take(2).filter_map(|name| services.get(name)));
+        let namespaces = host
+            .split('.')
+            .skip(1)
+            .take(2)
+            .chain([from])
+            .filter_map(|namespace| self.ranked.get(namespace));
+        let named = namespaces
+            .flat_map(|services| host.split('.').take(2).filter_map(|name| services.get(name)));
         named
             .filter(|(_, service)| leads_to(host, &service.key, service.headless, from))
             .min_by_key(|(rank, _)| rank)
@@ -64,17 +74,32 @@ impl Services {
 }
 
 /// All ways in which a container names one of these Services.
-pub(super) fn addresses(container: &Container<'_>, environment: &[Variable], files: &[File], services: &Services) -> Vec<Address> {
+pub(super) fn addresses(
+    container: &Container<'_>,
+    environment: &[Variable],
+    files: &[File],
+    services: &Services,
+) -> Vec<Address> {
     // Most containers name none, and reading their settings would take most of the time.
     if !texts(container, environment, files).any(|text| services.are_named_in(text)) {
         return Vec::new();
     }
     let namespace = container.workload.object.namespace();
     let settings = settings::read(container, environment, files);
-    let lines: Vec<_> = files.iter().filter(|file| services.are_named_in(&file.content)).flat_map(settings::lines).collect();
+    let lines: Vec<_> = files
+        .iter()
+        .filter(|file| services.are_named_in(&file.content))
+        .flat_map(settings::lines)
+        .collect();
     let mut found: Vec<Address> = Vec::new();
-    for setting in settings.iter().chain(&lines).filter(|one| one.value.as_deref().is_some_and(|value| services.are_named_in(value))) {
-        for written in configured::mentioned(setting, &settings, |host| services.find(host, namespace).is_some()) {
+    for setting in settings
+        .iter()
+        .chain(&lines)
+        .filter(|one| one.value.as_deref().is_some_and(|value| services.are_named_in(value)))
+    {
+        for written in configured::mentioned(setting, &settings, |host| {
+            services.find(host, namespace).is_some()
+        }) {
             for (host, port) in written.hosts {
                 let Some(service) = services.find(&host, namespace) else { continue };
                 let address = Address {
@@ -95,13 +120,20 @@ pub(super) fn addresses(container: &Container<'_>, environment: &[Variable], fil
 }
 
 /// Whether a container names a domain, an IP address or a Service that does not lead to the pods of its manifests.
-pub(in crate::manifest) fn may_name_outside_host(set: &Index<'_>, container: &Container<'_>) -> bool {
+pub(in crate::manifest) fn may_name_outside_host(
+    set: &Index<'_>,
+    container: &Container<'_>,
+) -> bool {
     let environment = set.environment(container);
     let files = set.mounted_files(container);
     let from = container.workload.object.namespace();
-    let (inside, outside): (Vec<&Object>, Vec<&Object>) = set.all.of_kind("Service").partition(|service| has_pods(set, service));
+    let (inside, outside): (Vec<&Object>, Vec<&Object>) =
+        set.all.of_kind("Service").partition(|service| has_pods(set, service));
     let mut texts = texts(container, &environment, &files);
-    texts.any(|text| outside.iter().any(|service| mentions(text, service, from)) || has_other_host(text, &inside, from))
+    texts.any(|text| {
+        outside.iter().any(|service| mentions(text, service, from))
+            || has_other_host(text, &inside, from)
+    })
 }
 
 /// An ExternalName Service ignores its selector, and one without a selector has endpoints that can be anywhere.
@@ -114,15 +146,19 @@ fn has_pods<'s>(set: &Index<'s>, service: &'s Object) -> bool {
 fn mentions(text: &str, service: &Object, from: &str) -> bool {
     if service.namespace() != from {
         // A variable may stand for the namespace.
-        return [service.namespace(), "$"].iter().any(|rest| text.to_ascii_lowercase().contains(&format!("{}.{rest}", service.name())));
+        return [service.namespace(), "$"]
+            .iter()
+            .any(|rest| text.to_ascii_lowercase().contains(&format!("{}.{rest}", service.name())));
     }
     let prefix = service.name().to_ascii_uppercase().replace('-', "_");
-    let has_variable = ["_SERVICE_HOST", "_PORT"].iter().any(|ending| text.contains(&format!("{prefix}{ending}")));
+    let has_variable =
+        ["_SERVICE_HOST", "_PORT"].iter().any(|ending| text.contains(&format!("{prefix}{ending}")));
     has_variable || words(text).any(|word| word.eq_ignore_ascii_case(service.name()))
 }
 
 fn words(text: &str) -> impl Iterator<Item = &str> {
-    text.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '-').map(|word| word.trim_start_matches('-'))
+    text.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '-')
+        .map(|word| word.trim_start_matches('-'))
 }
 
 fn has_other_host(text: &str, services: &[&Object], from: &str) -> bool {
@@ -133,7 +169,10 @@ fn has_other_host(text: &str, services: &[&Object], from: &str) -> bool {
 /// In doubt, a word with a dot is a host.
 fn is_remote_name(word: &str, port: Option<u16>) -> bool {
     /// Endings of files, and of the calls in a Lua script.
-    const NO_DOMAINS: [&str; 14] = ["acl", "aof", "call", "conf", "crt", "csv", "json", "key", "log", "lua", "pem", "rdb", "sh", "txt"];
+    const NO_DOMAINS: [&str; 14] = [
+        "acl", "aof", "call", "conf", "crt", "csv", "json", "key", "log", "lua", "pem", "rdb",
+        "sh", "txt",
+    ];
     if let Ok(address) = word.parse::<IpAddr>() {
         return !address.is_loopback() && !address.is_unspecified();
     }
@@ -146,13 +185,23 @@ fn is_remote_name(word: &str, port: Option<u16>) -> bool {
 /// Whether it names one of these Services, or one of its pods.
 fn is_service(services: &[&Object], host: &str, from: &str) -> bool {
     // A variable leaves the name of the pod empty.
-    let names_pod = host.split('.').next().is_some_and(|first| first.is_empty() || first.ends_with(char::is_numeric));
+    let names_pod = host
+        .split('.')
+        .next()
+        .is_some_and(|first| first.is_empty() || first.ends_with(char::is_numeric));
     services.iter().any(|service| leads_to(host, &service.key(), names_pod, from))
 }
 
-fn texts<'a>(container: &Container<'a>, environment: &'a [Variable], files: &'a [File]) -> impl Iterator<Item = &'a str> {
+fn texts<'a>(
+    container: &Container<'a>,
+    environment: &'a [Variable],
+    files: &'a [File],
+) -> impl Iterator<Item = &'a str> {
     let variables = environment.iter().filter_map(|variable| variable.value.as_deref());
-    let arguments = list(container.json, "/command").iter().chain(list(container.json, "/args")).filter_map(Value::as_str);
+    let arguments = list(container.json, "/command")
+        .iter()
+        .chain(list(container.json, "/args"))
+        .filter_map(Value::as_str);
     variables.chain(arguments).chain(files.iter().map(|file| file.content.as_str()))
 }
 
@@ -175,7 +224,10 @@ pub(super) fn leads_to(host: &str, service: &ObjectKey, is_headless: bool, from:
     let parts: Vec<&str> = host.split('.').collect();
     match parts.as_slice() {
         [one] => *one == name && from == namespace,
-        [first, second] => (*first == name && *second == namespace) || (is_headless && *second == name && from == namespace),
+        [first, second] => {
+            (*first == name && *second == namespace)
+                || (is_headless && *second == name && from == namespace)
+        }
         [_, second, third] => is_headless && *second == name && *third == namespace,
         _ => false,
     }
@@ -197,9 +249,18 @@ mod tests {
     #[case("redis-0.redis.a.svc.cluster.local", "b", true)]
     #[case("redis.b", "a", false)]
     #[case("xredis", "a", false)]
-    fn a_name_leads_to_a_service_from_a_namespace(#[case] host: &str, #[case] from: &str, #[case] leads: bool) {
-        let key = ObjectKey { kind: "Service".to_owned(), namespace: "a".to_owned(), name: "redis".to_owned() };
-        let service = ServicePort { key, port: 6379, headless: true, pointer: String::new(), tls: false };
+    fn a_name_leads_to_a_service_from_a_namespace(
+        #[case] host: &str,
+        #[case] from: &str,
+        #[case] leads: bool,
+    ) {
+        let key = ObjectKey {
+            kind: "Service".to_owned(),
+            namespace: "a".to_owned(),
+            name: "redis".to_owned(),
+        };
+        let service =
+            ServicePort { key, port: 6379, headless: true, pointer: String::new(), tls: false };
         assert_eq!(Services::of([service].into_iter()).find(host, from).is_some(), leads);
     }
 
@@ -207,7 +268,10 @@ mod tests {
     #[case("redis-cli -h redis SET user:1 a; echo wait...; sh seed.sh", true)]
     #[case("redis-cli -h redis.default.svc.cluster.local PING redis-0.redis:6379", true)]
     #[case("redis-cli -h cache.prod.example --scan | xargs redis-cli -h redis DEL", false)]
-    #[case("VERSION=7.2.4; echo bind 0.0.0.0; redis-cli -h redis.${NAMESPACE}.svc.cluster.local PING", true)]
+    #[case(
+        "VERSION=7.2.4; echo bind 0.0.0.0; redis-cli -h redis.${NAMESPACE}.svc.cluster.local PING",
+        true
+    )]
     #[case("redis-cli -h redis-master.redis FLUSHALL", false)]
     #[case("redis-cli -u redis://cache.example.sh:6379 FLUSHALL", false)]
     #[case("redis-cli -h redis.prod FLUSHALL", false)]
@@ -220,7 +284,10 @@ mod tests {
     #[case::only_its_name("redis-cli -h redis DEL queue", true)]
     #[case::no_selector("redis-cli -h ${HOST:-old-cache} FLUSHALL", false)]
     #[case::by_its_variable("redis-cli -h $OLD_CACHE_SERVICE_HOST FLUSHALL", false)]
-    fn a_job_that_names_an_outside_host_does_not_only_set_redis_up(#[case] script: &str, #[case] sets_up: bool) {
+    fn a_job_that_names_an_outside_host_does_not_only_set_redis_up(
+        #[case] script: &str,
+        #[case] sets_up: bool,
+    ) {
         let yaml = "
 {apiVersion: v1, kind: Service, metadata: {name: redis}, spec: {selector: {app: redis}, ports: [{port: 6379}]}}
 ---
@@ -268,9 +335,13 @@ mod tests {
 {apiVersion: v1, kind: Pod, metadata: {name: redis, labels: {app: redis}}, spec: {containers: [{name: c, image: redis}]}}
 ---
 {apiVersion: v1, kind: Pod, metadata: {name: web}, spec: {containers: [{name: c, image: web, FIELDS}]}}";
-        let roles = Roles::of(&ManifestSet::parse(&yaml.replace("FIELDS", fields), "a.yaml").expect("manifests"));
+        let roles = Roles::of(
+            &ManifestSet::parse(&yaml.replace("FIELDS", fields), "a.yaml").expect("manifests"),
+        );
         let addresses = roles.clients.iter().flat_map(|client| &client.addresses);
-        let found: Vec<_> = addresses.map(|address| format!("{} {}", address.variable, address.port.unwrap_or(0))).collect();
+        let found: Vec<_> = addresses
+            .map(|address| format!("{} {}", address.variable, address.port.unwrap_or(0)))
+            .collect();
         assert_eq!(found, expected);
     }
 }

@@ -68,7 +68,10 @@ impl Kind {
 impl Purpose {
     fn of_name(name: &str) -> Self {
         let name = name.to_lowercase();
-        let has = |words: &[&str]| name.split(|c: char| !c.is_alphabetic()).any(|word| words.contains(&word.trim_end_matches('s')));
+        let has = |words: &[&str]| {
+            name.split(|c: char| !c.is_alphabetic())
+                .any(|word| words.contains(&word.trim_end_matches('s')))
+        };
         if has(&["master", "primary", "write", "rw"]) {
             Self::Writes
         } else if has(&["slave", "replica", "read", "readonly", "ro"]) {
@@ -83,7 +86,8 @@ impl Upstream {
     /// Reads `host[:port[:weight]]` or an SRV name. The host ends before a variable, which usually holds the pod's own namespace.
     fn parse(address: &str, tls: bool) -> Self {
         let mut parts = address.rsplit('@').next().unwrap_or_default().split([':', ' ']);
-        let labels = parts.next().unwrap_or_default().split('.').skip_while(|label| label.starts_with('_'));
+        let labels =
+            parts.next().unwrap_or_default().split('.').skip_while(|label| label.starts_with('_'));
         let host = labels.take_while(|label| !label.starts_with('$')).collect::<Vec<_>>().join(".");
         Self { host, port: parts.next().and_then(|port| port.parse().ok()), tls }
     }
@@ -95,36 +99,59 @@ fn listening_port(address: &str) -> Option<u16> {
 
 /// The words of a line, without quotes and comments.
 fn words(line: &str) -> Vec<&str> {
-    line.split_whitespace().take_while(|word| !word.starts_with('#')).map(|word| word.trim_matches(['"', '\''])).collect()
+    line.split_whitespace()
+        .take_while(|word| !word.starts_with('#'))
+        .map(|word| word.trim_matches(['"', '\'']))
+        .collect()
 }
 
 /// One route for each `backend` and `listen` section.
 fn haproxy(config: &str) -> Vec<Route> {
-    let lines: Vec<Vec<&str>> = config.lines().map(words).filter(|words| !words.is_empty()).collect();
-    let headers = ["global", "defaults", "frontend", "backend", "listen", "resolvers", "peers", "ring"];
-    let sections: Vec<&[Vec<&str>]> = lines.chunk_by(|_, next| !headers.contains(&next[0])).collect();
+    let lines: Vec<Vec<&str>> =
+        config.lines().map(words).filter(|words| !words.is_empty()).collect();
+    let headers =
+        ["global", "defaults", "frontend", "backend", "listen", "resolvers", "peers", "ring"];
+    let sections: Vec<&[Vec<&str>]> =
+        lines.chunk_by(|_, next| !headers.contains(&next[0])).collect();
     let mut routes = Vec::new();
     for section in &sections {
         let ["backend" | "listen", name, ..] = section[0].as_slice() else { continue };
-        let mut route = Route { ports: Vec::new(), upstreams: Vec::new(), purpose: Purpose::of_name(name) };
-        let all_tls = section.iter().any(|line| line[0] == "default-server" && line.contains(&"ssl"));
+        let mut route =
+            Route { ports: Vec::new(), upstreams: Vec::new(), purpose: Purpose::of_name(name) };
+        let all_tls =
+            section.iter().any(|line| line[0] == "default-server" && line.contains(&"ssl"));
         for line in *section {
             match line.as_slice() {
                 ["server", _, address, ..] | ["server-template", _, _, address, ..] => {
-                    route.upstreams.push(Upstream::parse(address, all_tls || line.contains(&"ssl")));
+                    route
+                        .upstreams
+                        .push(Upstream::parse(address, all_tls || line.contains(&"ssl")));
                 }
                 ["tcp-check", "expect", rest @ ..] => {
-                    if let Some(role) = rest.iter().find(|word| word.contains("role:master") || word.contains("role:slave")) {
-                        route.purpose = if role.contains("role:master") == rest.contains(&"!") { Purpose::Reads } else { Purpose::Writes };
+                    if let Some(role) = rest
+                        .iter()
+                        .find(|word| word.contains("role:master") || word.contains("role:slave"))
+                    {
+                        route.purpose = if role.contains("role:master") == rest.contains(&"!") {
+                            Purpose::Reads
+                        } else {
+                            Purpose::Writes
+                        };
                     }
                 }
                 _ => {}
             }
         }
         let leads_here = |line: &Vec<&str>| matches!(line.as_slice(), ["listen" | "default_backend" | "use_backend", to, ..] if to == name);
-        for line in sections.iter().copied().filter(|front| front.iter().any(leads_here)).flatten() {
+        for line in sections.iter().copied().filter(|front| front.iter().any(leads_here)).flatten()
+        {
             if let ["bind", addresses, options @ ..] = line.as_slice() {
-                route.ports.extend(addresses.split(',').filter_map(listening_port).map(|port| (port, options.contains(&"ssl"))));
+                route.ports.extend(
+                    addresses
+                        .split(',')
+                        .filter_map(listening_port)
+                        .map(|port| (port, options.contains(&"ssl"))),
+                );
             }
         }
         routes.push(route);
@@ -135,8 +162,15 @@ fn haproxy(config: &str) -> Vec<Route> {
 /// One route for each pool.
 fn twemproxy(config: &Value) -> Vec<Route> {
     let route = |(name, pool): (&String, &Value)| Route {
-        ports: listening_port(text(pool, "/listen")).map(|port| (port, false)).into_iter().collect(),
-        upstreams: list(pool, "/servers").iter().filter_map(Value::as_str).map(|address| Upstream::parse(address, false)).collect(),
+        ports: listening_port(text(pool, "/listen"))
+            .map(|port| (port, false))
+            .into_iter()
+            .collect(),
+        upstreams: list(pool, "/servers")
+            .iter()
+            .filter_map(Value::as_str)
+            .map(|address| Upstream::parse(address, false))
+            .collect(),
         purpose: Purpose::of_name(name),
     };
     config.as_object().into_iter().flatten().map(route).collect()
@@ -149,7 +183,8 @@ fn envoy(config: &Value) -> Vec<Route> {
         let port = |listener: &Value| {
             let mut texts = Vec::new();
             every_text(&listener["filter_chains"], &mut texts);
-            let port = number(&listener["address"]["socket_address"]["port_value"]).filter(|_| texts.contains(&name))?;
+            let port = number(&listener["address"]["socket_address"]["port_value"])
+                .filter(|_| texts.contains(&name))?;
             Some((port, has(listener, "/filter_chains/0/transport_socket")))
         };
         let upstream = |endpoint: &Value| {
@@ -161,7 +196,11 @@ fn envoy(config: &Value) -> Vec<Route> {
         };
         Route {
             ports: list(config, "/static_resources/listeners").iter().filter_map(port).collect(),
-            upstreams: list(cluster, "/load_assignment/endpoints").iter().flat_map(|it| list(it, "/lb_endpoints")).map(upstream).collect(),
+            upstreams: list(cluster, "/load_assignment/endpoints")
+                .iter()
+                .flat_map(|it| list(it, "/lb_endpoints"))
+                .map(upstream)
+                .collect(),
             purpose: Purpose::of_name(name),
         }
     };
@@ -170,9 +209,16 @@ fn envoy(config: &Value) -> Vec<Route> {
 
 /// A proxy with one port, which the `setting` names. Every other `host:port` may be an upstream.
 fn single_route(config: &str, setting: &str, default: u16) -> Route {
-    let all: Vec<&str> = config.lines().flat_map(words).flat_map(|word| word.split(['=', ','])).collect();
-    let settings = all.windows(2).filter(|pair| pair[0].trim_start_matches('-').to_lowercase().starts_with(setting));
+    let all: Vec<&str> =
+        config.lines().flat_map(words).flat_map(|word| word.split(['=', ','])).collect();
+    let settings = all
+        .windows(2)
+        .filter(|pair| pair[0].trim_start_matches('-').to_lowercase().starts_with(setting));
     let port = settings.rev().find_map(|pair| listening_port(pair[1])).unwrap_or(default);
-    let upstreams = all.iter().map(|word| Upstream::parse(word, false)).filter(|upstream| upstream.port.is_some()).collect();
+    let upstreams = all
+        .iter()
+        .map(|word| Upstream::parse(word, false))
+        .filter(|upstream| upstream.port.is_some())
+        .collect();
     Route { ports: vec![(port, false)], upstreams, purpose: Purpose::Writes }
 }

@@ -13,7 +13,8 @@ const CONSOLES: [(&str, &[u16]); 6] = [
     ("webdis", &[7379]),
 ];
 /// They connect outwards, and so need no open port.
-const TUNNELS: [&str; 7] = ["cloudflared", "ngrok", "frpc", "inlets", "chisel", "rathole", "autossh"];
+const TUNNELS: [&str; 7] =
+    ["cloudflared", "ngrok", "frpc", "inlets", "chisel", "rathole", "autossh"];
 /// These also forward in the other direction.
 const TWO_WAY_TUNNELS: [(&str, ()); 2] = [("chisel", ()), ("autossh", ())];
 /// How the variables begin that a tunnel reads. Others may come from an env file that it shares with an application.
@@ -31,16 +32,30 @@ pub(crate) fn is_tunnel(container: &Container<'_>) -> bool {
 /// Each word that may be a host; `None` if the console is given no address, and its users enter one.
 pub(super) fn console_hosts(config: &str) -> Option<Vec<Upstream>> {
     let config = config.to_lowercase();
-    let is_address = |line: &&str| line.contains("redis") && (line.contains("host") || line.contains("://")) && !line.contains("0.0.0.0");
+    let is_address = |line: &&str| {
+        line.contains("redis")
+            && (line.contains("host") || line.contains("://"))
+            && !line.contains("0.0.0.0")
+    };
     let lines: Vec<&str> = config.lines().filter(is_address).collect();
-    let hosts = lines.iter().copied().flat_map(without_labels).flat_map(|part| part.split("redis://")).flat_map(words);
-    (!lines.is_empty()).then(|| hosts.map(|host| Upstream { host: host.into(), port: None, tls: false }).collect())
+    let hosts = lines
+        .iter()
+        .copied()
+        .flat_map(without_labels)
+        .flat_map(|part| part.split("redis://"))
+        .flat_map(words);
+    (!lines.is_empty())
+        .then(|| hosts.map(|host| Upstream { host: host.into(), port: None, tls: false }).collect())
 }
 
 /// The parts of a line that may hold a host. Redis Commander takes a list of `LABEL:HOST:PORT`.
 fn without_labels(line: &str) -> Vec<&str> {
     let Some(list) = line.strip_prefix("redis_hosts=") else { return vec![line] };
-    list.split(',').map(|entry| entry.split(':').nth(1).filter(|host| host.parse::<u16>().is_err()).unwrap_or(entry)).collect()
+    list.split(',')
+        .map(|entry| {
+            entry.split(':').nth(1).filter(|host| host.parse::<u16>().is_err()).unwrap_or(entry)
+        })
+        .collect()
 }
 
 /// The addresses to which a tunnel leads connections from the outside.
@@ -52,7 +67,8 @@ pub(super) fn routes_of_tunnel(set: &Index<'_>, container: &Container<'_>) -> Ve
     }
 
     let config = config.replace("-R ", "-R");
-    let reverse = config.split_whitespace().filter(|word| word.starts_with("-R") || word.starts_with("R:"));
+    let reverse =
+        config.split_whitespace().filter(|word| word.starts_with("-R") || word.starts_with("R:"));
     reverse.flat_map(tunnel_addresses).collect()
 }
 
@@ -60,19 +76,27 @@ pub(super) fn routes_of_tunnel(set: &Index<'_>, container: &Container<'_>) -> Ve
 fn tunnel_addresses(config: &str) -> Vec<Upstream> {
     let config = config.to_lowercase();
     let lines = config.lines().filter_map(|line| line.split('#').next());
-    let words: Vec<&str> = lines.flat_map(words).filter(|word| !word.ends_with("port") && !word.ends_with("ports")).collect();
+    let words: Vec<&str> = lines
+        .flat_map(words)
+        .filter(|word| !word.ends_with("port") && !word.ends_with("ports"))
+        .collect();
 
     let mut all = Vec::new();
     for pair in words.windows(2) {
         // `ngrok tcp 6379` means this host.
         let host = if pair[0] == "tcp" { "localhost" } else { pair[0] };
-        all.extend(pair[1].parse().ok().map(|port| Upstream { host: host.into(), port: Some(port), tls: false }));
+        all.extend(pair[1].parse().ok().map(|port| Upstream {
+            host: host.into(),
+            port: Some(port),
+            tls: false,
+        }));
     }
     all
 }
 
 fn words(line: &str) -> impl Iterator<Item = &str> {
-    line.split(|letter: char| !letter.is_alphanumeric() && !"-._".contains(letter)).filter(|word| !word.is_empty())
+    line.split(|letter: char| !letter.is_alphanumeric() && !"-._".contains(letter))
+        .filter(|word| !word.is_empty())
 }
 
 #[cfg(test)]

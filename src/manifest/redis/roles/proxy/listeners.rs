@@ -46,15 +46,22 @@ impl Listener {
     }
 
     fn before(set: &Index<'_>, servers: &[&Server], counts: fn(ListenerKind) -> bool) -> Vec<Self> {
-        let containers = set.all.workloads().filter(Workload::lasts).flat_map(|workload| workload.containers());
-        let mut routes: Vec<Forward<'_>> = containers.filter(|container| !container.init).flat_map(|one| forwards(set, &one)).collect();
+        let containers =
+            set.all.workloads().filter(Workload::lasts).flat_map(|workload| workload.containers());
+        let mut routes: Vec<Forward<'_>> = containers
+            .filter(|container| !container.init)
+            .flat_map(|one| forwards(set, &one))
+            .collect();
         routes.retain(|route| counts(route.listener.kind));
         let mut all: Vec<Self> = servers.iter().map(|server| Self::of_server(server)).collect();
 
         let mut next = 0;
         while let Some(backend) = all.get(next).cloned() {
             for route in routes.extract_if(.., |route| route.leads_to(set, &backend)) {
-                all.push(Self { is_certain: route.listener.is_certain && backend.is_certain, ..route.listener });
+                all.push(Self {
+                    is_certain: route.listener.is_certain && backend.is_certain,
+                    ..route.listener
+                });
             }
             next += 1;
         }
@@ -85,15 +92,24 @@ impl Forward<'_> {
     fn leads_to(&self, set: &Index<'_>, backend: &Listener) -> bool {
         let Some(upstreams) = &self.upstreams else {
             let own = self.workload.object;
-            let is_likely = own.namespace() == backend.id.workload.namespace && mentions_redis(&own.json.to_string());
+            let is_likely = own.namespace() == backend.id.workload.namespace
+                && mentions_redis(&own.json.to_string());
             return is_likely || own.key() == backend.id.workload;
         };
 
-        let Some(workload) = set.get(&backend.id.workload).and_then(Workload::of) else { return false };
-        let services = backend.ports.iter().flat_map(|port| around::services(set, &workload, *port, false));
+        let Some(workload) = set.get(&backend.id.workload).and_then(Workload::of) else {
+            return false;
+        };
+        let services =
+            backend.ports.iter().flat_map(|port| around::services(set, &workload, *port, false));
         let service_ports: Vec<u16> = services.map(|service| service.port).collect();
-        let has_port = |upstream: &&Upstream| upstream.port.is_none_or(|port| backend.may_have(port) || service_ports.contains(&port));
-        upstreams.iter().filter(has_port).any(|upstream| is_host_of(set, &self.workload, upstream, &backend.id.workload))
+        let has_port = |upstream: &&Upstream| {
+            upstream.port.is_none_or(|port| backend.may_have(port) || service_ports.contains(&port))
+        };
+        upstreams
+            .iter()
+            .filter(has_port)
+            .any(|upstream| is_host_of(set, &self.workload, upstream, &backend.id.workload))
     }
 }
 
@@ -103,7 +119,8 @@ fn forwards<'s>(set: &Index<'_>, container: &Container<'s>) -> Vec<Forward<'s>> 
         listener: Listener { id: ContainerId::of(container), kind, ports, is_certain },
         upstreams,
     };
-    let forward = |ports, is_certain, upstreams| of_kind(ListenerKind::Direct, ports, is_certain, upstreams);
+    let forward =
+        |ports, is_certain, upstreams| of_kind(ListenerKind::Direct, ports, is_certain, upstreams);
 
     if let Some(ports) = gateways::console_ports(container) {
         let hosts = gateways::console_hosts(&texts(set, container).join("\n"));
@@ -130,7 +147,10 @@ fn forwards<'s>(set: &Index<'_>, container: &Container<'s>) -> Vec<Forward<'s>> 
     }
 
     // nginx is usually a web server.
-    let is_unknown = all.iter().flat_map(|route| route.upstreams.iter().flatten()).all(|upstream| upstream.host.starts_with('$'));
+    let is_unknown = all
+        .iter()
+        .flat_map(|route| route.upstreams.iter().flatten())
+        .all(|upstream| upstream.host.starts_with('$'));
     if is_unknown && program(container, &[("nginx", ())]).is_none() {
         return vec![forward(Vec::new(), false, None)];
     }
@@ -142,21 +162,28 @@ fn relay_addresses(config: &str, keywords: &[&str]) -> (Vec<u16>, Vec<Upstream>)
     let mut ports = Vec::new();
     let mut upstreams = Vec::new();
     for line in config.to_lowercase().lines().filter_map(|line| line.split('#').next()) {
-        if !line.split(|letter: char| !letter.is_alphabetic()).any(|word| keywords.contains(&word)) {
+        if !line.split(|letter: char| !letter.is_alphabetic()).any(|word| keywords.contains(&word))
+        {
             continue;
         }
 
         let mut is_listening = false;
         let mut host = "";
-        for word in line.split(|letter: char| !letter.is_alphanumeric() && !"-._$".contains(letter)).filter(|word| !word.is_empty()) {
+        for word in line
+            .split(|letter: char| !letter.is_alphanumeric() && !"-._$".contains(letter))
+            .filter(|word| !word.is_empty())
+        {
             match word.parse::<u16>() {
                 Ok(port) if is_listening => {
                     ports.push(port);
                     is_listening = false;
                 }
-                Ok(port) => upstreams.push(Upstream { host: host.into(), port: Some(port), tls: false }),
+                Ok(port) => {
+                    upstreams.push(Upstream { host: host.into(), port: Some(port), tls: false })
+                }
                 Err(_) => {
-                    is_listening |= ["listen", "accept", "tcp-l"].iter().any(|end| word.ends_with(end));
+                    is_listening |=
+                        ["listen", "accept", "tcp-l"].iter().any(|end| word.ends_with(end));
                     // In stunnel, `connect = 6379` means this host.
                     host = if word == "connect" { "localhost" } else { word };
                 }

@@ -28,8 +28,12 @@ pub(crate) struct Proxy {
 impl Roles {
     /// The proxies whose configuration names a Redis or a Sentinel of the set.
     pub(crate) fn proxies(&self, set: &Index<'_>) -> Vec<Proxy> {
-        let containers = set.all.workloads().filter(Workload::lasts).flat_map(|workload| workload.containers());
-        containers.filter(|container| !container.init).filter_map(|container| self.proxy(set, &container)).collect()
+        let containers =
+            set.all.workloads().filter(Workload::lasts).flat_map(|workload| workload.containers());
+        containers
+            .filter(|container| !container.init)
+            .filter_map(|container| self.proxy(set, &container))
+            .collect()
     }
 
     fn proxy(&self, set: &Index<'_>, container: &Container<'_>) -> Option<Proxy> {
@@ -38,19 +42,29 @@ impl Roles {
         for route in kind.routes(&texts(set, container)) {
             let mut tls = None;
             for upstream in &route.upstreams {
-                for server in self.servers().filter(|server| names(set, workload, upstream, server)) {
+                for server in self.servers().filter(|server| names(set, workload, upstream, server))
+                {
                     if !backends.contains(&server.id.workload) {
                         backends.push(server.id.workload.clone());
                     }
-                    if kind.asks_sentinels() || self.redis.iter().any(|redis| redis.server.id == server.id) {
-                        let needs_tls = server.tls.as_ref().is_some_and(|tls| server.port == 0 || upstream.port == Some(tls.port));
+                    if kind.asks_sentinels()
+                        || self.redis.iter().any(|redis| redis.server.id == server.id)
+                    {
+                        let needs_tls = server
+                            .tls
+                            .as_ref()
+                            .is_some_and(|tls| server.port == 0 || upstream.port == Some(tls.port));
                         tls = Some(needs_tls && !upstream.tls);
                     }
                 }
             }
             let Some(passes_tls) = tls else { continue };
             for (port, ends_tls) in route.ports {
-                services.extend(around::services(set, workload, port, ends_tls || passes_tls).into_iter().map(|it| (route.purpose, it)));
+                services.extend(
+                    around::services(set, workload, port, ends_tls || passes_tls)
+                        .into_iter()
+                        .map(|it| (route.purpose, it)),
+                );
             }
         }
         services.sort_by_key(|(purpose, service)| (*purpose, service.headless));
@@ -60,12 +74,17 @@ impl Roles {
                 unique.push(service);
             }
         }
-        (!backends.is_empty()).then(|| Proxy { id: ContainerId::of(container), services: unique, backends })
+        (!backends.is_empty()).then(|| Proxy {
+            id: ContainerId::of(container),
+            services: unique,
+            backends,
+        })
     }
 }
 
 fn command_line(container: &Container<'_>) -> String {
-    let words = ["/command", "/args"].into_iter().flat_map(|field| json::list(container.json, field));
+    let words =
+        ["/command", "/args"].into_iter().flat_map(|field| json::list(container.json, field));
     words.filter_map(|word| word.as_str()).collect::<Vec<_>>().join(" ")
 }
 
@@ -76,7 +95,8 @@ fn kind(container: &Container<'_>) -> Option<Kind> {
 /// The entry for the first of these programs that its image or its command names.
 fn program<T: Copy>(container: &Container<'_>, known: &[(&str, T)]) -> Option<T> {
     let (image, command) = (container.image().base().replace('_', "-"), command_line(container));
-    let programs: Vec<&str> = command.split_whitespace().filter_map(|word| word.rsplit('/').next()).collect();
+    let programs: Vec<&str> =
+        command.split_whitespace().filter_map(|word| word.rsplit('/').next()).collect();
     let found = known.iter().find(|(name, _)| image.contains(name) || programs.contains(name));
     found.filter(|_| !image.contains("exporter")).map(|(_, kind)| *kind)
 }
@@ -87,15 +107,24 @@ fn texts(set: &Index<'_>, proxy: &Container<'_>) -> Vec<String> {
 }
 
 /// `is_setting` selects the variables that the program reads itself.
-fn texts_with_variables(set: &Index<'_>, proxy: &Container<'_>, is_setting: fn(&str) -> bool) -> Vec<String> {
+fn texts_with_variables(
+    set: &Index<'_>,
+    proxy: &Container<'_>,
+    is_setting: fn(&str) -> bool,
+) -> Vec<String> {
     let mut all = Vec::new();
-    for container in proxy.workload.containers().filter(|other| other.init || other.pointer == proxy.pointer) {
-        let mut texts: Vec<String> = mounted::files(set, &container).into_iter().map(|file| file.content).collect();
+    for container in
+        proxy.workload.containers().filter(|other| other.init || other.pointer == proxy.pointer)
+    {
+        let mut texts: Vec<String> =
+            mounted::files(set, &container).into_iter().map(|file| file.content).collect();
         texts.push(command_line(&container));
         for variable in environment::variables(set, &container) {
             let (name, Some(value)) = (variable.name, variable.value) else { continue };
             for text in &mut texts {
-                *text = text.replace(&format!("${{{name}}}"), &value).replace(&format!("$({name})"), &value);
+                *text = text
+                    .replace(&format!("${{{name}}}"), &value)
+                    .replace(&format!("$({name})"), &value);
             }
             if is_setting(&name) {
                 all.push(format!("{name}={value}"));
@@ -108,7 +137,12 @@ fn texts_with_variables(set: &Index<'_>, proxy: &Container<'_>, is_setting: fn(&
 
 /// Whether an address in the proxy's configuration leads to the server.
 fn names(set: &Index<'_>, proxy: &Workload<'_>, upstream: &Upstream, server: &Server) -> bool {
-    let mut ports = server.services.iter().map(|service| service.port).chain([server.port]).chain(server.tls.as_ref().map(|tls| tls.port));
+    let mut ports = server
+        .services
+        .iter()
+        .map(|service| service.port)
+        .chain([server.port])
+        .chain(server.tls.as_ref().map(|tls| tls.port));
     if upstream.port.is_some_and(|port| !ports.any(|own| own == port)) {
         return false;
     }
@@ -116,7 +150,12 @@ fn names(set: &Index<'_>, proxy: &Workload<'_>, upstream: &Upstream, server: &Se
 }
 
 /// Whether the host of such an address is a pod of this workload.
-fn is_host_of(set: &Index<'_>, proxy: &Workload<'_>, upstream: &Upstream, workload: &ObjectKey) -> bool {
+fn is_host_of(
+    set: &Index<'_>,
+    proxy: &Workload<'_>,
+    upstream: &Upstream,
+    workload: &ObjectKey,
+) -> bool {
     if ["localhost", "127.0.0.1"].contains(&upstream.host.as_str()) {
         return proxy.object.key() == *workload;
     }
@@ -124,7 +163,12 @@ fn is_host_of(set: &Index<'_>, proxy: &Workload<'_>, upstream: &Upstream, worklo
     // `server.services` leaves out the Services of single pods.
     set.selectors("Service", &workload).any(|service| {
         let address = service.str_at("/spec/clusterIP");
-        let is_named = clients::leads_to(&upstream.host, &service.key(), address == Some("None"), proxy.object.namespace());
+        let is_named = clients::leads_to(
+            &upstream.host,
+            &service.key(),
+            address == Some("None"),
+            proxy.object.namespace(),
+        );
         (address == Some(upstream.host.as_str()) || is_named) && index::leads_to(service, &workload)
     })
 }

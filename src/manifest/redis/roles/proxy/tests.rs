@@ -37,21 +37,37 @@ static_resources:
 #[case::srv("haproxy", "listen a\nbind :2\nserver-template a 3 _redis._tcp.peers.default.svc.cluster.local", Some(vec![2]))]
 #[case::only_reads("haproxy", "listen a\nbind :2\ntcp-check expect string role:slave\nserver a peers:6379", Some(vec![]))]
 #[case::only_sentinels("haproxy", "listen a\nbind :2\nserver a peers:26379", Some(vec![]))]
-#[case::not_for_redis("haproxy", "listen a\nbind :2\nserver a web:80\nserver b peers:9121\n# server c peers:6379", None)]
+#[case::not_for_redis(
+    "haproxy",
+    "listen a\nbind :2\nserver a web:80\nserver b peers:9121\n# server c peers:6379",
+    None
+)]
 #[case::twemproxy("a/twemproxy", "pool:\n  listen: 0.0.0.0:2\n  servers:\n  - peers:6379:1 a\n", Some(vec![2]))]
 #[case::predixy("a/predixy", "Bind 0.0.0.0:2\nSentinels {\n+ peers:26379\n}", Some(vec![2]))]
 #[case::sentinel_proxy("a/redis-sentinel-proxy", "-listen=:2 -sentinel peers:26379", Some(vec![2]))]
 #[case::envoy("envoyproxy/envoy", ENVOY, Some(vec![2]))]
-fn a_proxy_is_found_and_kept(#[case] image: &str, #[case] config: &str, #[case] expected: Option<Vec<u16>>) {
+fn a_proxy_is_found_and_kept(
+    #[case] image: &str,
+    #[case] config: &str,
+    #[case] expected: Option<Vec<u16>>,
+) {
     let map = json!({ "apiVersion": "v1", "kind": "ConfigMap", "metadata": { "name": "proxy" }, "data": { "config": config } });
     let pod = json!({ "apiVersion": "v1", "kind": "Pod", "metadata": { "name": "proxy", "labels": { "app": "proxy" } }, "spec": {
         "initContainers": [{ "name": "copy", "image": "busybox", "volumeMounts": [{ "name": "config", "mountPath": "/config" }] }],
         "containers": [{ "name": "proxy", "image": image }],
         "volumes": [{ "name": "config", "configMap": { "name": "proxy" } }] } });
-    let set = ManifestSet::parse(&format!("{REDIS}---\n{map:#}\n---\n{pod:#}\n"), "a.yaml").expect("manifests");
+    let set = ManifestSet::parse(&format!("{REDIS}---\n{map:#}\n---\n{pod:#}\n"), "a.yaml")
+        .expect("manifests");
     let roles = Roles::of(&set);
     let proxy = roles.proxies(&Index::of(&set)).pop();
-    assert_eq!(proxy.as_ref().map(|proxy| proxy.services.iter().map(|service| service.port).collect::<Vec<_>>()), expected);
+    assert_eq!(
+        proxy.as_ref().map(|proxy| proxy
+            .services
+            .iter()
+            .map(|service| service.port)
+            .collect::<Vec<_>>()),
+        expected
+    );
     if let Some(proxy) = proxy {
         assert_eq!(proxy.backends, [set.objects[0].key()]);
         assert_eq!(set.relevant(&roles).left_alone, None);

@@ -49,16 +49,29 @@ pub(crate) struct ServerCommand {
 /// The commands of a script, or of one line of it, that start a server. Other files are not read, and all variables are unknown.
 pub(crate) fn server_commands(script: &str) -> Vec<ServerCommand> {
     let mut written = Written::new();
-    let mut reader = Reader::new(Disk { container: None, mounted: &[], written: &mut written }, BTreeMap::new(), true);
+    let mut reader = Reader::new(
+        Disk { container: None, mounted: &[], written: &mut written },
+        BTreeMap::new(),
+        true,
+    );
     reader.script(script, &Place::default(), Vec::new())
 }
 
 /// The commands that the words of a probe or a hook run. No file is read, and all variables are unknown.
 pub(crate) fn commands_of(words: &[serde_json::Value]) -> Vec<Command> {
     let mut written = Written::new();
-    let mut reader = Reader::new(Disk { container: None, mounted: &[], written: &mut written }, BTreeMap::new(), true);
+    let mut reader = Reader::new(
+        Disk { container: None, mounted: &[], written: &mut written },
+        BTreeMap::new(),
+        true,
+    );
     // `$$(` keeps Kubernetes from filling in a variable.
-    reader.list_commands(words.iter().filter_map(|word| Some((word.as_str()?.replace("$$(", "$("), Place::default()))).collect())
+    reader.list_commands(
+        words
+            .iter()
+            .filter_map(|word| Some((word.as_str()?.replace("$$(", "$("), Place::default())))
+            .collect(),
+    )
 }
 
 /// The script with these words at the end of each command that starts this server; `None` if no command does.
@@ -189,7 +202,13 @@ impl<'r> Reader<'r> {
         self.script_in(Shell::Stays, script, above, arguments)
     }
 
-    fn script_in(&mut self, shell: Shell, script: &str, above: &Place, arguments: Vec<Word>) -> Vec<ServerCommand> {
+    fn script_in(
+        &mut self,
+        shell: Shell,
+        script: &str,
+        above: &Place,
+        arguments: Vec<Word>,
+    ) -> Vec<ServerCommand> {
         let Some(outer) = self.enter(script, Some(&arguments)) else { return Vec::new() };
         let before = (std::mem::replace(&mut self.arguments, arguments), self.function.take());
         let outer_shell = std::mem::replace(&mut self.shell, shell);
@@ -200,7 +219,10 @@ impl<'r> Reader<'r> {
         (self.arguments, self.function) = before;
         self.guard = outer;
         let located = |(runs, spans): (Runs, Vec<Range<usize>>)| {
-            let program = spans.iter().find(|span| kind(&script[(*span).clone()]).is_some()).or(spans.first())?;
+            let program = spans
+                .iter()
+                .find(|span| kind(&script[(*span).clone()]).is_some())
+                .or(spans.first())?;
             Some(ServerCommand { runs, program: program.clone(), end: spans.last()?.end })
         };
         starts.into_iter().filter_map(located).collect()
@@ -217,10 +239,14 @@ impl<'r> Reader<'r> {
                 '&' if text.takes("&>") => self.output(text, &mut command, false),
                 // The name of a function, whose commands follow.
                 '(' if text.takes("()") => {
-                    self.recorder.next_function = std::mem::take(&mut command).words.pop().map(|(name, _)| name);
+                    self.recorder.next_function =
+                        std::mem::take(&mut command).words.pop().map(|(name, _)| name);
                     self.function.get_or_insert(self.printed.len());
                 }
-                '(' if command.words.last().is_some_and(|(word, _)| assigned(word).is_some_and(|(_, value)| value.is_empty())) => {
+                '(' if command.words.last().is_some_and(|(word, _)| {
+                    assigned(word).is_some_and(|(_, value)| value.is_empty())
+                }) =>
+                {
                     let (name, _) = command.words.pop().unwrap_or_default();
                     self.list(text, name.trim_end_matches('='));
                 }
@@ -319,11 +345,24 @@ impl<'r> Reader<'r> {
                     }
                 }
                 (_, '$') if text.takes("$@") || text.takes("$*") || text.takes("${@}") => {
-                    words.extend(Some(&self.arguments).filter(|all| self.affords(all)).into_iter().flatten().cloned());
+                    words.extend(
+                        Some(&self.arguments)
+                            .filter(|all| self.affords(all))
+                            .into_iter()
+                            .flatten()
+                            .cloned(),
+                    );
                     is_list = true;
                 }
                 (_, '$') if let Some(name) = text.list() => {
-                    words.extend(self.lists.get(name).filter(|all| self.affords(all)).into_iter().flatten().cloned());
+                    words.extend(
+                        self.lists
+                            .get(name)
+                            .filter(|all| self.affords(all))
+                            .into_iter()
+                            .flatten()
+                            .cloned(),
+                    );
                     is_list = true;
                 }
                 (_, '$' | '`') => {
@@ -336,7 +375,10 @@ impl<'r> Reader<'r> {
                         let mut parts = value.split_whitespace();
                         word.push_str(parts.next().unwrap_or_default());
                         for part in parts {
-                            words.push((std::mem::replace(&mut word, part.to_owned()), place.clone()));
+                            words.push((
+                                std::mem::replace(&mut word, part.to_owned()),
+                                place.clone(),
+                            ));
                         }
                     }
                 }
@@ -391,8 +433,11 @@ impl<'r> Reader<'r> {
         if self.function.is_some() {
             return unknown(&number.to_string());
         }
-        let index = number.to_digit(10).and_then(|number| usize::try_from(number).ok()?.checked_sub(1));
-        index.and_then(|index| self.arguments.get(index)).map_or_else(String::new, |(text, _)| text.clone())
+        let index =
+            number.to_digit(10).and_then(|number| usize::try_from(number).ok()?.checked_sub(1));
+        index
+            .and_then(|index| self.arguments.get(index))
+            .map_or_else(String::new, |(text, _)| text.clone())
     }
 
     fn variable(&mut self, name: &str) -> String {
@@ -406,14 +451,19 @@ impl<'r> Reader<'r> {
 
     /// `${NAME}`, and the forms with a default; of any other form only the running container knows the value.
     fn parameter(&mut self, inner: &str) -> String {
-        let end = inner.find(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_').unwrap_or(inner.len());
+        let end = inner
+            .find(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_')
+            .unwrap_or(inner.len());
         let (name, form) = inner.split_at(end);
         let value = match name.chars().next() {
             Some(digit) if digit.is_ascii_digit() => self.argument(digit),
             Some(_) => self.variable(name),
             None => return unknown(&format!("{{{inner}}}")),
         };
-        let (operator, operand) = form.split_at(form.find(|letter| !matches!(letter, ':' | '-' | '=' | '+' | '?')).unwrap_or(form.len()));
+        let (operator, operand) = form.split_at(
+            form.find(|letter| !matches!(letter, ':' | '-' | '=' | '+' | '?'))
+                .unwrap_or(form.len()),
+        );
         match operator {
             "" if form.is_empty() => value,
             ":-" | "-" | ":=" | "=" if value.is_empty() => self.filled(operand),
@@ -433,7 +483,10 @@ impl<'r> Reader<'r> {
             match letter {
                 '\\' if text.takes("\\$") => filled.push('$'),
                 '$' | '`' => {
-                    filled.extend(Some(self.expansion(&mut text)).filter(|value| self.guard.spend(Cost::Text, value.len()).is_ok()));
+                    filled.extend(
+                        Some(self.expansion(&mut text))
+                            .filter(|value| self.guard.spend(Cost::Text, value.len()).is_ok()),
+                    );
                 }
                 _ => filled.push(text.take()),
             }
@@ -446,17 +499,27 @@ impl<'r> Reader<'r> {
     fn printed_by(&mut self, script: &str, place: &Place) -> String {
         self.printed.push(Parts::new());
         let arguments = self.arguments.clone();
-        self.script(script, &Place { line: place.line.saturating_sub(1), ..place.clone() }, arguments);
+        self.script(
+            script,
+            &Place { line: place.line.saturating_sub(1), ..place.clone() },
+            arguments,
+        );
         let printed = self.printed.pop().unwrap_or_default();
         let text: String = printed.into_iter().map(|(text, _)| text).collect();
-        if is_open(&text) || text.is_empty() { unknown(&format!("({script})")) } else { text.trim_end_matches('\n').to_owned() }
+        if is_open(&text) || text.is_empty() {
+            unknown(&format!("({script})"))
+        } else {
+            text.trim_end_matches('\n').to_owned()
+        }
     }
 
     /// `< file`, `> file`, and a text that stands below the command.
     fn redirection(&mut self, text: &mut Text<'_>, command: &mut Pending) {
         // `2> file`: errors are no output.
         let descriptor = text.before().filter(char::is_ascii_digit);
-        let descriptor = descriptor.filter(|digit| command.words.last().is_some_and(|(word, _)| *word == digit.to_string()));
+        let descriptor = descriptor.filter(|digit| {
+            command.words.last().is_some_and(|(word, _)| *word == digit.to_string())
+        });
         if descriptor.is_some() {
             command.words.pop();
             command.spans.pop();
@@ -469,7 +532,8 @@ impl<'r> Reader<'r> {
             command.input = words.into_iter().map(|(word, place)| (word + "\n", place)).collect();
         } else if text.takes("<<") {
             let document = text.document();
-            let content = if document.is_plain { document.content } else { self.filled(&document.content) };
+            let content =
+                if document.is_plain { document.content } else { self.filled(&document.content) };
             command.input = vec![(content, document.above)];
         } else if text.takes("<") {
             let mut words = Vec::new();
@@ -499,7 +563,11 @@ impl<'r> Reader<'r> {
         let Pending { words, spans, input, output, background, parent } = std::mem::take(command);
         if let Some((path, _)) = output.as_ref().filter(|_| words.is_empty()) {
             // A redirection alone empties its file.
-            self.recorder.command(&[(":".to_owned(), Place::default())], &[], self.directory.as_ref());
+            self.recorder.command(
+                &[(":".to_owned(), Place::default())],
+                &[],
+                self.directory.as_ref(),
+            );
             self.recorder.end(false, Some(path));
         }
         let (_, place) = words.first().cloned().filter(|_| self.affords(&words))?;
@@ -508,7 +576,9 @@ impl<'r> Reader<'r> {
         let mut printed = self.run(words, input, background);
         self.recorder.end(pipes, output.as_ref().map(|(path, _)| path.as_str()));
         if forks {
-            self.servers[known_servers..].iter_mut().for_each(|server| server.parent = server.parent.max(parent));
+            self.servers[known_servers..]
+                .iter_mut()
+                .for_each(|server| server.parent = server.parent.max(parent));
         }
         if is_read && printed.is_empty() {
             printed = vec![(unknown("(…)") + "\n", place)];

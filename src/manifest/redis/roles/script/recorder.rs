@@ -67,20 +67,25 @@ impl Command {
     }
 
     fn copies_to_log(&self) -> bool {
-        self.program() == "tee" && self.arguments().iter().all(|word| word.starts_with('-') || is_log(word))
+        self.program() == "tee"
+            && self.arguments().iter().all(|word| word.starts_with('-') || is_log(word))
     }
 }
 
 fn is_log(path: &str) -> bool {
-    path.ends_with(".log") || ["/dev/std", "/dev/null", "/proc/"].iter().any(|log| path.starts_with(log))
+    path.ends_with(".log")
+        || ["/dev/std", "/dev/null", "/proc/"].iter().any(|log| path.starts_with(log))
 }
 
 /// Whether a line has these whole words in a row. Case, punctuation and the dashes of an option do not count.
 pub(crate) fn has_words(line: &str, phrase: &str) -> bool {
     let wanted: Vec<&str> = phrase.split(' ').collect();
     let parts = line.split(|letter: char| !letter.is_alphanumeric() && !"-_".contains(letter));
-    let words: Vec<&str> = parts.map(|word| word.trim_start_matches('-')).filter(|word| !word.is_empty()).collect();
-    words.windows(wanted.len()).any(|row| row.iter().zip(&wanted).all(|(word, other)| word.eq_ignore_ascii_case(other)))
+    let words: Vec<&str> =
+        parts.map(|word| word.trim_start_matches('-')).filter(|word| !word.is_empty()).collect();
+    words
+        .windows(wanted.len())
+        .any(|row| row.iter().zip(&wanted).all(|(word, other)| word.eq_ignore_ascii_case(other)))
 }
 
 /// The command that is being read.
@@ -184,7 +189,10 @@ impl Recorder {
     /// Ends the current command, whose output goes to a pipe, to a file, or to neither.
     pub(super) fn end(&mut self, is_piped: bool, file: Option<&str>) {
         let file = file.filter(|path| !is_log(path));
-        let ended = std::mem::replace(&mut self.current, Current { first: self.commands.len(), ..Current::default() });
+        let ended = std::mem::replace(
+            &mut self.current,
+            Current { first: self.commands.len(), ..Current::default() },
+        );
         if is_piped || file.is_some() {
             self.capture(ended.first..self.commands.len());
         }
@@ -200,7 +208,10 @@ impl Recorder {
             caller.is_followed = true;
             caller.words.truncate(1);
         }
-        std::mem::replace(&mut self.current, Current { first: self.commands.len(), ..Current::default() })
+        std::mem::replace(
+            &mut self.current,
+            Current { first: self.commands.len(), ..Current::default() },
+        )
     }
 
     pub(super) fn leave(&mut self, caller: Current) {
@@ -223,9 +234,16 @@ impl Recorder {
                 self.capture(body);
             }
         }
-        let only_prints = |body: &Range<usize>| self.commands[body.clone()].iter().all(Command::is_message);
-        let loggers: BTreeSet<&str> = self.functions.iter().filter(|(_, body)| only_prints(body)).map(|(name, _)| name.as_str()).collect();
-        self.commands.retain(|command| !command.is_message() && !loggers.contains(command.program()));
+        let only_prints =
+            |body: &Range<usize>| self.commands[body.clone()].iter().all(Command::is_message);
+        let loggers: BTreeSet<&str> = self
+            .functions
+            .iter()
+            .filter(|(_, body)| only_prints(body))
+            .map(|(name, _)| name.as_str())
+            .collect();
+        self.commands
+            .retain(|command| !command.is_message() && !loggers.contains(command.program()));
         self.commands
     }
 }

@@ -26,7 +26,8 @@ impl Shell {
     /// The shell of `PROGRAM -c SCRIPT` in an image.
     pub(super) fn of(program: &str, script: &str, image: Option<ImageRef>) -> Self {
         // A digest alone does not show the distribution.
-        let known = image.filter(|image| image.is_official() && (image.tag.is_some() || image.digest.is_none()));
+        let known = image
+            .filter(|image| image.is_official() && (image.tag.is_some() || image.digest.is_none()));
         let is_alpine = known.map(|image| image.tag.is_some_and(|tag| tag.contains("alpine")));
         match (program, is_alpine) {
             ("ash" | "busybox", _) | ("sh", Some(true)) => Self::Execs,

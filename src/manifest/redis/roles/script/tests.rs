@@ -3,20 +3,41 @@ use crate::manifest::{Container, ManifestSet, Workload, redis::roles::mounted::F
 use proptest::{collection::vec, prelude::*, sample::select};
 use rstest::rstest;
 
-const POD: &str = "{ apiVersion: v1, kind: Pod, metadata: { name: p }, spec: { containers: [{ name: main }] } }";
+const POD: &str =
+    "{ apiVersion: v1, kind: Pod, metadata: { name: p }, spec: { containers: [{ name: main }] } }";
 
 /// Reads `sh -c SCRIPT name redis-server '/a b'`.
 fn read(script: &str, image_sets: bool) -> (Vec<Launch>, Vec<String>) {
     let set = ManifestSet::parse(POD, "a.yaml").expect("a pod");
     let workload = Workload::of(&set.objects[0]).expect("a pod");
     let container: Container<'_> = workload.containers().next().expect("a container");
-    let files = [("/env", "FROM=file\n"), ("/redis.conf", "port 1\n"), ("/run.sh", "shift\nexec redis-server \"$@\"\n")];
-    let files = files.map(|(path, content)| File { path: path.into(), content: content.into(), place: Place::of_file("file"), from: None });
+    let files = [
+        ("/env", "FROM=file\n"),
+        ("/redis.conf", "port 1\n"),
+        ("/run.sh", "shift\nexec redis-server \"$@\"\n"),
+    ];
+    let files = files.map(|(path, content)| File {
+        path: path.into(),
+        content: content.into(),
+        place: Place::of_file("file"),
+        from: None,
+    });
     let mut written = Written::new();
-    let known = BTreeMap::from([("PASSWORD".to_owned(), "p w".to_owned()), ("CLUSTER".to_owned(), unknown("CLUSTER"))]);
-    let mut reader = Reader::new(Disk { container: Some(&container), mounted: &files, written: &mut written }, known, image_sets);
+    let known = BTreeMap::from([
+        ("PASSWORD".to_owned(), "p w".to_owned()),
+        ("CLUSTER".to_owned(), unknown("CLUSTER")),
+    ]);
+    let mut reader = Reader::new(
+        Disk { container: Some(&container), mounted: &files, written: &mut written },
+        known,
+        image_sets,
+    );
     let place = Place { line: 10, ..Place::of_file("manifest") };
-    reader.start(["sh", "-c", script, "name", "redis-server", "/a b"].map(|word| (word.to_owned(), place.clone())).to_vec());
+    reader.start(
+        ["sh", "-c", script, "name", "redis-server", "/a b"]
+            .map(|word| (word.to_owned(), place.clone()))
+            .to_vec(),
+    );
     (reader.servers, reader.hidden.into_iter().map(|(what, _)| what).collect())
 }
 
@@ -56,7 +77,9 @@ fn read(script: &str, image_sets: bool) -> (Vec<Launch>, Vec<String>) {
 #[case::with_its_path("/usr/local/bin/docker-entrypoint.sh redis-server a", &["a"])]
 #[case::carriage_returns("if [ -n \"$1\" ]; then\r\n  redis-server a\r\nfi\r\n", &["a"])]
 fn a_script_is_read_in_its_order(#[case] script: &str, #[case] servers: &[&str]) {
-    let words = |server: &Launch| server.arguments.iter().map(|(word, _)| shown(word)).collect::<Vec<_>>().join("|");
+    let words = |server: &Launch| {
+        server.arguments.iter().map(|(word, _)| shown(word)).collect::<Vec<_>>().join("|")
+    };
     assert_eq!(read(script, false).0.iter().map(words).collect::<Vec<_>>(), servers);
 }
 
@@ -65,8 +88,12 @@ fn what_is_written_is_found_again_with_its_lines() {
     let script = "cat > /etc/a.conf <<EOF\nport 1\nrequirepass $PASSWORD\nEOF\ncat <<'END' >> /etc/a.conf 2>/dev/null\n$PASSWORD\nEND\n\
                   { echo a; echo b; } > /c\ncp /c /d/\ncat /etc/a.conf /d/c | redis-server -\n";
     let (servers, _) = read(script, false);
-    let found: Vec<(&str, u64)> = servers[0].input.iter().map(|(text, above)| (text.as_str(), above.line - 10)).collect();
-    assert_eq!(found, [("port 1\nrequirepass p w\n", 1), ("$PASSWORD\n", 5), ("a\n", 7), ("b\n", 7)]);
+    let found: Vec<(&str, u64)> =
+        servers[0].input.iter().map(|(text, above)| (text.as_str(), above.line - 10)).collect();
+    assert_eq!(
+        found,
+        [("port 1\nrequirepass p w\n", 1), ("$PASSWORD\n", 5), ("a\n", 7), ("b\n", 7)]
+    );
     assert_eq!(servers[0].place.line, 20);
 }
 
@@ -74,8 +101,13 @@ fn what_is_written_is_found_again_with_its_lines() {
 fn what_nothing_holds_is_reported() {
     assert_eq!(read("exec /opt/start.sh x", false).1, ["/opt/start.sh"]);
     assert_eq!(read("exec \"$CLUSTER\" x", false).1, ["$CLUSTER"]);
-    assert!(read("/usr/local/bin/docker-entrypoint.sh redis-server a; /opt/bin/redis-server b", false).1.is_empty());
-    let (servers, _) = read("sed 's/^port .*/port 2/' /redis.conf > /a; redis-server - < /a", false);
+    assert!(
+        read("/usr/local/bin/docker-entrypoint.sh redis-server a; /opt/bin/redis-server b", false)
+            .1
+            .is_empty()
+    );
+    let (servers, _) =
+        read("sed 's/^port .*/port 2/' /redis.conf > /a; redis-server - < /a", false);
     assert!(is_open(&servers[0].input.last().expect("a part").0));
     assert_eq!(read("redis-server $X", true).0[0].arguments[0].0, unknown("X"));
 }
@@ -149,7 +181,9 @@ fn no_script_makes_it_stumble() {
     proptest!(config, |(pieces in vec(select(PIECES), 0..40))| {
         let _ = read(&pieces.concat(), false);
     });
-    let doubled = "A=x\n".to_owned() + &"A=$A$A\ncat /c /c > /d; cat /d /d > /c\n".repeat(100) + "redis-server \"$A\"";
+    let doubled = "A=x\n".to_owned()
+        + &"A=$A$A\ncat /c /c > /d; cat /d /d > /c\n".repeat(100)
+        + "redis-server \"$A\"";
     let circle = "f() { sh -c \"$0\"; }; ".repeat(50) + ". /run.sh; ";
     for script in [
         doubled,
@@ -163,7 +197,12 @@ fn no_script_makes_it_stumble() {
         "cat <<E\n".repeat(3000),
     ] {
         let (servers, _) = read(&script, false);
-        assert!(servers.iter().flat_map(|server| &server.arguments).all(|(word, _)| word.len() < 1 << 22));
+        assert!(
+            servers
+                .iter()
+                .flat_map(|server| &server.arguments)
+                .all(|(word, _)| word.len() < 1 << 22)
+        );
     }
 }
 

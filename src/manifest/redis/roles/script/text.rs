@@ -5,7 +5,9 @@ use std::ops::Range;
 
 /// Whether a variable may be called so.
 pub(super) fn is_name(text: &str) -> bool {
-    !text.is_empty() && !text.starts_with(|first: char| first.is_ascii_digit()) && text.chars().all(is_of_name)
+    !text.is_empty()
+        && !text.starts_with(|first: char| first.is_ascii_digit())
+        && text.chars().all(is_of_name)
 }
 
 fn is_of_name(letter: char) -> bool {
@@ -165,11 +167,15 @@ impl<'t> Text<'t> {
         let strips = self.takes("-");
         self.skip_blanks();
         let rest = self.rest();
-        let length = rest.find(|letter: char| letter.is_whitespace() || ";&|<>()".contains(letter)).unwrap_or(rest.len());
+        let length = rest
+            .find(|letter: char| letter.is_whitespace() || ";&|<>()".contains(letter))
+            .unwrap_or(rest.len());
         let named = &rest[..length];
         self.at += length;
         let end = named.replace(['"', '\'', '\\'], "");
-        let first = || (self.at + self.rest().find('\n').map_or(self.rest().len(), |at| at + 1), self.line + 1);
+        let first = || {
+            (self.at + self.rest().find('\n').map_or(self.rest().len(), |at| at + 1), self.line + 1)
+        };
         let (mut at, mut line) = self.next.unwrap_or_else(first);
         let above = Place { line: self.above.line + line - 1, ..self.above.clone() };
         let mut content = String::new();

@@ -17,17 +17,29 @@ const FIELDS: &[(&str, &str)] = &[
         "environment",
         "‹['‹X¦Y›=№§', 'Z=№=§', ‹A¦C¦UNSET_ONE›, '${KEY:-K}=№']¦{‹X¦Y›: '№§', Z: №, ‹Q: null¦T: 1›, T№: ‹№¦true¦yes¦1.50¦''¦'$PATH'¦null›}›",
     ),
-    ("env_file", "‹a.env¦[a.env, b.env]¦['${FILE:-b}.env']¦[{path: raw.env, format: raw}, {path: no.env, required: false}]›"),
+    (
+        "env_file",
+        "‹a.env¦[a.env, b.env]¦['${FILE:-b}.env']¦[{path: raw.env, format: raw}, {path: no.env, required: false}]›",
+    ),
     ("volumes", "[MOUNT‹¦, MOUNT¦, MOUNT, MOUNT›]"),
     ("tmpfs", "‹/m№¦[/m№, /m№]›"),
-    ("networks", "‹[front]¦['${NETWORK:-back}', default]¦{back: {aliases: ['h§']}}¦{front: null, back: {aliases: [h№]}}›"),
+    (
+        "networks",
+        "‹[front]¦['${NETWORK:-back}', default]¦{back: {aliases: ['h§']}}¦{front: null, back: {aliases: [h№]}}›",
+    ),
     ("extra_hosts", "‹['h№:10.0.0.1']¦['h№=::1']¦{h№: 10.0.0.2}¦{h№: [10.0.0.3, 10.0.0.4]}›"),
-    ("ports", "[‹'№:80'¦'127.0.0.1:${PORT:-81}:81/udp'¦'7000-7001:90-91'¦82¦{target: '${PORT:-83}', published: '№'}›]"),
+    (
+        "ports",
+        "[‹'№:80'¦'127.0.0.1:${PORT:-81}:81/udp'¦'7000-7001:90-91'¦82¦{target: '${PORT:-83}', published: '№'}›]",
+    ),
     ("depends_on", "‹[db]¦['${NEEDED:-db}']¦{db: {condition: service_healthy}}›"),
     ("secrets", "[‹key¦{source: key, target: /k№}¦{source: token, target: t№}›]"),
     ("configs", "[‹conf¦{source: conf, target: /c№}¦inline›]"),
     ("mem_limit", "‹0¦№000000¦'‹256¦1.5¦${SIZE:-64}›‹¦ ›‹m¦M¦mb¦MiB¦g¦GiB¦kB¦t›'›"),
-    ("healthcheck", "{test: ‹'ping §'¦[CMD, '§']›‹¦, retries: '${TRIES:-4}'¦, disable: '${YES:-true}'›}"),
+    (
+        "healthcheck",
+        "{test: ‹'ping §'¦[CMD, '§']›‹¦, retries: '${TRIES:-4}'¦, disable: '${YES:-true}'›}",
+    ),
     ("build", "‹.¦app№¦{context: ../app}¦{dockerfile: Other}›"),
     ("hostname", "'h§'"),
     ("restart", "‹always¦no¦'${POLICY:-unless-stopped}'›"),
@@ -42,8 +54,7 @@ configs: {conf: {file: ‹¦../›c№}, inline: {content: 'c §'}}
 
 const PROJECT_VARIABLES: &str = "‹¦export ›‹A¦B¦C›‹=¦: ¦ = ›‹v№¦'v№'¦\"v№$A\"¦${B:-w}№ # note›‹¦\r›\n\
     ‹¦# A=1¦EMPTY=¦PATH=other¦PORT=№¦SIZE=128¦VOLUME=./v№¦NETWORK=front¦KEYS=k¦LINES=\"--a 1\n  --b 2\"›\n";
-const SERVICE_VARIABLES: &str =
-    "‹¦export ›‹X¦Y¦P¦Q¦A¦a.b›‹=¦: ›‹§¦'§ \\' \\n'¦\"§ \\\" \\\\n \\t \\$A \\q\" # note¦'a\nb'¦${P}-${X}¦a#b #c¦›\n‹¦B\n¦\n›";
+const SERVICE_VARIABLES: &str = "‹¦export ›‹X¦Y¦P¦Q¦A¦a.b›‹=¦: ›‹§¦'§ \\' \\n'¦\"§ \\\" \\\\n \\t \\$A \\q\" # note¦'a\nb'¦${P}-${X}¦a#b #c¦›\n‹¦B\n¦\n›";
 
 struct Generator {
     state: u64,
@@ -62,7 +73,10 @@ pub(super) fn project(seed: u64) -> BTreeMap<String, String> {
 
 impl Generator {
     fn below(&mut self, count: usize) -> usize {
-        self.state = self.state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+        self.state = self
+            .state
+            .wrapping_mul(6_364_136_223_846_793_005)
+            .wrapping_add(1_442_695_040_888_963_407);
         usize::try_from(self.state >> 33).expect("31 bits") % count
     }
 
@@ -102,7 +116,11 @@ impl Generator {
     }
 
     fn env_files(&mut self, folder: &str) {
-        for (name, lines) in [(".env", PROJECT_VARIABLES), ("a.env", SERVICE_VARIABLES), ("b.env", SERVICE_VARIABLES)] {
+        for (name, lines) in [
+            (".env", PROJECT_VARIABLES),
+            ("a.env", SERVICE_VARIABLES),
+            ("b.env", SERVICE_VARIABLES),
+        ] {
             self.write(&format!("{folder}{name}"), &lines.repeat(2));
         }
         self.write(&format!("{folder}raw.env"), "# note\n‹P¦R›=‹\"a$A\" # b¦'§' ›\n");
@@ -113,12 +131,18 @@ impl Generator {
         let [file, upper] = ["yaml", "override.yaml"].map(|end| format!("{folder}{name}.{end}"));
         self.env_files(directory);
         self.write(&file, &format!("‹¦name: Shop.№\n¦name: 'n${{A:-x}}'\n›{RESOURCES}"));
-        let included: Vec<String> = (0..self.below(3 - depth)).map(|index| format!("{name}{index}")).collect();
-        let entries: Vec<String> = included.iter().map(|name| self.include(directory, name, depth)).collect();
+        let included: Vec<String> =
+            (0..self.below(3 - depth)).map(|index| format!("{name}{index}")).collect();
+        let entries: Vec<String> =
+            included.iter().map(|name| self.include(directory, name, depth)).collect();
         self.write(&file, &format!("include: [{}]\nservices:\n", entries.join(", ")));
         let base = self.base(directory, name);
         self.service(&file, name, &format!("‹image: 'app:§'¦{base}›"));
-        self.service(&file, &format!("{name}-heir"), &format!("extends: {}", included.last().map_or(name, String::as_str)));
+        self.service(
+            &file,
+            &format!("{name}-heir"),
+            &format!("extends: {}", included.last().map_or(name, String::as_str)),
+        );
         if let Some(changed) = included.first() {
             self.service(&file, changed, "user: '№'");
         }
@@ -136,20 +160,30 @@ impl Generator {
         self.part(&folder, if is_moved { from } else { &folder }, name, depth + 1);
         self.write(&format!("{from}{name}.env"), &PROJECT_VARIABLES.repeat(2));
         let file = format!("{name}/{name}.yaml");
-        let fields =
-            format!("path: ‹{file}¦[{file}, {name}/{name}.override.yaml]›‹¦, env_file: {name}.env¦, env_file: [{name}.env, .env]›");
-        if is_moved { format!("{{{fields}, project_directory: .}}") } else { format!("‹{file}¦{{{fields}}}¦{{{fields}}}›") }
+        let fields = format!(
+            "path: ‹{file}¦[{file}, {name}/{name}.override.yaml]›‹¦, env_file: {name}.env¦, env_file: [{name}.env, .env]›"
+        );
+        if is_moved {
+            format!("{{{fields}, project_directory: .}}")
+        } else {
+            format!("‹{file}¦{{{fields}}}¦{{{fields}}}›")
+        }
     }
 
     /// Writes a chain of services in another folder, and returns the field that extends it.
     fn base(&mut self, from: &str, name: &str) -> String {
         let folder = format!("{from}{name}-base/");
         self.env_files(&folder);
-        for (service, field) in [("first", "extends: {file: second.yaml, service: second}"), ("second", "image: 'base:§'")] {
+        for (service, field) in [
+            ("first", "extends: {file: second.yaml, service: second}"),
+            ("second", "image: 'base:§'"),
+        ] {
             let file = format!("{folder}{service}.yaml");
             self.write(&file, "services:\n");
             self.service(&file, service, field);
         }
-        format!("extends: {{file: {name}-base/‹first.yaml, service: first¦second.yaml, service: second›}}")
+        format!(
+            "extends: {{file: {name}-base/‹first.yaml, service: first¦second.yaml, service: second›}}"
+        )
     }
 }

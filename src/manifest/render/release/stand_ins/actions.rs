@@ -24,7 +24,10 @@ impl<'t> Action<'t> {
 
     /// Its strings, as they are written.
     pub(super) fn strings(&self) -> impl Iterator<Item = &'t str> {
-        self.words.iter().copied().filter_map(|word| word.strip_prefix(['"', '`'])?.strip_suffix(['"', '`']))
+        self.words
+            .iter()
+            .copied()
+            .filter_map(|word| word.strip_prefix(['"', '`'])?.strip_suffix(['"', '`']))
     }
 }
 
@@ -37,14 +40,16 @@ struct Block<'t> {
 }
 
 pub(super) fn of(template: &str) -> Vec<Action<'_>> {
-    let (mut all, mut blocks, mut variables) = (Vec::new(), Vec::<Block<'_>>::new(), HashMap::<&str, String>::new());
+    let (mut all, mut blocks, mut variables) =
+        (Vec::new(), Vec::<Block<'_>>::new(), HashMap::<&str, String>::new());
     let (mut rest, mut line) = (template, 1);
     while let Some((before, inside)) = rest.split_once("{{") {
         let words;
         (words, rest) = words_of(inside);
         let first = line + before.matches('\n').count();
         line = first + inside[..inside.len() - rest.len()].matches('\n').count();
-        let (dot, helper) = blocks.last().map(|block| (block.dot.clone(), block.helper)).unwrap_or_default();
+        let (dot, helper) =
+            blocks.last().map(|block| (block.dot.clone(), block.helper)).unwrap_or_default();
         let value = |word: &&str| {
             let (head, fields) = word.split_once('.').unwrap_or((*word, ""));
             let below = if fields.is_empty() { String::new() } else { pointer_of(fields) };
@@ -56,9 +61,13 @@ pub(super) fn of(template: &str) -> Vec<Action<'_>> {
             }
         };
         let assigned = words.iter().position(|word| *word == "=");
-        let with_keys = |at: usize| Some(value(&words[at])? + &keys_looked_up(&words[..at], &words[at + 1..]));
-        let values: Vec<String> = (assigned.unwrap_or(0)..words.len()).filter_map(with_keys).collect();
-        if let Some(name) = words[..assigned.unwrap_or(0)].iter().copied().rfind(|word| word.starts_with('$')) {
+        let with_keys =
+            |at: usize| Some(value(&words[at])? + &keys_looked_up(&words[..at], &words[at + 1..]));
+        let values: Vec<String> =
+            (assigned.unwrap_or(0)..words.len()).filter_map(with_keys).collect();
+        if let Some(name) =
+            words[..assigned.unwrap_or(0)].iter().copied().rfind(|word| word.starts_with('$'))
+        {
             variables.remove(name);
             variables.extend(values.first().map(|value| (name, value.clone())));
         }
@@ -69,10 +78,19 @@ pub(super) fn of(template: &str) -> Vec<Action<'_>> {
             "with" => blocks.push(Block { dot: condition.first().cloned(), helper, condition }),
             "range" | "block" => blocks.push(Block { helper, ..Block::default() }),
             "define" => blocks.push(Block { helper: action.strings().next(), ..Block::default() }),
-            "else" => blocks.last_mut().into_iter().for_each(|block| block.condition.extend_from_slice(&condition)),
+            "else" => blocks
+                .last_mut()
+                .into_iter()
+                .for_each(|block| block.condition.extend_from_slice(&condition)),
             "end" => _ = blocks.pop(),
             _ if action.calls(&["fail"]) => {
-                action.values.extend(blocks.iter().rev().take(CONDITIONS).flat_map(|block| block.condition.iter().take(8).cloned()));
+                action.values.extend(
+                    blocks
+                        .iter()
+                        .rev()
+                        .take(CONDITIONS)
+                        .flat_map(|block| block.condition.iter().take(8).cloned()),
+                );
             }
             _ => {}
         }
@@ -90,7 +108,8 @@ fn keys_looked_up(before: &[&str], after: &[&str]) -> String {
         (Some("index" | "get"), []) => &after[..after.iter().take_while(is_string).count()],
         _ => return String::new(),
     };
-    keys.iter().fold(String::new(), |at, key| crate::manifest::pointer::join(&at, key.trim_matches('"')))
+    keys.iter()
+        .fold(String::new(), |at, key| crate::manifest::pointer::join(&at, key.trim_matches('"')))
 }
 
 /// The words of the action with which a text begins, and the text after it.
@@ -124,8 +143,12 @@ mod tests {
     #[case("{{ range .Values.a }}{{ required `x` .b }}", "")]
     #[case("{{ if .Values.a }}{{ else if not .Values.b }}{{ fail `x` }}", "/a /b")]
     #[case("{{/* .Values.a }} */}}{{ required `.Values.b` .context.Values.c }}", "/c")]
-    fn the_values_of_an_action_are_found_through_blocks_and_variables(#[case] template: &str, #[case] expected: &str) {
-        let action = of(template).into_iter().find(|action| action.calls(&["required", "fail"])).unwrap();
+    fn the_values_of_an_action_are_found_through_blocks_and_variables(
+        #[case] template: &str,
+        #[case] expected: &str,
+    ) {
+        let action =
+            of(template).into_iter().find(|action| action.calls(&["required", "fail"])).unwrap();
         assert_eq!(action.values.join(" "), expected);
     }
 

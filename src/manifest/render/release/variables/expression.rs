@@ -4,7 +4,10 @@ use super::{Unknown, Unresolved, Variables};
 use crate::manifest::object::guard::{Cost, Guard, Refused};
 
 /// Longer ones come before those that they begin with. The first five give a default.
-const OPERATORS: [&str; 18] = [":=", ":-", ":?", ":+", "=", ":", "^^", "^", ",,", ",", "##", "#", "%%", "%", "//", "/#", "/%", "/"];
+const OPERATORS: [&str; 18] = [
+    ":=", ":-", ":?", ":+", "=", ":", "^^", "^", ",,", ",", "##", "#", "%%", "%", "//", "/#", "/%",
+    "/",
+];
 
 /// `unset` gets the variables that have neither a value nor a default.
 pub(super) fn expand(
@@ -45,11 +48,22 @@ fn closing_brace(text: &str) -> Option<usize> {
     })
 }
 
-fn evaluate(expression: &str, variables: &Variables, guard: &Guard, unset: &mut Vec<String>) -> Result<String, Unknown> {
-    let unsupported = || Unknown::because("this form is not substituted here; write `$${` if it is meant for a shell");
+fn evaluate(
+    expression: &str,
+    variables: &Variables,
+    guard: &Guard,
+    unset: &mut Vec<String>,
+) -> Result<String, Unknown> {
+    let unsupported = || {
+        Unknown::because(
+            "this form is not substituted here; write `$${` if it is meant for a shell",
+        )
+    };
     let named = expression.strip_prefix('#').unwrap_or(expression);
-    let (name, function) = named.split_at(named.find(|c: char| !c.is_alphanumeric() && c != '_').unwrap_or(named.len()));
-    let value = variables.get(Some(name).filter(|name| !name.is_empty()).ok_or_else(unsupported)?)?;
+    let (name, function) = named
+        .split_at(named.find(|c: char| !c.is_alphanumeric() && c != '_').unwrap_or(named.len()));
+    let value =
+        variables.get(Some(name).filter(|name| !name.is_empty()).ok_or_else(unsupported)?)?;
     let has_default = OPERATORS[..5].iter().any(|operator| function.starts_with(operator));
     unset.extend((!has_default && variables.lacks(name)).then(|| name.to_owned()));
     match function {
@@ -60,7 +74,9 @@ fn evaluate(expression: &str, variables: &Variables, guard: &Guard, unset: &mut 
 }
 
 fn apply(function: &str, value: &str, guard: &Guard) -> Option<String> {
-    let (operator, argument) = OPERATORS.iter().find_map(|operator| Some((*operator, function.strip_prefix(operator)?)))?;
+    let (operator, argument) = OPERATORS
+        .iter()
+        .find_map(|operator| Some((*operator, function.strip_prefix(operator)?)))?;
     let (first, others) = value.split_at(value.chars().next().map_or(0, char::len_utf8));
     Some(match operator {
         "^" => first.to_uppercase() + others,
@@ -68,7 +84,9 @@ fn apply(function: &str, value: &str, guard: &Guard) -> Option<String> {
         "^^" => value.to_uppercase(),
         ",," => value.to_lowercase(),
         ":" => {
-            let (start, length) = argument.split_once(':').map_or((argument, Ok(usize::MAX)), |(start, length)| (start, length.parse()));
+            let (start, length) = argument
+                .split_once(':')
+                .map_or((argument, Ok(usize::MAX)), |(start, length)| (start, length.parse()));
             value.chars().skip(start.parse().ok()?).take(length.ok()?).collect()
         }
         "#" | "##" | "%" | "%%" => trim(operator, argument, value)?.to_owned(),
@@ -79,7 +97,11 @@ fn apply(function: &str, value: &str, guard: &Guard) -> Option<String> {
 }
 
 fn trim<'v>(operator: &str, pattern: &str, value: &'v str) -> Option<&'v str> {
-    let literal = if operator.starts_with('#') { pattern.trim_start_matches('*') } else { pattern.trim_end_matches('*') };
+    let literal = if operator.starts_with('#') {
+        pattern.trim_start_matches('*')
+    } else {
+        pattern.trim_end_matches('*')
+    };
     let trimmed = match (operator, literal != pattern) {
         _ if literal.contains(['*', '?', '[', '\\']) => return None,
         ("#", true) => value.split_once(literal).map(|(_, rest)| rest),

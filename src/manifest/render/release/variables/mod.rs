@@ -58,7 +58,10 @@ impl Variables {
     }
 
     pub(super) fn that_name_redis(&self) -> impl Iterator<Item = &str> {
-        self.values.iter().filter(|(_, value)| value.as_deref().is_ok_and(mentions_redis)).map(|(name, _)| name.as_str())
+        self.values
+            .iter()
+            .filter(|(_, value)| value.as_deref().is_ok_and(mentions_redis))
+            .map(|(name, _)| name.as_str())
     }
 
     pub(super) fn set(&mut self, name: &str, value: &Value) {
@@ -70,13 +73,21 @@ impl Variables {
         let is_secret = source.kind() == "Secret";
         for (field, is_encoded) in [("/data", is_secret), ("/stringData", false)] {
             for (name, value) in map(&source.json, field) {
-                let decoded =
-                    if is_encoded { json::bytes(value).and_then(|bytes| String::from_utf8(bytes).ok()) } else { Some(plain(value)) };
+                let decoded = if is_encoded {
+                    json::bytes(value).and_then(|bytes| String::from_utf8(bytes).ok())
+                } else {
+                    Some(plain(value))
+                };
                 if let Some(text) = decoded.filter(|text| !text.starts_with("ENC[")) {
                     self.set(name, &text.into());
                 } else {
-                    let reason = format!("it is encrypted in {} {}; supply a decrypted copy by --with FILE", source.kind(), source.name());
-                    self.values.insert(name.clone(), Err(Unknown { reason, version: plain(value) }));
+                    let reason = format!(
+                        "it is encrypted in {} {}; supply a decrypted copy by --with FILE",
+                        source.kind(),
+                        source.name()
+                    );
+                    self.values
+                        .insert(name.clone(), Err(Unknown { reason, version: plain(value) }));
                 }
             }
         }
@@ -92,7 +103,11 @@ impl Variables {
     }
 
     fn get(&self, name: &str) -> Result<&str, Unknown> {
-        match self.values.get(name).map_or(self.others.as_ref().map_or(Ok(""), Err), |value| value.as_deref()) {
+        match self
+            .values
+            .get(name)
+            .map_or(self.others.as_ref().map_or(Ok(""), Err), |value| value.as_deref())
+        {
             // Any password does for a test. Many repositories give all variables of a Secret that prefix.
             Err(_) if is_password(name.trim_start_matches("SECRET_")) => Ok(STAND_IN_PASSWORD),
             value => value.map_err(Unknown::clone),
@@ -101,15 +116,30 @@ impl Variables {
 
     /// # Errors
     /// The object's references exceed a limit.
-    pub(in crate::manifest) fn substitute(&self, object: &mut Object, unresolved: &mut Unresolved) -> Result<(), Refused> {
-        if self.is_empty() || ["labels", "annotations"].iter().any(|field| object.json["metadata"][field][SWITCH] == "disabled") {
+    pub(in crate::manifest) fn substitute(
+        &self,
+        object: &mut Object,
+        unresolved: &mut Unresolved,
+    ) -> Result<(), Refused> {
+        if self.is_empty()
+            || ["labels", "annotations"]
+                .iter()
+                .any(|field| object.json["metadata"][field][SWITCH] == "disabled")
+        {
             return Ok(());
         }
-        let mut substitution =
-            Substitution { variables: self, guard: Guard::default(), unresolved, retyped: BTreeMap::new(), unset: Vec::new() };
+        let mut substitution = Substitution {
+            variables: self,
+            guard: Guard::default(),
+            unresolved,
+            retyped: BTreeMap::new(),
+            unset: Vec::new(),
+        };
         substitution.value(&mut object.json, "")?;
         let Substitution { mut retyped, unset, .. } = substitution;
-        unset.into_iter().for_each(|(name, at)| _ = unresolved.unset.entry(name).or_insert_with(|| object.place_of(&at)));
+        unset.into_iter().for_each(|(name, at)| {
+            _ = unresolved.unset.entry(name).or_insert_with(|| object.place_of(&at))
+        });
         for refusal in if retyped.is_empty() { Vec::new() } else { object.refusals() } {
             let Some(written) = retyped.remove(&refusal.pointer) else { continue };
             let reason = "Flux drops the quotes around it, and the API server refuses the result; put quotes into the variable's value";
@@ -124,13 +154,19 @@ impl Variables {
 fn has_dollar(value: &Value) -> bool {
     match value {
         Value::Array(items) => items.iter().any(has_dollar),
-        Value::Object(fields) => fields.iter().any(|(key, field)| key.contains('$') || has_dollar(field)),
+        Value::Object(fields) => {
+            fields.iter().any(|(key, field)| key.contains('$') || has_dollar(field))
+        }
         other => other.as_str().is_some_and(|text| text.contains('$')),
     }
 }
 
 fn plain(value: &Value) -> String {
-    if value.is_string() || value.is_null() { text(value, "").to_owned() } else { value.to_string() }
+    if value.is_string() || value.is_null() {
+        text(value, "").to_owned()
+    } else {
+        value.to_string()
+    }
 }
 
 /// The work on one object.
@@ -150,7 +186,9 @@ impl Substitution<'_> {
             _ if !has_dollar(value) => {}
             Value::String(written) => *value = self.scalar(written, at)?,
             Value::Array(items) => {
-                for (index, item) in items.iter_mut().enumerate().filter(|(_, item)| !item.is_null()) {
+                for (index, item) in
+                    items.iter_mut().enumerate().filter(|(_, item)| !item.is_null())
+                {
                     self.value(item, &pointer::item(at, index))?;
                     // The API server reads a null among texts as an empty one.
                     if item.is_null() {
@@ -160,7 +198,11 @@ impl Substitution<'_> {
             }
             Value::Object(fields) => {
                 for (key, mut field) in std::mem::take(fields) {
-                    let key = if key.contains('$') { self.text(&key, &pointer::join(at, &key))? } else { key };
+                    let key = if key.contains('$') {
+                        self.text(&key, &pointer::join(at, &key))?
+                    } else {
+                        key
+                    };
                     self.value(&mut field, &pointer::join(at, &key))?;
                     fields.insert(key, field);
                 }
@@ -172,13 +214,21 @@ impl Substitution<'_> {
 
     /// Flux substitutes in YAML that it has written with only the quotes that are needed, and parses the result.
     fn scalar(&mut self, written: &str, at: &str) -> Result<Value, Refused> {
-        let unquoted = |text: &str| yaml::embedded(&format!("key: {text}")).and_then(|document| document.get("key").cloned());
+        let unquoted = |text: &str| {
+            yaml::embedded(&format!("key: {text}"))
+                .and_then(|document| document.get("key").cloned())
+        };
         let text = self.text(written, at)?;
-        if text == written || written.contains('\n') || unquoted(written).is_none_or(|same| same != written) {
+        if text == written
+            || written.contains('\n')
+            || unquoted(written).is_none_or(|same| same != written)
+        {
             return Ok(text.into());
         }
         let value = unquoted(&text).unwrap_or_else(|| {
-            let reason = "with its value the object is no valid YAML; put quotes into the variable's value".into();
+            let reason =
+                "with its value the object is no valid YAML; put quotes into the variable's value"
+                    .into();
             self.unresolved.insert(written, Unknown { reason, version: text.clone() });
             written.into()
         });
@@ -188,7 +238,8 @@ impl Substitution<'_> {
 
     fn text(&mut self, written: &str, at: &str) -> Result<String, Refused> {
         let mut unset = Vec::new();
-        let text = expression::expand(written, self.variables, &self.guard, self.unresolved, &mut unset)?;
+        let text =
+            expression::expand(written, self.variables, &self.guard, self.unresolved, &mut unset)?;
         self.unset.extend(unset.into_iter().map(|name| (name, at.to_owned())));
         Ok(text)
     }
@@ -205,9 +256,17 @@ mod tests {
     fn substituted(written: &str) -> Result<Value, Refused> {
         let mut variables = Variables::default();
         let data = json!({"A": "a.b.c", "OFF": "false", "Q": "\"", "LOCKED": "ENC[a]", "PASSWORD": "ENC[b]"});
-        variables.add_source(&Object::made(json!({"kind": "ConfigMap", "data": data}), Place::default()));
-        let mut object = Object::made(json!({"apiVersion": "a.example/v1", "kind": "A", "spec": written}), Place::default());
-        variables.substitute(&mut object, &mut Unresolved::default()).map(|()| object.json["spec"].take())
+        variables.add_source(&Object::made(
+            json!({"kind": "ConfigMap", "data": data}),
+            Place::default(),
+        ));
+        let mut object = Object::made(
+            json!({"apiVersion": "a.example/v1", "kind": "A", "spec": written}),
+            Place::default(),
+        );
+        variables
+            .substitute(&mut object, &mut Unresolved::default())
+            .map(|()| object.json["spec"].take())
     }
 
     #[rstest]
@@ -229,7 +288,10 @@ mod tests {
     fn a_variable_is_unset_without_a_value_and_a_default() {
         let (mut variables, mut unresolved) = (Variables::default(), Unresolved::default());
         variables.set("EMPTY", &json!(""));
-        let mut object = Object::made(json!({"kind": "A", "spec": "a ${A} ${B:=b} $${C} ${EMPTY} ${D^^} ${E=e}"}), Place::default());
+        let mut object = Object::made(
+            json!({"kind": "A", "spec": "a ${A} ${B:=b} $${C} ${EMPTY} ${D^^} ${E=e}"}),
+            Place::default(),
+        );
         variables.substitute(&mut object, &mut unresolved).unwrap();
         assert_eq!(unresolved.unset.keys().collect::<Vec<_>>(), ["A", "D"]);
     }
@@ -237,7 +299,10 @@ mod tests {
     #[test]
     fn nested_references_have_a_limit() {
         assert_eq!(substituted(&("${B:=".repeat(99) + &"}".repeat(99))), Err(Refused::TooDeep));
-        assert!(matches!(substituted(&("${A//./".repeat(30) + &"}".repeat(30))), Err(Refused::TooLarge(_))));
+        assert!(matches!(
+            substituted(&("${A//./".repeat(30) + &"}".repeat(30))),
+            Err(Refused::TooLarge(_))
+        ));
     }
 
     proptest! {

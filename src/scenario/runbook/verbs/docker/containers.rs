@@ -50,9 +50,17 @@ impl Container {
 }
 
 /// The containers that the arguments name. Without a name, Compose means all.
-pub(super) async fn chosen(call: &Call, naming: Naming, args: &Args) -> Result<Vec<Container>, Halt> {
+pub(super) async fn chosen(
+    call: &Call,
+    naming: Naming,
+    args: &Args,
+) -> Result<Vec<Container>, Halt> {
     if args.words.is_empty() {
-        return if naming == Naming::Services { all(call).await } else { Err(Halt::error("name at least one container")) };
+        return if naming == Naming::Services {
+            all(call).await
+        } else {
+            Err(Halt::error("name at least one container"))
+        };
     }
     let mut chosen = Vec::new();
     for name in &args.words {
@@ -62,21 +70,42 @@ pub(super) async fn chosen(call: &Call, naming: Naming, args: &Args) -> Result<V
 }
 
 /// The containers with this name; at least one.
-pub(super) async fn named(call: &Call, naming: Naming, name: &str, args: &Args) -> Result<Vec<Container>, Halt> {
-    if let Some(service) = call.scope.set.objects.iter().find(|object| object.is_of_compose() && object.written_name() == name) {
+pub(super) async fn named(
+    call: &Call,
+    naming: Naming,
+    name: &str,
+    args: &Args,
+) -> Result<Vec<Container>, Halt> {
+    if let Some(service) = call
+        .scope
+        .set
+        .objects
+        .iter()
+        .find(|object| object.is_of_compose() && object.written_name() == name)
+    {
         call.may_start(std::slice::from_ref(service))?;
     }
     let mut containers = all(call).await?;
-    let known = containers.iter().map(|container| container.name_by(naming)).collect::<Vec<_>>().join(", ");
+    let known =
+        containers.iter().map(|container| container.name_by(naming)).collect::<Vec<_>>().join(", ");
     let index = args.number("index")?;
-    containers.retain(|container| container.name_by(naming) == name && index.is_none_or(|index| index == container.number));
+    containers.retain(|container| {
+        container.name_by(naming) == name && index.is_none_or(|index| index == container.number)
+    });
     if !containers.is_empty() {
         return Ok(containers);
     }
 
     for service in services(call).await? {
-        let own_name = if naming == Naming::Services { service.written_name().to_owned() } else { service.container_name(1) };
-        if own_name == name && service.json["spec"]["replicas"] != 0 && pods_of(call, &service).await?.is_empty() {
+        let own_name = if naming == Naming::Services {
+            service.written_name().to_owned()
+        } else {
+            service.container_name(1)
+        };
+        if own_name == name
+            && service.json["spec"]["replicas"] != 0
+            && pods_of(call, &service).await?.is_empty()
+        {
             return Err(Halt::error(format!("no such container: {name}")));
         }
     }
@@ -84,19 +113,25 @@ pub(super) async fn named(call: &Call, naming: Naming, name: &str, args: &Args) 
 }
 
 fn no_container(name: &str, known: &str) -> Halt {
-    Halt::Refused(format!("the scenario has no container for {name}, or no image for it; name one of these: {known}"))
+    Halt::Refused(format!(
+        "the scenario has no container for {name}, or no image for it; name one of these: {known}"
+    ))
 }
 
 /// The services that are deployed, with or without containers; at least one.
 pub(super) async fn services(call: &Call) -> Result<Vec<Object>, Halt> {
     let mut services = Vec::new();
     for service in call.scope.set.objects.iter().filter(|object| object.is_of_compose()) {
-        if !call.scope.not_started.contains(&service.key()) && call.target.get(&service.key()).await?.is_some() {
+        if !call.scope.not_started.contains(&service.key())
+            && call.target.get(&service.key()).await?.is_some()
+        {
             services.push(service.clone());
         }
     }
     if services.is_empty() {
-        return Err(Halt::Refused("the scenario has no containers yet; begin it with: Given Redis runs".into()));
+        return Err(Halt::Refused(
+            "the scenario has no containers yet; begin it with: Given Redis runs".into(),
+        ));
     }
     Ok(services)
 }
@@ -110,12 +145,20 @@ pub(super) async fn services_named(call: &Call, names: &[String]) -> Result<Vec<
 
     let mut chosen = Vec::new();
     for name in names {
-        let written = call.scope.set.objects.iter().find(|object| object.is_of_compose() && object.written_name() == name);
+        let written = call
+            .scope
+            .set
+            .objects
+            .iter()
+            .find(|object| object.is_of_compose() && object.written_name() == name);
         call.may_start(written.map(std::slice::from_ref).unwrap_or_default())?;
         let known = all.iter().map(Object::written_name).collect::<Vec<_>>().join(", ");
-        let service = all.iter().find(|service| service.written_name() == name && service.json["spec"]["replicas"] != 0);
+        let service = all.iter().find(|service| {
+            service.written_name() == name && service.json["spec"]["replicas"] != 0
+        });
         let service = service.ok_or_else(|| no_container(name, &known))?;
-        if pods_of(call, service).await?.iter().any(|pod| ContainerStatus::only(pod).lacks_image()) {
+        if pods_of(call, service).await?.iter().any(|pod| ContainerStatus::only(pod).lacks_image())
+        {
             return Err(Halt::Refused(format!(
                 "the scenario has no image for {name}; name a program or an archive for it under `images:`"
             )));
@@ -135,9 +178,18 @@ pub(super) async fn of(call: &Call, services: &[Object]) -> Result<Vec<Container
     let mut containers = Vec::new();
     for service in services {
         for (pod, number) in pods_of(call, service).await?.into_iter().zip(1..) {
-            let reference =
-                ContainerRef { namespace: service.namespace().into(), pod: access::name(&pod).into(), container: service.name().into() };
-            containers.push(Container { name: service.container_name(number), number, service: service.clone(), pod, reference });
+            let reference = ContainerRef {
+                namespace: service.namespace().into(),
+                pod: access::name(&pod).into(),
+                container: service.name().into(),
+            };
+            containers.push(Container {
+                name: service.container_name(number),
+                number,
+                service: service.clone(),
+                pod,
+                reference,
+            });
         }
     }
     containers.retain(|container| !container.status().lacks_image());

@@ -27,16 +27,24 @@ struct Transfer {
 }
 
 pub(super) async fn run(call: &Call, naming: Naming, args: &Args) -> Result<(), Halt> {
-    let [from, to] = args.words.as_slice() else { return Err(Halt::error("cp needs a source and a destination")) };
+    let [from, to] = args.words.as_slice() else {
+        return Err(Halt::error("cp needs a source and a destination"));
+    };
     if from == "-" || to == "-" {
         return Err(Halt::refused("cp -", "archives are not supported; name a file or a folder"));
     }
     let ((name, path), local, is_upload) = match (in_container(from), in_container(to)) {
         (Some(remote), None) => (remote, to, false),
         (None, Some(remote)) => (remote, from, true),
-        _ => return Err(Halt::error("exactly one of source and destination must be in a container")),
+        _ => {
+            return Err(Halt::error("exactly one of source and destination must be in a container"));
+        }
     };
-    let transfer = Transfer { local: call.cwd.join(local), remote: format!("/{}", path.trim_start_matches('/')), is_upload };
+    let transfer = Transfer {
+        local: call.cwd.join(local),
+        remote: format!("/{}", path.trim_start_matches('/')),
+        is_upload,
+    };
     let mut containers = containers::named(call, naming, name, args).await?;
     if !is_upload {
         containers.truncate(1);
@@ -58,8 +66,12 @@ impl Transfer {
         if has_rights && container.status().is_running() {
             return self.through(call, &container.reference).await;
         }
-        let why = format!("{} is stopped or has a `user`, so only its named volumes can be reached; put the path on one", container.name);
-        let pod = pod_with_volume(container, path).ok_or_else(|| Halt::refused(format!("cp {}", self.remote), why))?;
+        let why = format!(
+            "{} is stopped or has a `user`, so only its named volumes can be reached; put the path on one",
+            container.name
+        );
+        let pod = pod_with_volume(container, path)
+            .ok_or_else(|| Halt::refused(format!("cp {}", self.remote), why))?;
         let helper = Helper::start(call, &container.reference.namespace, pod).await?;
         let copied = self.through(call, &helper.container).await;
         helper.remove(call).await?;
@@ -67,17 +79,25 @@ impl Transfer {
     }
 
     async fn through(&self, call: &Call, container: &ContainerRef) -> Result<(), Halt> {
-        if self.is_upload { self.upload(call, container).await } else { self.download(call, container).await }
+        if self.is_upload {
+            self.upload(call, container).await
+        } else {
+            self.download(call, container).await
+        }
     }
 
     async fn upload(&self, call: &Call, container: &ContainerRef) -> Result<(), Halt> {
         let source = self.local.to_string_lossy();
-        let kind = tokio::fs::metadata(&self.local).await.map_err(|error| Halt::error(format!("{source}: {error}")))?;
+        let kind = tokio::fs::metadata(&self.local)
+            .await
+            .map_err(|error| Halt::error(format!("{source}: {error}")))?;
         if kind.is_file() {
             // Docker replaces a file, so that it belongs to root afterwards.
             let remove = r#"if [ -d "$1" ]; then rm -f "$1/$2"; else rm -f "$1"; fi"#;
-            let removed = shell(call, container, remove, [&self.remote, last_part(&source)], b"").await?;
-            ended(removed.code).map_err(|_| Halt::error(String::from_utf8_lossy(&removed.stderr).trim()))?;
+            let removed =
+                shell(call, container, remove, [&self.remote, last_part(&source)], b"").await?;
+            ended(removed.code)
+                .map_err(|_| Halt::error(String::from_utf8_lossy(&removed.stderr).trim()))?;
         }
         up(call, container, &self.local, &kind, &self.remote).await
     }
@@ -86,16 +106,29 @@ impl Transfer {
         if let Some(folder) = self.local.parent().filter(|folder| !folder.is_dir()) {
             return Err(Halt::error(format!("the directory {} does not exist", folder.display())));
         }
-        let local = if self.local.is_dir() { self.local.join(last_part(&self.remote)) } else { self.local.clone() };
+        let local = if self.local.is_dir() {
+            self.local.join(last_part(&self.remote))
+        } else {
+            self.local.clone()
+        };
         if is_own_data(call, &local) {
-            return Err(Halt::refused("cp", "it would write to the data of your own Redis; copy to another folder"));
+            return Err(Halt::refused(
+                "cp",
+                "it would write to the data of your own Redis; copy to another folder",
+            ));
         }
         down(call, container, &self.remote, &local).await?;
 
         // Docker keeps the time of a file, by which a script may tell a stale backup.
-        let stat = shell(call, container, r#"[ -f "$1" ] && stat -c %Y "$1""#, [&self.remote, ""], b"").await?;
-        let Ok(seconds) = String::from_utf8_lossy(&stat.stdout).trim().parse() else { return Ok(()) };
-        let dated = fs::File::open(&local).and_then(|file| file.set_modified(SystemTime::UNIX_EPOCH + Duration::from_secs(seconds)));
+        let stat =
+            shell(call, container, r#"[ -f "$1" ] && stat -c %Y "$1""#, [&self.remote, ""], b"")
+                .await?;
+        let Ok(seconds) = String::from_utf8_lossy(&stat.stdout).trim().parse() else {
+            return Ok(());
+        };
+        let dated = fs::File::open(&local).and_then(|file| {
+            file.set_modified(SystemTime::UNIX_EPOCH + Duration::from_secs(seconds))
+        });
         dated.map_err(|error| Halt::error(format!("{}: {error}", local.display())))
     }
 }
@@ -113,16 +146,20 @@ pub(super) fn resolved(path: &Path) -> PathBuf {
 }
 
 fn mount_of<'c>(container: &'c Container, path: &Path) -> Option<&'c Value> {
-    let mounts = list(&container.service.json, "/spec/template/spec/containers/0/volumeMounts").iter();
-    mounts.filter(|mount| path.starts_with(text(mount, "/mountPath"))).max_by_key(|mount| text(mount, "/mountPath").len())
+    let mounts =
+        list(&container.service.json, "/spec/template/spec/containers/0/volumeMounts").iter();
+    mounts
+        .filter(|mount| path.starts_with(text(mount, "/mountPath")))
+        .max_by_key(|mount| text(mount, "/mountPath").len())
 }
 
 /// The `spec` of a pod that mounts the claim which holds this path; `None` if no claim does.
 fn pod_with_volume(container: &Container, path: &Path) -> Option<Value> {
     let spec = &container.service.json["spec"]["template"]["spec"];
     let mount = mount_of(container, path)?;
-    let volume =
-        list(spec, "/volumes").iter().find(|volume| volume["name"] == mount["name"] && volume["persistentVolumeClaim"].is_object())?;
+    let volume = list(spec, "/volumes").iter().find(|volume| {
+        volume["name"] == mount["name"] && volume["persistentVolumeClaim"].is_object()
+    })?;
     Some(json!({
         "nodeName": container.pod["spec"]["nodeName"], "securityContext": { "runAsUser": 0 }, "volumes": [volume],
         "containers": [{ "image": spec["containers"][0]["image"], "volumeMounts": [mount] }],

@@ -9,14 +9,24 @@ pub(super) fn needs(service: &Object, other: &Object) -> bool {
 
 /// The same with `restart: true`.
 pub(super) fn restarts_with(service: &Object, other: &Object) -> bool {
-    service.life().is_some_and(|life| life.depends_on.get(other.written_name()).is_some_and(|dependency| dependency.restarts))
+    service.life().is_some_and(|life| {
+        life.depends_on.get(other.written_name()).is_some_and(|dependency| dependency.restarts)
+    })
 }
 
 /// The chosen services, and each of `all` that one of them brings along, directly or not.
-pub(super) fn extended(mut chosen: Vec<Object>, all: &[Object], brings: fn(&Object, &Object) -> bool) -> Vec<Object> {
+pub(super) fn extended(
+    mut chosen: Vec<Object>,
+    all: &[Object],
+    brings: fn(&Object, &Object) -> bool,
+) -> Vec<Object> {
     loop {
         let is_new = |other: &&Object| chosen.iter().all(|service| service.key() != other.key());
-        match all.iter().filter(is_new).find(|other| chosen.iter().any(|service| brings(service, other))) {
+        match all
+            .iter()
+            .filter(is_new)
+            .find(|other| chosen.iter().any(|service| brings(service, other)))
+        {
             Some(other) => chosen.push(other.clone()),
             None => return chosen,
         }
@@ -27,8 +37,10 @@ pub(super) fn extended(mut chosen: Vec<Object>, all: &[Object], brings: fn(&Obje
 pub(super) fn in_order(mut services: Vec<Object>) -> Vec<Vec<Object>> {
     let mut groups = Vec::new();
     while !services.is_empty() {
-        let (waiting, free): (Vec<Object>, Vec<Object>) =
-            services.iter().cloned().partition(|service| services.iter().any(|other| needs(service, other)));
+        let (waiting, free): (Vec<Object>, Vec<Object>) = services
+            .iter()
+            .cloned()
+            .partition(|service| services.iter().any(|other| needs(service, other)));
         // Compose refuses a cycle.
         if free.is_empty() {
             groups.push(waiting);

@@ -14,13 +14,19 @@ const BEFORE_HOSTS: [&str; 3] = ["-h", "replicaof", "slaveof"];
 
 pub(super) async fn exec(call: &mut Call, naming: Naming, args: &Args) -> Result<(), Halt> {
     let words = args.words.split_first().filter(|(_, command)| !command.is_empty());
-    let (name, command) = words.ok_or_else(|| Halt::error("exec needs a container and a command"))?;
+    let (name, command) =
+        words.ok_or_else(|| Halt::error("exec needs a container and a command"))?;
     let container = containers::named(call, naming, name, args).await?.remove(0);
     if !container.status().is_running() {
         return Err(Halt::error(format!("container {} is not running", container.name)));
     }
-    if let Some(user) = args.one("user").filter(|user| user.replace("root", "0") != container.user().to_string()) {
-        return Err(Halt::refused(format!("exec --user {user}"), "a command runs only as the user of its service; leave the flag out"));
+    if let Some(user) =
+        args.one("user").filter(|user| user.replace("root", "0") != container.user().to_string())
+    {
+        return Err(Halt::refused(
+            format!("exec --user {user}"),
+            "a command runs only as the user of its service; leave the flag out",
+        ));
     }
 
     call.lifecycle.entered.push(container.service.key());
@@ -36,7 +42,11 @@ pub(super) async fn execute(
     container: &ContainerRef,
     command: &[String],
 ) -> Result<ExecOutput, Halt> {
-    let stdin = if args.is("interactive", naming == Naming::Services)? { call.all_input().await? } else { Vec::new() };
+    let stdin = if args.is("interactive", naming == Naming::Services)? {
+        call.all_input().await?
+    } else {
+        Vec::new()
+    };
     // Compose ignores `-t`. It gives a terminal only to output that goes to one, which a script cannot read.
     let has_terminal = naming == Naming::Containers && args.is("tty", false)?;
     if has_terminal && !stdin.is_empty() {
@@ -49,9 +59,15 @@ pub(super) async fn execute(
         words.extend(["env", "FAKETTY=1"]);
     }
     for word in command {
-        let is_host = words.last().is_some_and(|before| BEFORE_HOSTS.contains(&before.to_lowercase().as_str()));
+        let is_host = words
+            .last()
+            .is_some_and(|before| BEFORE_HOSTS.contains(&before.to_lowercase().as_str()));
         // A host whose name Kubernetes does not allow has a substitute here.
-        let service = call.scope.set.of_kind("Service").find(|service| is_host && service.written_name() == word);
+        let service = call
+            .scope
+            .set
+            .of_kind("Service")
+            .find(|service| is_host && service.written_name() == word);
         words.push(service.map_or(word.as_str(), Object::name));
     }
 
@@ -74,7 +90,10 @@ fn prefix(args: &Args) -> Result<Vec<&str>, Halt> {
     }
     for variable in args.all("env") {
         if !variable.contains('=') {
-            return Err(Halt::refused(format!("--env {variable}"), format!("it needs a value; write {variable}=\"${variable}\"")));
+            return Err(Halt::refused(
+                format!("--env {variable}"),
+                format!("it needs a value; write {variable}=\"${variable}\""),
+            ));
         }
         words.extend(["env", variable]);
     }

@@ -35,14 +35,19 @@ impl Helper {
         let pod = Object::made(pod, Place::default());
 
         let applied = call.target.apply(std::slice::from_ref(&pod)).await?;
-        let container = ContainerRef { namespace: namespace.into(), pod: name, container: "helper".into() };
+        let container =
+            ContainerRef { namespace: namespace.into(), pod: name, container: "helper".into() };
         let helper = Self { key: pod.key(), container, applied };
         if !helper.applied.without_program.is_empty() {
             helper.remove(call).await?;
-            return Err(Halt::Here(format!("the image {image} is not available; name a program or an archive for it under `images:`")));
+            return Err(Halt::Here(format!(
+                "the image {image} is not available; name a program or an archive for it under `images:`"
+            )));
         }
 
-        let started = Until::within(TIMEOUT).on(call.target.changes()).met(format!("a container of {image}"), || helper.poll_process(call));
+        let started = Until::within(TIMEOUT)
+            .on(call.target.changes())
+            .met(format!("a container of {image}"), || helper.poll_process(call));
         started.await?;
         Ok(helper)
     }

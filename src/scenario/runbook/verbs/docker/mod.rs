@@ -20,7 +20,10 @@ use std::path::Path;
 /// Every verb with its flags.
 pub(super) const VERBS: &[(&str, &str)] = &[
     ("exec", "interactive|i tty|t no-TTY|T no-tty env|e= workdir|w= user|u= index="),
-    ("run", "rm name= no-deps interactive|i tty|t no-TTY|T no-tty env|e= workdir|w= user|u= entrypoint= volume|v= volumes-from= network="),
+    (
+        "run",
+        "rm name= no-deps interactive|i tty|t no-TTY|T no-tty env|e= workdir|w= user|u= entrypoint= volume|v= volumes-from= network=",
+    ),
     ("logs", "tail|n= no-color no-log-prefix index="),
     ("cp", "quiet|q index="),
     ("ps", "quiet|q all|a services status= filter|f= format="),
@@ -33,12 +36,22 @@ pub(super) const VERBS: &[(&str, &str)] = &[
     ("down", "volumes|v remove-orphans timeout|t="),
 ];
 /// The verbs that have fewer flags in `docker compose`, although another verb has those.
-const VERBS_OF_COMPOSE: &[(&str, &str)] = &[("cp", "index="), ("ps", "quiet|q all|a services status= filter= format=")];
+const VERBS_OF_COMPOSE: &[(&str, &str)] =
+    &[("cp", "index="), ("ps", "quiet|q all|a services status= filter= format=")];
 /// The flags between `docker compose` and its verb.
 pub(super) const COMPOSE_FLAGS: &str = "file|f= project-name|p= env-file= profile= ansi= progress=";
 /// The flags of [`VERBS`] that `docker` itself does not know.
-pub(super) const ONLY_OF_COMPOSE: &[&str] =
-    &["no-TTY", "no-tty", "index", "no-deps", "no-color", "no-log-prefix", "services", "status", "stop"];
+pub(super) const ONLY_OF_COMPOSE: &[&str] = &[
+    "no-TTY",
+    "no-tty",
+    "index",
+    "no-deps",
+    "no-color",
+    "no-log-prefix",
+    "services",
+    "status",
+    "stop",
+];
 /// Those that `docker compose` does not know.
 pub(super) const ONLY_OF_DOCKER: &[&str] = &["volumes-from", "network", "time"];
 
@@ -72,8 +85,12 @@ impl Command {
         let name = format!("{program} {verb}");
         let of_compose = VERBS_OF_COMPOSE.iter().filter(|_| naming == Naming::Services);
         let args = match of_compose.chain(VERBS).find(|(known, _)| *known == verb.as_str()) {
-            Some((known, _)) if naming == Naming::Containers && ["up", "down"].contains(known) => return Err(unknown(&name)),
-            Some((known, flags)) => Args::of_docker(&name, rest, flags, ["exec", "run"].contains(known))?,
+            Some((known, _)) if naming == Naming::Containers && ["up", "down"].contains(known) => {
+                return Err(unknown(&name));
+            }
+            Some((known, flags)) => {
+                Args::of_docker(&name, rest, flags, ["exec", "run"].contains(known))?
+            }
             None if ["version", "--version"].contains(&verb.as_str()) => Args::default(),
             None => return Err(unknown(&name)),
         };
@@ -84,12 +101,20 @@ impl Command {
         if name == "docker compose rm" && !args.is("force", false)? {
             return Err(Halt::refused(name, "it would ask before it removes anything; add `-f`"));
         }
-        if name == "docker compose ps" && args.all("filter").any(|filter| filter.starts_with("name=")) {
-            return Err(Halt::refused(format!("{name} --filter name"), "only `docker` has this filter; name the service"));
+        if name == "docker compose ps"
+            && args.all("filter").any(|filter| filter.starts_with("name="))
+        {
+            return Err(Halt::refused(
+                format!("{name} --filter name"),
+                "only `docker` has this filter; name the service",
+            ));
         }
         let other_file = project.all("env-file").find(|file| !Path::new(file).ends_with(".env"));
         if let Some(file) = other_file.filter(|_| verb == "up") {
-            return Err(Halt::refused(format!("{program} --env-file {file} up"), "the scenario has read `.env`; leave the flag out"));
+            return Err(Halt::refused(
+                format!("{program} --env-file {file} up"),
+                "the scenario has read `.env`; leave the flag out",
+            ));
         }
         Ok(Self { naming, program, verb: verb.clone(), args, project: project.clone() })
     }
@@ -102,7 +127,10 @@ fn require_own_flags(naming: Naming, command: &str, args: &Args) -> Result<(), H
         Naming::Services => (ONLY_OF_DOCKER, "docker"),
     };
     match foreign.iter().find(|flag| args.one(flag).is_some()) {
-        Some(flag) => Err(Halt::refused(format!("{command} --{flag}"), format!("only `{owner}` has this flag; leave it out"))),
+        Some(flag) => Err(Halt::refused(
+            format!("{command} --{flag}"),
+            format!("only `{owner}` has this flag; leave it out"),
+        )),
         None => Ok(()),
     }
 }
@@ -115,16 +143,25 @@ fn unknown(command: &str) -> Halt {
 /// Why these words of a script would be refused. A word with a variable may stand for anything.
 pub(in crate::scenario::runbook) fn refusal(is_compose: bool, words: &[String]) -> Option<String> {
     match Command::parse(is_compose, words) {
-        Err(Halt::Refused(reason)) if !reason.contains('$') => Some(reason.replacen("was refused", "is not supported", 1)),
+        Err(Halt::Refused(reason)) if !reason.contains('$') => {
+            Some(reason.replacen("was refused", "is not supported", 1))
+        }
         _ => None,
     }
 }
 
 /// Runs a call of `docker`, or of `docker-compose`.
-pub(super) async fn carry_out(call: &mut Call, is_compose: bool, words: &[String]) -> Result<(), Halt> {
+pub(super) async fn carry_out(
+    call: &mut Call,
+    is_compose: bool,
+    words: &[String],
+) -> Result<(), Halt> {
     let Command { naming, program, project, verb, args } = Command::parse(is_compose, words)?;
     if !call.scope.set.objects.iter().any(Object::is_of_compose) {
-        return Err(Halt::refused(format!("{program} {verb}"), "the scenario runs no Compose project; use `kubectl`"));
+        return Err(Halt::refused(
+            format!("{program} {verb}"),
+            "the scenario runs no Compose project; use `kubectl`",
+        ));
     }
     require_own_project(&call.scope.set.objects, &project)?;
 
@@ -149,11 +186,16 @@ pub(super) async fn carry_out(call: &mut Call, is_compose: bool, words: &[String
 fn require_own_project(objects: &[Object], flags: &Args) -> Result<(), Halt> {
     let Some(project) = objects.iter().find_map(Object::project_name) else { return Ok(()) };
     if let Some(other) = flags.one("project-name").filter(|name| *name != project) {
-        let why = format!("the project of this scenario is {project}; set `name: {other}` in its Compose file");
+        let why = format!(
+            "the project of this scenario is {project}; set `name: {other}` in its Compose file"
+        );
         return Err(Halt::refused(format!("docker compose -p {other}"), why));
     }
     if let Some(other) = flags.all("file").find(|file| !is_file_of(objects, Path::new(file))) {
-        return Err(Halt::refused(format!("docker compose -f {other}"), "the scenario does not run this file; add it to `manifests`"));
+        return Err(Halt::refused(
+            format!("docker compose -f {other}"),
+            "the scenario does not run this file; add it to `manifests`",
+        ));
     }
     Ok(())
 }
@@ -179,15 +221,29 @@ async fn logs(call: &Call, naming: Naming, args: &Args) -> Result<(), Halt> {
     for container in containers::chosen(call, naming, args).await? {
         let restarts = container.status().restarts;
         // Docker has one log for all starts of a container. A target keeps the last two.
-        let mut log = if restarts > 0 { call.target.logs(&container.reference, true).await? } else { Vec::new() };
+        let mut log = if restarts > 0 {
+            call.target.logs(&container.reference, true).await?
+        } else {
+            Vec::new()
+        };
         log.extend(call.target.logs(&container.reference, false).await?);
         let log = String::from_utf8_lossy(&log);
         let count = log.lines().count();
         if restarts > 1 && count < tail {
-            return Err(Halt::refused("logs", format!("only the last two starts of {} have a log; add --tail {count}", container.name)));
+            return Err(Halt::refused(
+                "logs",
+                format!(
+                    "only the last two starts of {} have a log; add --tail {count}",
+                    container.name
+                ),
+            ));
         }
         let prefix = if has_prefix { format!("{}  | ", container.name) } else { String::new() };
-        let shown: String = log.lines().skip(count.saturating_sub(tail)).flat_map(|line| [prefix.as_str(), line, "\n"]).collect();
+        let shown: String = log
+            .lines()
+            .skip(count.saturating_sub(tail))
+            .flat_map(|line| [prefix.as_str(), line, "\n"])
+            .collect();
         call.out(shown).await?;
     }
     Ok(())
@@ -198,11 +254,20 @@ mod tests {
     use super::*;
 
     #[rstest::rstest]
-    #[case("exec -T shop-redis-1 redis-cli SAVE", Some("`docker exec --no-TTY` is not supported: only `docker compose` has this flag"))]
-    #[case("compose run --network shop_default redis true", Some("`docker compose run --network` is not supported: only `docker` has"))]
+    #[case(
+        "exec -T shop-redis-1 redis-cli SAVE",
+        Some("`docker exec --no-TTY` is not supported: only `docker compose` has this flag")
+    )]
+    #[case(
+        "compose run --network shop_default redis true",
+        Some("`docker compose run --network` is not supported: only `docker` has")
+    )]
     #[case("compose cp -q redis:/data/dump.rdb .", Some("`docker compose cp -q` is not supported"))]
     #[case("compose ps -f status=running", Some("`docker compose ps -f` is not supported"))]
-    #[case("compose ps --filter name=redis", Some("`docker compose ps --filter name` is not supported"))]
+    #[case(
+        "compose ps --filter name=redis",
+        Some("`docker compose ps --filter name` is not supported")
+    )]
     #[case("compose rm redis", Some("`docker compose rm` is not supported: it would ask"))]
     #[case("compose ps -q --filter status=running", None)]
     #[case("compose rm -fv redis", None)]

@@ -45,9 +45,12 @@ fn apply<'v>(step: &Step, values: &[&'v Value]) -> Result<Vec<&'v Value>, String
             Step::Field(name) => found.extend(value.get(name)),
             Step::Every => found.extend(children(value)),
             Step::Descend => descend(value, &mut found),
-            Step::Slice { start, end, step, single } => found.extend(slice(value, (*start, *end, *step), *single)?),
+            Step::Slice { start, end, step, single } => {
+                found.extend(slice(value, (*start, *end, *step), *single)?)
+            }
             Step::Filter { left, right } => {
-                let unfit = || format!("{} is not array or slice and cannot be filtered", printed(value));
+                let unfit =
+                    || format!("{} is not array or slice and cannot be filtered", printed(value));
                 for item in items(value).ok_or_else(unfit)? {
                     if holds(item, left, right.as_ref())? {
                         found.push(item);
@@ -97,7 +100,11 @@ fn type_of(value: &Value) -> &'static str {
     }
 }
 
-fn slice(value: &Value, (start, end, step): (Option<i64>, Option<i64>, i64), single: bool) -> Result<Vec<&Value>, String> {
+fn slice(
+    value: &Value,
+    (start, end, step): (Option<i64>, Option<i64>, i64),
+    single: bool,
+) -> Result<Vec<&Value>, String> {
     if value.is_null() {
         return Ok(Vec::new());
     }
@@ -130,7 +137,9 @@ fn holds(item: &Value, left: &Side, right: Option<&(Compare, Side)>) -> Result<b
     let order = match (left, right) {
         (Value::String(left), Value::String(right)) => left.cmp(right),
         (Value::Bool(left), Value::Bool(right)) => left.cmp(right),
-        (Value::Number(left), Value::Number(right)) => left.as_f64().partial_cmp(&right.as_f64()).unwrap_or(Ordering::Equal),
+        (Value::Number(left), Value::Number(right)) => {
+            left.as_f64().partial_cmp(&right.as_f64()).unwrap_or(Ordering::Equal)
+        }
         _ => return Err(String::from("incompatible types for comparison")),
     };
     Ok(compare(order))

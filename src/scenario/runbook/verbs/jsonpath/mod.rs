@@ -52,7 +52,8 @@ impl Template {
 
     /// Reads a single path, with or without braces and first dot, as `wait --for=jsonpath=` takes it.
     pub(super) fn parse_relaxed(text: &str) -> Result<Self, String> {
-        let inner = text.strip_prefix('{').and_then(|inner| inner.strip_suffix('}')).unwrap_or(text);
+        let inner =
+            text.strip_prefix('{').and_then(|inner| inner.strip_suffix('}')).unwrap_or(text);
         let dot = if inner.starts_with(['.', '[', '$', '@']) { "" } else { "." };
         Self::parse(&format!("{{{dot}{inner}}}"))
     }
@@ -116,14 +117,26 @@ mod tests {
     #[case("{.items[1:].metadata.name}", "redis-1 redis-2")]
     #[case("{.items[::2].metadata.name}", "redis-0 redis-2")]
     #[case("{.items[0,2].metadata.name}", "redis-0 redis-2")]
-    #[case("{.items[*]['metadata.name','status.phase']}", "redis-0 redis-1 redis-2 Running Pending Running")]
+    #[case(
+        "{.items[*]['metadata.name','status.phase']}",
+        "redis-0 redis-1 redis-2 Running Pending Running"
+    )]
     #[case("{.items[0]['metadata']['name']}", "redis-0")]
     #[case("{range .items[*]}{.metadata.name}{\"\\n\"}{end}", "redis-0\nredis-1\nredis-2\n")]
-    #[case("{range .items[*]}{.metadata.name}{'\\t'}{.status.phase}, {end}", "redis-0\tRunning, redis-1\tPending, redis-2\tRunning, ")]
-    #[case("{range .items[*]}[{range .status.conditions[*]}{.type};{end}]{end}", "[Ready;Init;][][]")]
+    #[case(
+        "{range .items[*]}{.metadata.name}{'\\t'}{.status.phase}, {end}",
+        "redis-0\tRunning, redis-1\tPending, redis-2\tRunning, "
+    )]
+    #[case(
+        "{range .items[*]}[{range .status.conditions[*]}{.type};{end}]{end}",
+        "[Ready;Init;][][]"
+    )]
     #[case("{.items[0].metadata.labels.app\\.kubernetes\\.io/name}", "redis")]
     #[case("{.items[0].metadata.labels['app\\.kubernetes\\.io/name']}", "redis")]
-    #[case("{.items[0].metadata.labels}", "{\"a\":\"2\",\"app.kubernetes.io/name\":\"redis\",\"b\":\"1\"}")]
+    #[case(
+        "{.items[0].metadata.labels}",
+        "{\"a\":\"2\",\"app.kubernetes.io/name\":\"redis\",\"b\":\"1\"}"
+    )]
     #[case("{.items[?(@.status.phase==\"Running\")].metadata.name}", "redis-0 redis-2")]
     #[case("{.items[?(@.status.phase!='Running')].metadata.name}", "redis-1")]
     #[case("{.items[?(@.spec.replicas>3)].metadata.name}", "redis-1")]
@@ -131,7 +144,10 @@ mod tests {
     #[case("{.items[?(@.spec.on==true)].metadata.name}", "redis-1")]
     #[case("{.items[?(@.spec.replicas)].metadata.name}", "redis-0 redis-1")]
     #[case("{.items[0].status.conditions[?(@.type==\"Ready\")].status}", "True")]
-    #[case("{.items[?(@.metadata.labels.app\\.kubernetes\\.io/name==\"redis\")].spec.replicas}", "3")]
+    #[case(
+        "{.items[?(@.metadata.labels.app\\.kubernetes\\.io/name==\"redis\")].spec.replicas}",
+        "3"
+    )]
     #[case("{.items[0].spec.replicas} of {.items[1].spec.replicas}", "3 of 5")]
     #[case("{.items[0].spec.ratio}", "0.5")]
     #[case("{.items[1].spec.on}", "true")]
@@ -143,7 +159,10 @@ mod tests {
     #[case("{ .kind }", "List")]
     #[case("", "")]
     fn a_template_prints_what_kubectl_prints(#[case] template: &str, #[case] expected: &str) {
-        assert_eq!(Template::parse(template).and_then(|template| template.render(&list())), Ok(expected.to_owned()));
+        assert_eq!(
+            Template::parse(template).and_then(|template| template.render(&list())),
+            Ok(expected.to_owned())
+        );
     }
 
     #[rstest]
@@ -168,7 +187,8 @@ mod tests {
     #[test]
     fn nothing_of_nothing_is_out_of_bounds() {
         let template = Template::parse("{.items[0].metadata.name}").expect("it can be read");
-        let error = template.render(&json!({ "items": [] })).expect_err("there is none").to_string();
+        let error =
+            template.render(&json!({ "items": [] })).expect_err("there is none").to_string();
         assert_eq!(error, "array index out of bounds: index 0, length 0");
     }
 

@@ -13,7 +13,8 @@ pub(super) fn template(text: &str) -> Result<Vec<Node>, String> {
     // The last list is the one being filled; each below it waits for `{end}` of its range.
     let mut open: Vec<(Option<Vec<Step>>, Vec<Node>)> = vec![(None, Vec::new())];
     while !rest.is_empty() {
-        let (plain, action) = rest.split_once('{').map_or((rest, None), |(plain, action)| (plain, Some(action)));
+        let (plain, action) =
+            rest.split_once('{').map_or((rest, None), |(plain, action)| (plain, Some(action)));
         if !plain.is_empty() {
             push(&mut open, Node::Text(plain.to_owned()));
         }
@@ -102,7 +103,11 @@ fn unquote(text: &str) -> Result<String, String> {
                 None => break,
             },
             letter if Some(letter) == quote => {
-                return if letters.as_str().is_empty() { Ok(plain) } else { wrong("text after a quoted string") };
+                return if letters.as_str().is_empty() {
+                    Ok(plain)
+                } else {
+                    wrong("text after a quoted string")
+                };
             }
             other => plain.push(other),
         }
@@ -114,7 +119,10 @@ fn whole_path(text: &str) -> Result<Vec<Step>, String> {
     let (steps, rest) = path(text)?;
     match rest.trim_start().chars().next() {
         None => Ok(steps),
-        Some(letter) => wrong(format!("unrecognized character in action: U+{:04X} '{letter}'", u32::from(letter))),
+        Some(letter) => wrong(format!(
+            "unrecognized character in action: U+{:04X} '{letter}'",
+            u32::from(letter)
+        )),
     }
 }
 
@@ -173,7 +181,9 @@ fn bracket(inside: &str) -> Result<Step, String> {
     if inside == "*" {
         return Ok(Step::Every);
     }
-    if let Some(condition) = inside.strip_prefix("?(").and_then(|condition| condition.strip_suffix(')')) {
+    if let Some(condition) =
+        inside.strip_prefix("?(").and_then(|condition| condition.strip_suffix(')'))
+    {
         return filter(condition);
     }
     let is_quoted = |part: &str| part.starts_with(['"', '\'']);
@@ -183,7 +193,10 @@ fn bracket(inside: &str) -> Result<Step, String> {
     // `'a.b'` is the path `.a.b`, and `'a\.b'` one field: so `kubectl` has it.
     let part = |part: &str| match part.trim() {
         quoted if is_quoted(quoted) => {
-            let name = quoted.strip_prefix(['"', '\'']).and_then(|name| name.strip_suffix(['"', '\''])).unwrap_or(quoted);
+            let name = quoted
+                .strip_prefix(['"', '\''])
+                .and_then(|name| name.strip_suffix(['"', '\'']))
+                .unwrap_or(quoted);
             whole_path(&format!(".{name}"))
         }
         index => Ok(vec![bracket(index)?]),
@@ -199,10 +212,19 @@ fn slice(inside: &str) -> Result<Step, String> {
     };
     let parts: Vec<_> = inside.split(':').collect();
     match parts.as_slice() {
-        [index] => Ok(Step::Slice { start: Some(number(index)?.ok_or_else(invalid)?), end: None, step: 1, single: true }),
-        [start, end] => Ok(Step::Slice { start: number(start)?, end: number(end)?, step: 1, single: false }),
+        [index] => Ok(Step::Slice {
+            start: Some(number(index)?.ok_or_else(invalid)?),
+            end: None,
+            step: 1,
+            single: true,
+        }),
+        [start, end] => {
+            Ok(Step::Slice { start: number(start)?, end: number(end)?, step: 1, single: false })
+        }
         [start, end, step] => match number(step)?.unwrap_or(1) {
-            step @ 1.. => Ok(Step::Slice { start: number(start)?, end: number(end)?, step, single: false }),
+            step @ 1.. => {
+                Ok(Step::Slice { start: number(start)?, end: number(end)?, step, single: false })
+            }
             _ => wrong("step must be > 0"),
         },
         _ => Err(invalid()),
@@ -223,7 +245,8 @@ fn filter(condition: &str) -> Result<Step, String> {
         ("<", Ordering::is_lt),
         (">", Ordering::is_gt),
     ];
-    let Some((sign, compare)) = OPERATORS.into_iter().find(|(sign, _)| rest.starts_with(sign)) else {
+    let Some((sign, compare)) = OPERATORS.into_iter().find(|(sign, _)| rest.starts_with(sign))
+    else {
         return wrong("unterminated filter");
     };
     let (right, rest) = side(rest[sign.len()..].trim_start())?;
@@ -239,12 +262,17 @@ fn side(text: &str) -> Result<(Side, &str), String> {
         return Ok((Side::Path(steps), rest));
     }
     if let Some(quote) = text.chars().next().filter(|letter| ['"', '\''].contains(letter)) {
-        let end = text[1..].find(quote).ok_or_else(|| String::from("unterminated quoted string"))? + 2;
+        let end =
+            text[1..].find(quote).ok_or_else(|| String::from("unterminated quoted string"))? + 2;
         return Ok((Side::Constant(Value::String(unquote(&text[..end])?)), &text[end..]));
     }
-    let end = text.find(|letter: char| letter.is_whitespace() || "=!<>".contains(letter)).unwrap_or(text.len());
+    let end = text
+        .find(|letter: char| letter.is_whitespace() || "=!<>".contains(letter))
+        .unwrap_or(text.len());
     match serde_json::from_str(&text[..end]) {
-        Ok(constant @ (Value::Number(_) | Value::Bool(_))) => Ok((Side::Constant(constant), &text[end..])),
+        Ok(constant @ (Value::Number(_) | Value::Bool(_))) => {
+            Ok((Side::Constant(constant), &text[end..]))
+        }
         _ => wrong(format!("unrecognized filter operand {}", &text[..end])),
     }
 }

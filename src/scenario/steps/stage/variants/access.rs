@@ -2,7 +2,9 @@
 
 use super::edit::{Program, add_options, field, put, set_variable};
 use crate::{
-    manifest::{ManifestSet, Object, Roles, Workload, network_policy::Direction, roles::ContainerId},
+    manifest::{
+        ManifestSet, Object, Roles, Workload, network_policy::Direction, roles::ContainerId,
+    },
     plan::built_in::BuiltIns,
     scenario::steps::{
         Failure, Step,
@@ -23,8 +25,14 @@ const TLS_FOLDER: &str = "/redis-conformance-tls";
 fn clients(set: &ManifestSet, built_ins: BuiltIns) -> Vec<ContainerId> {
     let roles = Roles::of(set);
     let is_known = |port| built_ins.systems().any(|system| system.client_ports.contains(&port));
-    let is_server = |id: &ContainerId| ports_of(set, &id.workload).is_some_and(|(_, port)| is_known(port));
-    roles.clients.into_iter().map(|client| client.id).chain(roles.others.into_iter().filter(is_server)).collect()
+    let is_server =
+        |id: &ContainerId| ports_of(set, &id.workload).is_some_and(|(_, port)| is_known(port));
+    roles
+        .clients
+        .into_iter()
+        .map(|client| client.id)
+        .chain(roles.others.into_iter().filter(is_server))
+        .collect()
 }
 
 /// The long-running workloads of these containers, other than Redis itself.
@@ -35,9 +43,17 @@ pub(in crate::scenario::steps) fn client_workloads<'set>(
 ) -> Step<Vec<Workload<'set>>> {
     let mut clients = clients(set, built_ins);
     clients.retain(|id| id.workload != redis.workload);
-    let found: Vec<_> =
-        set.workloads().filter(|workload| workload.lasts() && clients.iter().any(|id| id.workload == workload.object.key())).collect();
-    if found.is_empty() { Err(Failure::absent("no workload connects to this Redis")) } else { Ok(found) }
+    let found: Vec<_> = set
+        .workloads()
+        .filter(|workload| {
+            workload.lasts() && clients.iter().any(|id| id.workload == workload.object.key())
+        })
+        .collect();
+    if found.is_empty() {
+        Err(Failure::absent("no workload connects to this Redis"))
+    } else {
+        Ok(found)
+    }
 }
 
 pub(super) fn require_password(set: &mut ManifestSet, built_ins: BuiltIns) -> Step {
@@ -46,12 +62,18 @@ pub(super) fn require_password(set: &mut ManifestSet, built_ins: BuiltIns) -> St
         return Ok(());
     }
     let exporters = Roles::of(set).exporters.into_iter().map(|exporter| exporter.id);
-    for id in clients(set, built_ins).into_iter().chain(exporters).chain([redis.server.id.clone()]) {
+    for id in clients(set, built_ins).into_iter().chain(exporters).chain([redis.server.id.clone()])
+    {
         set_variable(set, &id, "REDIS_PASSWORD", PASSWORD)?;
         // For probes, and for init containers that wait for Redis.
         set_variable(set, &id, "REDISCLI_AUTH", PASSWORD)?;
     }
-    add_options(set, &redis.server.id, Program::Redis, &["--requirepass", PASSWORD, "--masterauth", PASSWORD])
+    add_options(
+        set,
+        &redis.server.id,
+        Program::Redis,
+        &["--requirepass", PASSWORD, "--masterauth", PASSWORD],
+    )
 }
 
 /// Policies add up, so a tree that already has one for Redis is tested with its own.
@@ -94,26 +116,49 @@ pub(super) fn enable_tls(set: &mut ManifestSet) -> Step {
         );
         add_options(set, &server.id, program, &options.split(' ').collect::<Vec<_>>())?;
         pods.extend(
-            set.get(&server.id.workload).and_then(Workload::of).map(|workload| (&server.id.workload, (&server.id, workload.pod_spec()))),
+            set.get(&server.id.workload)
+                .and_then(Workload::of)
+                .map(|workload| (&server.id.workload, (&server.id, workload.pod_spec()))),
         );
     }
     for (id, pointer) in pods.into_values() {
         let pod = field(set, id, &pointer)?;
-        put(&mut pod["volumes"], json!({ "name": "redis-conformance-tls", "secret": { "secretName": TLS_SECRET } }));
+        put(
+            &mut pod["volumes"],
+            json!({ "name": "redis-conformance-tls", "secret": { "secretName": TLS_SECRET } }),
+        );
         for list in ["initContainers", "containers"] {
             for container in pod.get_mut(list).and_then(Value::as_array_mut).into_iter().flatten() {
-                put(&mut container["volumeMounts"], json!({ "name": "redis-conformance-tls", "mountPath": TLS_FOLDER }));
+                put(
+                    &mut container["volumeMounts"],
+                    json!({ "name": "redis-conformance-tls", "mountPath": TLS_FOLDER }),
+                );
                 cli_over_tls(container);
             }
         }
     }
-    set.objects.iter_mut().filter(|object| object.kind() == "ConfigMap").for_each(|map| cli_over_tls(&mut map.json));
-    for exporter in roles.exporters.iter().filter(|exporter| exporter.id.workload == redis.workload) {
+    set.objects
+        .iter_mut()
+        .filter(|object| object.kind() == "ConfigMap")
+        .for_each(|map| cli_over_tls(&mut map.json));
+    for exporter in roles.exporters.iter().filter(|exporter| exporter.id.workload == redis.workload)
+    {
         let address = format!("rediss://localhost:{}", redis.role.server.port);
         set_variable(set, &exporter.id, "REDIS_ADDR", &address)?;
-        set_variable(set, &exporter.id, "REDIS_EXPORTER_TLS_CA_CERT_FILE", &format!("{TLS_FOLDER}/ca.crt"))?;
-        let arguments = field(set, &exporter.id, &exporter.id.pointer)?.get_mut("args").and_then(Value::as_array_mut);
-        for argument in arguments.into_iter().flatten().filter(|word| word.as_str().is_some_and(|word| word.contains("-redis.addr="))) {
+        set_variable(
+            set,
+            &exporter.id,
+            "REDIS_EXPORTER_TLS_CA_CERT_FILE",
+            &format!("{TLS_FOLDER}/ca.crt"),
+        )?;
+        let arguments = field(set, &exporter.id, &exporter.id.pointer)?
+            .get_mut("args")
+            .and_then(Value::as_array_mut);
+        for argument in arguments
+            .into_iter()
+            .flatten()
+            .filter(|word| word.as_str().is_some_and(|word| word.contains("-redis.addr=")))
+        {
             *argument = format!("--redis.addr={address}").into();
         }
     }
@@ -124,10 +169,15 @@ pub(super) fn enable_tls(set: &mut ManifestSet) -> Step {
 fn cli_over_tls(value: &mut Value) {
     let flags = || format!("--tls --cacert {TLS_FOLDER}/ca.crt");
     match value {
-        Value::String(script) => *script = script.replace("redis-cli ", &format!("redis-cli {} ", flags())),
+        Value::String(script) => {
+            *script = script.replace("redis-cli ", &format!("redis-cli {} ", flags()))
+        }
         Value::Array(words) => {
             words.iter_mut().for_each(cli_over_tls);
-            if let Some(at) = words.iter().position(|word| word.as_str().is_some_and(|word| word.ends_with("redis-cli"))) {
+            if let Some(at) = words
+                .iter()
+                .position(|word| word.as_str().is_some_and(|word| word.ends_with("redis-cli")))
+            {
                 words.splice(at + 1..at + 1, flags().split(' ').map(Value::from));
             }
         }

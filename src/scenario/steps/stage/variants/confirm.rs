@@ -9,9 +9,14 @@ use crate::{
 impl Stage {
     /// Records that the scenario runs a derived variant, and says what it changes.
     pub(in crate::scenario::steps) fn runs_derived(&mut self, name: &str) {
-        let Some((_, what, _)) = super::NEED_CONFIRMATION.iter().find(|(known, ..)| *known == name) else { return };
+        let Some((_, what, _)) = super::NEED_CONFIRMATION.iter().find(|(known, ..)| *known == name)
+        else {
+            return;
+        };
         self.note(format!("the variant {name} {what}"));
-        let text = format!("the variant {name} that was derived from the manifests may not work (add your own as overlays/{name})");
+        let text = format!(
+            "the variant {name} that was derived from the manifests may not work (add your own as overlays/{name})"
+        );
         self.assumed.withdraw(Kind::UnconfirmedVariant);
         self.assumed.add(Assumption::new(Kind::UnconfirmedVariant, Effect::Hinders, name, text));
     }
@@ -20,7 +25,13 @@ impl Stage {
 impl World {
     /// Checks a derived variant once Redis is ready.
     pub(in crate::scenario::steps) async fn confirm_variant(&mut self) -> Step {
-        match self.stage.assumed.last(Kind::UnconfirmedVariant).map(|record| record.subject.clone()).as_deref() {
+        match self
+            .stage
+            .assumed
+            .last(Kind::UnconfirmedVariant)
+            .map(|record| record.subject.clone())
+            .as_deref()
+        {
             Some("password") => self.password_is_required().await?,
             Some("single") => self.confirm_settings(SINGLE).await?,
             Some("appendfsync-always") => self.confirm_settings(APPENDFSYNC_ALWAYS).await?,

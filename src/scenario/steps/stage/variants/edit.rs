@@ -10,19 +10,38 @@ use crate::{
 use serde_json::Value;
 
 /// A field of the workload that has this container.
-pub(super) fn field<'set>(set: &'set mut ManifestSet, id: &ContainerId, pointer: &str) -> Step<&'set mut Value> {
-    set.field_mut(id, pointer).ok_or_else(|| Failure::broken(format!("{} has no {pointer}", id.workload)))
+pub(super) fn field<'set>(
+    set: &'set mut ManifestSet,
+    id: &ContainerId,
+    pointer: &str,
+) -> Step<&'set mut Value> {
+    set.field_mut(id, pointer)
+        .ok_or_else(|| Failure::broken(format!("{} has no {pointer}", id.workload)))
 }
 
-pub(super) fn set_variable(set: &mut ManifestSet, id: &ContainerId, name: &str, value: &str) -> Step {
+pub(super) fn set_variable(
+    set: &mut ManifestSet,
+    id: &ContainerId,
+    name: &str,
+    value: &str,
+) -> Step {
     found(change::set_variable(set, id, name, value), id)
 }
 
-pub(in crate::scenario::steps) fn add_options(set: &mut ManifestSet, id: &ContainerId, program: Program, options: &[&str]) -> Step {
+pub(in crate::scenario::steps) fn add_options(
+    set: &mut ManifestSet,
+    id: &ContainerId,
+    program: Program,
+    options: &[&str],
+) -> Step {
     found(set.add_options(id, program, options).is_some(), id)
 }
 
 /// Fails if an edit did not find its container.
 pub(super) fn found(is_found: bool, id: &ContainerId) -> Step {
-    if is_found { Ok(()) } else { Err(Failure::broken(format!("{} has no {}", id.workload, id.pointer))) }
+    if is_found {
+        Ok(())
+    } else {
+        Err(Failure::broken(format!("{} has no {}", id.workload, id.pointer)))
+    }
 }

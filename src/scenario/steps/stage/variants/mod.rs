@@ -35,21 +35,42 @@ const DERIVED: &[(&str, Change)] = &[
 
 /// Variants that a start script or a probe can defeat, each with what it changes.
 const NEED_CONFIRMATION: &[(&str, &str, Change)] = &[
-    ("password", "sets requirepass, and REDIS_PASSWORD for the clients, unless Redis has a password", access::require_password),
-    ("restricted", "adds a NetworkPolicy that admits the clients, unless Redis has one", access::restrict_network),
-    ("tls", "turns TLS on for Redis, Sentinel, redis-cli and the exporter; applications are not changed", |set, _| access::enable_tls(set)),
-    ("five", "has 5 replicas; the quorum and the disruption budget are not changed", |set, _| scale(set, 5)),
+    (
+        "password",
+        "sets requirepass, and REDIS_PASSWORD for the clients, unless Redis has a password",
+        access::require_password,
+    ),
+    (
+        "restricted",
+        "adds a NetworkPolicy that admits the clients, unless Redis has one",
+        access::restrict_network,
+    ),
+    (
+        "tls",
+        "turns TLS on for Redis, Sentinel, redis-cli and the exporter; applications are not changed",
+        |set, _| access::enable_tls(set),
+    ),
+    ("five", "has 5 replicas; the quorum and the disruption budget are not changed", |set, _| {
+        scale(set, 5)
+    }),
     ("single", "has 1 replica and min-replicas-to-write 0; it cannot fail over", |set, _| {
         scale(set, 1).and_then(|()| configure(set, SINGLE))
     }),
-    ("no-persistence", "turns snapshots and the append-only file off", |set, _| configure(set, NO_PERSISTENCE)),
-    ("appendfsync-always", "sets appendonly yes and appendfsync always", |set, _| configure(set, APPENDFSYNC_ALWAYS)),
+    ("no-persistence", "turns snapshots and the append-only file off", |set, _| {
+        configure(set, NO_PERSISTENCE)
+    }),
+    ("appendfsync-always", "sets appendonly yes and appendfsync always", |set, _| {
+        configure(set, APPENDFSYNC_ALWAYS)
+    }),
 ];
 
 const APPENDFSYNC_ALWAYS: &[(&str, &str)] = &[("appendonly", "yes"), ("appendfsync", "always")];
 
 /// Passes settings to Redis as its last options, which override its configuration file.
-pub(in crate::scenario::steps) fn configure(set: &mut ManifestSet, settings: &[(&str, &str)]) -> Step {
+pub(in crate::scenario::steps) fn configure(
+    set: &mut ManifestSet,
+    settings: &[(&str, &str)],
+) -> Step {
     let id = Redis::in_set(set, None)?.role.server.id;
     edit::found(settings.is_empty() || change::configure(set, &id, settings), &id)
 }
@@ -67,7 +88,10 @@ pub(crate) fn derivable() -> impl Iterator<Item = &'static str> {
 
 /// The variant of the set.
 pub(crate) fn derive(name: &str, set: &ManifestSet, built_ins: BuiltIns) -> Step<ManifestSet> {
-    let mut all = DERIVED.iter().copied().chain(NEED_CONFIRMATION.iter().map(|(name, _, change)| (*name, *change)));
+    let mut all = DERIVED
+        .iter()
+        .copied()
+        .chain(NEED_CONFIRMATION.iter().map(|(name, _, change)| (*name, *change)));
     let Some((_, change)) = all.find(|(known, _)| *known == name) else {
         return Err(Failure::absent(format!("the manifests have no overlay {name}")));
     };
@@ -84,7 +108,11 @@ fn pod_spec<'set>(set: &'set mut ManifestSet, redis: &Redis) -> Step<&'set mut V
 /// The volume under the data becomes an emptyDir, as in the document's *before*. If there is none, one is mounted.
 fn data_on_an_empty_dir(set: &mut ManifestSet) -> Step {
     let redis = Redis::in_set(set, None)?;
-    if change::data_on_empty_dir(set, &redis.role) { Ok(()) } else { mount(set, &redis, json!({ "name": "redis-data", "emptyDir": {} })) }
+    if change::data_on_empty_dir(set, &redis.role) {
+        Ok(())
+    } else {
+        mount(set, &redis, json!({ "name": "redis-data", "emptyDir": {} }))
+    }
 }
 
 fn name_class(set: &mut ManifestSet, class: &str) -> Step {
@@ -92,9 +120,17 @@ fn name_class(set: &mut ManifestSet, class: &str) -> Step {
     let claim = set
         .objects
         .iter_mut()
-        .filter(|object| object.kind() == "PersistentVolumeClaim" && object.namespace() == redis.workload.namespace)
+        .filter(|object| {
+            object.kind() == "PersistentVolumeClaim"
+                && object.namespace() == redis.workload.namespace
+        })
         .find(|object| redis.claim().is_none_or(|name| object.name() == name))
-        .ok_or_else(|| Failure::violated_at(redis.role.data.place.clone(), "the set has no claim whose class could be named"))?;
+        .ok_or_else(|| {
+            Failure::violated_at(
+                redis.role.data.place.clone(),
+                "the set has no claim whose class could be named",
+            )
+        })?;
     claim.json["spec"]["storageClassName"] = json!(class);
     Ok(())
 }
@@ -105,7 +141,8 @@ fn persist(set: &mut ManifestSet) -> Step {
     let redis = Redis::in_set(set, None)?;
     pod_spec(set, &redis)?["securityContext"]["fsGroup"] = json!(1000);
     if redis.workload.kind == "Deployment" {
-        edit::field(set, &redis.role.server.id, "/spec")?["strategy"] = json!({ "type": "Recreate" });
+        edit::field(set, &redis.role.server.id, "/spec")?["strategy"] =
+            json!({ "type": "Recreate" });
     }
     Ok(())
 }
@@ -133,7 +170,11 @@ fn mount(set: &mut ManifestSet, redis: &Redis, volume: Value) -> Step {
 /// The document's one change and nothing else: `--appendonly yes` and a claim.
 pub(in crate::scenario::steps) fn persist_literally(set: &mut ManifestSet) -> Step {
     let redis = Redis::in_set(set, None)?;
-    mount(set, &redis, json!({ "name": "redis-data", "persistentVolumeClaim": { "claimName": "redis-data" } }))?;
+    mount(
+        set,
+        &redis,
+        json!({ "name": "redis-data", "persistentVolumeClaim": { "claimName": "redis-data" } }),
+    )?;
     configure(set, &[("appendonly", "yes")])?;
     set.add(json!({
         "apiVersion": "v1", "kind": "PersistentVolumeClaim",
@@ -150,7 +191,8 @@ async fn the_manifests_of_the_variant(world: &mut World, name: String) -> Step {
     world.stage.read_set(&name).await?;
     // An object may seem absent only because its chart could not be rendered.
     let subject = Arc::clone(&world.stage.case.subject);
-    let untested = subject.parts.variants.get(&name).into_iter().flat_map(|variant| variant.untested());
+    let untested =
+        subject.parts.variants.get(&name).into_iter().flat_map(|variant| variant.untested());
     for untested in untested.filter(|untested| !untested.needs_operator) {
         world.not_asked(untested.subject.clone(), &format!("was not read: {}", untested.reason));
     }
@@ -202,7 +244,8 @@ spec:
 ";
 
     fn derived(name: &str) -> ManifestSet {
-        let set = ManifestSet::parse(TWO_CLAIMS, std::path::Path::new("a.yaml")).expect("manifests");
+        let set =
+            ManifestSet::parse(TWO_CLAIMS, std::path::Path::new("a.yaml")).expect("manifests");
         derive(name, &set, BUILT_INS).unwrap_or_else(|failure| panic!("{failure}"))
     }
 
@@ -215,7 +258,8 @@ spec:
 
     #[test]
     fn the_claim_under_the_data_becomes_an_empty_dir_and_no_other() {
-        let volumes = derived("emptydir").objects[2].json["spec"]["template"]["spec"]["volumes"].clone();
+        let volumes =
+            derived("emptydir").objects[2].json["spec"]["template"]["spec"]["volumes"].clone();
         assert_eq!(volumes[1], json!({ "name": "d", "emptyDir": {} }));
         assert_eq!(volumes[0]["persistentVolumeClaim"]["claimName"], "backup");
     }
@@ -224,17 +268,23 @@ spec:
     #[case::of_the_node("{ name: d, hostPath: { path: /var/lib/redis } }")]
     #[case::of_a_server("{ name: d, nfs: { server: a, path: /b } }")]
     fn whatever_holds_the_data_becomes_an_empty_dir(#[case] volume: &str) {
-        let text = TWO_CLAIMS.replace("{ name: d, persistentVolumeClaim: { claimName: data } }", volume);
+        let text =
+            TWO_CLAIMS.replace("{ name: d, persistentVolumeClaim: { claimName: data } }", volume);
         let set = ManifestSet::parse(&text, std::path::Path::new("a.yaml")).expect("manifests");
-        let derived = derive("emptydir", &set, BUILT_INS).unwrap_or_else(|failure| panic!("{failure}"));
-        assert_eq!(derived.objects[2].json["spec"]["template"]["spec"]["volumes"][1], json!({ "name": "d", "emptyDir": {} }));
+        let derived =
+            derive("emptydir", &set, BUILT_INS).unwrap_or_else(|failure| panic!("{failure}"));
+        assert_eq!(
+            derived.objects[2].json["spec"]["template"]["spec"]["volumes"][1],
+            json!({ "name": "d", "emptyDir": {} })
+        );
     }
 
     #[test]
     fn where_nothing_holds_the_data_an_empty_dir_does() {
         let text = TWO_CLAIMS.replace("mountPath: /data", "mountPath: /elsewhere");
         let set = ManifestSet::parse(&text, std::path::Path::new("a.yaml")).expect("manifests");
-        let derived = derive("emptydir", &set, BUILT_INS).unwrap_or_else(|failure| panic!("{failure}"));
+        let derived =
+            derive("emptydir", &set, BUILT_INS).unwrap_or_else(|failure| panic!("{failure}"));
         let data = crate::manifest::Roles::of(&derived).redis.remove(0).data;
         assert_eq!((data.dir.as_str(), data.volume), ("/data", Volume::EmptyDir { memory: false }));
     }
@@ -246,8 +296,15 @@ spec:
     #[case("single", "min-replicas-to-write", "0")]
     #[case("tls", "tls-port", "6379")]
     #[tokio::test]
-    async fn a_setting_reaches_redis_through_a_script_in_a_config_map(#[case] name: &str, #[case] setting: &str, #[case] value: &str) {
-        let tree = concat!(env!("CARGO_MANIFEST_DIR"), "/fixtures/independent/aikernel/infrastructure/kubernetes/redis");
+    async fn a_setting_reaches_redis_through_a_script_in_a_config_map(
+        #[case] name: &str,
+        #[case] setting: &str,
+        #[case] value: &str,
+    ) {
+        let tree = concat!(
+            env!("CARGO_MANIFEST_DIR"),
+            "/fixtures/independent/aikernel/infrastructure/kubernetes/redis"
+        );
         let set = ManifestSet::load(std::path::Path::new(tree)).await.expect("manifests");
         let roles = Roles::of(&derive(name, &set, BUILT_INS).expect("a variant"));
         assert_eq!(roles.redis[0].server.config.value(setting), Some(value));
@@ -258,8 +315,12 @@ spec:
     fn persistence_takes_the_place_of_what_held_the_data() {
         let set = derived("persistence");
         let container = &set.objects[2].json["spec"]["template"]["spec"]["containers"][0];
-        let mounts: Vec<&str> =
-            container["volumeMounts"].as_array().into_iter().flatten().filter_map(|mount| mount["name"].as_str()).collect();
+        let mounts: Vec<&str> = container["volumeMounts"]
+            .as_array()
+            .into_iter()
+            .flatten()
+            .filter_map(|mount| mount["name"].as_str())
+            .collect();
         assert_eq!(mounts, ["b", "redis-data"]);
         assert_eq!(container["args"], json!(["--appendonly", "yes"]));
     }

@@ -34,17 +34,26 @@ impl<T: AsyncRead + AsyncWrite + Unpin + Send + Sync> Both for T {}
 impl Stream {
     /// Over a socket that is connected. With TLS it first makes sure whom it speaks to: `host`, unless another name is to be expected. The
     /// error says why not; nothing but TLS' own first words was sent then.
-    pub(super) async fn over(socket: TcpStream, tls: Option<&TlsSettings>, host: &str) -> Result<Self, String> {
+    pub(super) async fn over(
+        socket: TcpStream,
+        tls: Option<&TlsSettings>,
+        host: &str,
+    ) -> Result<Self, String> {
         let left = Arc::new(AtomicU64::new(0));
         let socket = Counted { socket, left: Arc::clone(&left) };
         let both: Box<dyn Both> = match tls {
             None => Box::new(socket),
             Some(tls) => {
                 let name = tls.trust.name.as_deref().unwrap_or(host);
-                let server =
-                    ServerName::try_from(name.to_owned()).map_err(|_| format!("{name:?} is no name that a certificate could have"))?;
+                let server = ServerName::try_from(name.to_owned())
+                    .map_err(|_| format!("{name:?} is no name that a certificate could have"))?;
                 let connector = TlsConnector::from(Arc::new(client_config(tls)?));
-                Box::new(connector.connect(server, socket).await.map_err(|error| refusal(&error, name))?)
+                Box::new(
+                    connector
+                        .connect(server, socket)
+                        .await
+                        .map_err(|error| refusal(&error, name))?,
+                )
             }
         };
         Ok(Self { both, left, refused: false })
@@ -101,16 +110,22 @@ pub(in crate::survival::traffic) const DISTRUSTED: &str = "its certificate is no
 fn refusal(error: &io::Error, name: &str) -> String {
     let Some(cause) = cause(error) else {
         return match error.kind() {
-            io::ErrorKind::UnexpectedEof => "the connection was closed during the TLS handshake".into(),
+            io::ErrorKind::UnexpectedEof => {
+                "the connection was closed during the TLS handshake".into()
+            }
             _ => format!("the connection broke during the TLS handshake: {error}"),
         };
     };
     match cause {
         // The second where an authority was recreated under the same name.
-        rustls::Error::InvalidCertificate(CertificateError::UnknownIssuer | CertificateError::BadSignature) => {
+        rustls::Error::InvalidCertificate(
+            CertificateError::UnknownIssuer | CertificateError::BadSignature,
+        ) => {
             format!("{DISTRUSTED} of the authority that is trusted")
         }
-        rustls::Error::InvalidCertificate(CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. }) => {
+        rustls::Error::InvalidCertificate(
+            CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },
+        ) => {
             format!("{DISTRUSTED} for {name}")
         }
         rustls::Error::InvalidMessage(_) => "it does not speak TLS".into(),
@@ -125,13 +140,21 @@ struct Counted {
 }
 
 impl AsyncRead for Counted {
-    fn poll_read(mut self: Pin<&mut Self>, context: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
         Pin::new(&mut self.socket).poll_read(context, buffer)
     }
 }
 
 impl AsyncWrite for Counted {
-    fn poll_write(mut self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
         let taken = Pin::new(&mut self.socket).poll_write(context, bytes);
         if let Poll::Ready(Ok(taken)) = taken {
             self.left.fetch_add(taken as u64, Ordering::Relaxed);

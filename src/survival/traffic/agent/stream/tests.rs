@@ -19,15 +19,21 @@ const NAME: &str = "redis.test";
 async fn connected() -> (Stream, TlsStream<TcpStream>) {
     let certified = rcgen::generate_simple_self_signed([NAME.to_owned()]).expect("a certificate");
     let key = PrivateKeyDer::try_from(certified.signing_key.serialize_der()).expect("its key");
-    let config = ServerConfig::builder_with_provider(Arc::new(ring::default_provider())).with_safe_default_protocol_versions();
-    let config = config.expect("versions").with_no_client_auth().with_single_cert(vec![certified.cert.der().clone()], key);
+    let config = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
+        .with_safe_default_protocol_versions();
+    let config = config
+        .expect("versions")
+        .with_no_client_auth()
+        .with_single_cert(vec![certified.cert.der().clone()], key);
     let acceptor = TlsAcceptor::from(Arc::new(config.expect("a server")));
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-    let socket = TcpStream::connect(listener.local_addr().expect("an address")).await.expect("connects");
+    let socket =
+        TcpStream::connect(listener.local_addr().expect("an address")).await.expect("connects");
     let (accepted, _) = listener.accept().await.expect("a client");
     let trust = Tls { authority: certified.cert.pem(), name: Some(NAME.into()) };
     let tls = TlsSettings { trust, verify: Verify::Full, identity: None };
-    let (stream, server) = tokio::join!(Stream::over(socket, Some(&tls), "127.0.0.1"), acceptor.accept(accepted));
+    let (stream, server) =
+        tokio::join!(Stream::over(socket, Some(&tls), "127.0.0.1"), acceptor.accept(accepted));
     (stream.expect("shakes hands"), server.expect("shakes hands"))
 }
 
@@ -37,7 +43,10 @@ async fn what_waits_within_tls_has_not_left() {
     let until = || Instant::now() + Duration::from_millis(200);
     let before = stream.left();
     // Far more than both kernels take.
-    assert!(timeout_at(until(), stream.send(&vec![b'x'; 64 << 20])).await.is_err(), "nobody reads it");
+    assert!(
+        timeout_at(until(), stream.send(&vec![b'x'; 64 << 20])).await.is_err(),
+        "nobody reads it"
+    );
     let full = stream.left();
     assert!(full > before, "a part of it has left");
     assert!(timeout_at(until(), stream.send(b"more")).await.is_err(), "nobody reads it");

@@ -54,7 +54,9 @@ impl Tree {
     pub(crate) fn flat(&self) -> Value {
         match self {
             Self::Leaf(value) => value.clone(),
-            Self::List(items) | Self::Set(items) | Self::Map(items) => Value::Array(items.iter().map(Self::flat).collect()),
+            Self::List(items) | Self::Set(items) | Self::Map(items) => {
+                Value::Array(items.iter().map(Self::flat).collect())
+            }
         }
     }
 }

@@ -102,7 +102,9 @@ impl Serialize for Bytes {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         match str::from_utf8(&self.0) {
             Ok(text) => serializer.serialize_str(text),
-            Err(_) => BytesOnWire::Base64 { base64: STANDARD.encode(&self.0) }.serialize(serializer),
+            Err(_) => {
+                BytesOnWire::Base64 { base64: STANDARD.encode(&self.0) }.serialize(serializer)
+            }
         }
     }
 }
@@ -111,7 +113,9 @@ impl<'de> Deserialize<'de> for Bytes {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         match BytesOnWire::deserialize(deserializer)? {
             BytesOnWire::Text(text) => Ok(Self(text.into_bytes())),
-            BytesOnWire::Base64 { base64 } => STANDARD.decode(base64).map(Self).map_err(de::Error::custom),
+            BytesOnWire::Base64 { base64 } => {
+                STANDARD.decode(base64).map(Self).map_err(de::Error::custom)
+            }
         }
     }
 }
@@ -138,7 +142,9 @@ impl Content {
         if value.len() <= LONGEST_LITERAL {
             return Self::Literal(Bytes(value.to_vec()));
         }
-        let sha256 = Sha256::digest(value).iter().fold(String::with_capacity(64), |text, byte| text + &format!("{byte:02x}"));
+        let sha256 = Sha256::digest(value)
+            .iter()
+            .fold(String::with_capacity(64), |text, byte| text + &format!("{byte:02x}"));
         Self::Digest { sha256, bytes: value.len() }
     }
 }

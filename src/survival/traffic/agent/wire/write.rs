@@ -85,7 +85,10 @@ impl FromStr for EntryId {
     fn from_str(text: &str) -> Result<Self, NotEntryId> {
         let not = || NotEntryId(text.to_owned());
         let (milliseconds, sequence) = text.split_once('-').ok_or_else(not)?;
-        Ok(Self { milliseconds: milliseconds.parse().map_err(|_| not())?, sequence: sequence.parse().map_err(|_| not())? })
+        Ok(Self {
+            milliseconds: milliseconds.parse().map_err(|_| not())?,
+            sequence: sequence.parse().map_err(|_| not())?,
+        })
     }
 }
 

@@ -27,9 +27,14 @@ struct Seen {
 
 /// A slow read makes a change late too. Only an old value in the cache points to the invalidation.
 fn late_change(all: &[Seen], limit: Duration, words: String) -> Failure {
-    if all.iter().all(|seen| seen.stale_ms.is_some_and(|stale| Duration::from_millis(stale) < limit)) {
-        return Failure::late(format!("{words}; no request made after the limit got an old value from the cache"))
-            .titled("a client sees a change too late");
+    if all
+        .iter()
+        .all(|seen| seen.stale_ms.is_some_and(|stale| Duration::from_millis(stale) < limit))
+    {
+        return Failure::late(format!(
+            "{words}; no request made after the limit got an old value from the cache"
+        ))
+        .titled("a client sees a change too late");
     }
     Failure::violated(words)
         .titled("a client gets an old value from the cache after a change")
@@ -47,7 +52,10 @@ async fn cached_items_keep_changing(world: &mut World) -> Step {
     let services = cache_clients(world).await?;
     let of = services.len();
     for (number, service) in services.iter().enumerate() {
-        service.request("POST", &format!("/watch/{number}/{of}"), Limits::PATIENT).await?.map_err(Failure::broken)?;
+        service
+            .request("POST", &format!("/watch/{number}/{of}"), Limits::PATIENT)
+            .await?
+            .map_err(Failure::broken)?;
     }
     Ok(())
 }
@@ -63,13 +71,21 @@ async fn every_client_reads_again(world: &mut World) -> Step {
         .every(Duration::from_millis(100))
         .met::<_, Failure, _>("every client to have an answer from the cache", || async {
             let now = seen(&services).await?;
-            let mut without = services.iter().zip(now.iter().zip(&before)).filter(|(_, (now, before))| now.hits == before.hits);
-            Ok(without.next().map_or(Look::Ready(()), |(service, _)| Look::NotYet(format!("{service} has none"))))
+            let mut without = services
+                .iter()
+                .zip(now.iter().zip(&before))
+                .filter(|(_, (now, before))| now.hits == before.hits);
+            Ok(without.next().map_or(Look::Ready(()), |(service, _)| {
+                Look::NotYet(format!("{service} has none"))
+            }))
         })
         .await;
     if let Err(mut late) = waited {
         let now = seen(&services).await.unwrap_or_default();
-        let without = services.iter().zip(now.iter().zip(&before)).find(|(_, (now, before))| now.hits == before.hits);
+        let without = services
+            .iter()
+            .zip(now.iter().zip(&before))
+            .find(|(_, (now, before))| now.hits == before.hits);
         if let Some((service, _)) = without {
             let title = format!("the client {service} no longer gets answers from the cache");
             late = late.titled_if_violated(&title).standing_at(service.address.clone());
@@ -88,13 +104,21 @@ async fn every_client_sees_each_change(world: &mut World, seconds: u64) -> Step 
     let limit = Duration::from_secs(seconds);
     pause(limit * 3).await;
     let all = seen(&services).await?;
-    let mut latencies: Vec<u64> = all.iter().flat_map(|seen| seen.latencies_ms.iter().copied()).collect();
+    let mut latencies: Vec<u64> =
+        all.iter().flat_map(|seen| seen.latencies_ms.iter().copied()).collect();
     latencies.sort_unstable();
-    let (reads, hits) = all.iter().fold((0, 0), |(reads, hits), seen| (reads + seen.reads, hits + seen.hits));
-    let Some(&longest) = latencies.last() else { return Err(Failure::broken("nothing has changed")) };
+    let (reads, hits) =
+        all.iter().fold((0, 0), |(reads, hits), seen| (reads + seen.reads, hits + seen.hits));
+    let Some(&longest) = latencies.last() else {
+        return Err(Failure::broken("nothing has changed"));
+    };
     // A client that never asks Redis sees every change at once.
     let uncached = services.iter().zip(&all).filter(|(_, seen)| seen.hits == 0);
-    Failure::all(uncached.map(|(service, _)| Failure::violated(format!("{service} had no answer from the cache"))))?;
+    Failure::all(
+        uncached.map(|(service, _)| {
+            Failure::violated(format!("{service} had no answer from the cache"))
+        }),
+    )?;
     for (service, _) in services.iter().zip(&all).filter(|(_, seen)| seen.latencies_ms.is_empty()) {
         world.not_asked(format!("client {service}"), "reported no change");
     }
@@ -110,14 +134,13 @@ async fn every_client_sees_each_change(world: &mut World, seconds: u64) -> Step 
         let place = world.stage.containers_of_services()?.first().map(|id| id.place.clone());
         return Err(late_change(&all, limit, words).pointing_to(place));
     }
-    let back = world
-        .state
-        .get::<Use>()
-        .back_after
-        .map_or_else(String::new, |after| format!(", and was back {:.1} s after the fault", after.as_secs_f64()));
-    world
-        .stage
-        .note(format!("{words} of at most {seconds} s; the cache had {} percent of {reads} answers{back}", hits * 100 / reads.max(1)));
+    let back = world.state.get::<Use>().back_after.map_or_else(String::new, |after| {
+        format!(", and was back {:.1} s after the fault", after.as_secs_f64())
+    });
+    world.stage.note(format!(
+        "{words} of at most {seconds} s; the cache had {} percent of {reads} answers{back}",
+        hits * 100 / reads.max(1)
+    ));
     Ok(())
 }
 
@@ -131,8 +154,16 @@ mod tests {
     #[case::only_a_wait(Some(20), true)]
     #[case::an_old_value(Some(5000), false)]
     #[case::not_reported(None, false)]
-    fn only_a_scenario_without_an_old_value_may_run_again(#[case] stale_ms: Option<u64>, #[case] may_run_again: bool) {
-        let all = [Some(0), stale_ms].map(|stale_ms| Seen { reads: 2, hits: 1, latencies_ms: vec![5240], stale_ms });
+    fn only_a_scenario_without_an_old_value_may_run_again(
+        #[case] stale_ms: Option<u64>,
+        #[case] may_run_again: bool,
+    ) {
+        let all = [Some(0), stale_ms].map(|stale_ms| Seen {
+            reads: 2,
+            hits: 1,
+            latencies_ms: vec![5240],
+            stale_ms,
+        });
         let failure = late_change(&all, Duration::from_secs(5), String::new());
         assert!(failure.is_violation());
         assert_eq!(failure.is_due_to(Circumstance::Late), may_run_again);

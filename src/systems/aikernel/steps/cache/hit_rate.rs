@@ -38,7 +38,10 @@ pub(super) struct Demand {
 async fn share(services: &[Service], path: &str) -> Step<Tally> {
     let of = services.len();
     let parts = services.iter().enumerate().map(|(number, service)| async move {
-        service.ask::<Tally>("POST", &format!("{path}/{number}/{of}"), LIMITS).await?.map_err(Failure::violated)
+        service
+            .ask::<Tally>("POST", &format!("{path}/{number}/{of}"), LIMITS)
+            .await?
+            .map_err(Failure::violated)
     });
     let parts = try_join_all(parts).await?;
     Ok(parts.iter().fold(Tally::default(), |all, part| Tally {
@@ -59,8 +62,9 @@ async fn clients_ask_for_more(world: &mut World) -> Step {
         if world.setting("maxmemory-policy").await? != "noeviction" {
             return Err(Failure::broken(seen));
         }
-        let failure = Failure::violated(format!("{seen}: with noeviction a full cache refuses new entries"))
-            .titled("with noeviction, a full cache refuses new entries");
+        let failure =
+            Failure::violated(format!("{seen}: with noeviction a full cache refuses new entries"))
+                .titled("with noeviction, a full cache refuses new entries");
         return Err(failure
             .pointing_to(world.stage.place_of_setting(&["maxmemory-policy"]))
             .needing_setting("maxmemory-policy", "allkeys-lru"));
@@ -69,8 +73,10 @@ async fn clients_ask_for_more(world: &mut World) -> Step {
     let endpoint = world.endpoint(0).await?;
     let (before, connected) = (figure(world, &endpoint, "evicted_keys").await?, statuses().await?);
     let tally = share(&services, "/workload/ask").await?;
-    if let Some((service, _)) =
-        services.iter().zip(connected.iter().zip(statuses().await?)).find(|(_, (before, now))| before.attempts != now.attempts)
+    if let Some((service, _)) = services
+        .iter()
+        .zip(connected.iter().zip(statuses().await?))
+        .find(|(_, (before, now))| before.attempts != now.attempts)
     {
         return Err(Failure::broken(format!("{service} lost Redis while it was measured")));
     }
@@ -92,19 +98,35 @@ async fn the_hit_rate_is_at_least(world: &mut World, wanted: u32) -> Step {
     }
     let percent = tally.done as f64 * 100.0 / requests as f64;
     let seconds = Duration::from_millis(tally.took_ms).as_secs_f64();
-    let words = format!("{percent:.1} percent of {requests} requests in {seconds:.0} s were answered by the cache");
+    let words = format!(
+        "{percent:.1} percent of {requests} requests in {seconds:.0} s were answered by the cache"
+    );
     if percent < f64::from(wanted) {
         let failure = Failure::violated(words)
             .titled(&format!("the hit rate is {percent:.1} percent, expected at least {wanted}"))
             .pointing_to(world.stage.place_of_service_setting("ResourceCacheTtlSeconds"));
-        let evicts = world.stage.redis()?.role.server.config.value("maxmemory-policy").is_some_and(|policy| policy != "noeviction");
+        let evicts = world
+            .stage
+            .redis()?
+            .role
+            .server
+            .config
+            .value("maxmemory-policy")
+            .is_some_and(|policy| policy != "noeviction");
         // Entries that were cached and not evicted have expired.
         let have_expired = evicts && evicted == 0 && tally.done > 0;
-        return Err(if have_expired { failure.fixed_by("Raise `ResourceCacheTtlSeconds`.") } else { failure });
+        return Err(if have_expired {
+            failure.fixed_by("Raise `ResourceCacheTtlSeconds`.")
+        } else {
+            failure
+        });
     }
     // A cache that holds everything has all answers, which proves nothing.
     if evicted == 0 || keys >= tally.resources {
-        return Err(Failure::broken(format!("{words}, which held {keys} of {} things and evicted {evicted}", tally.resources)));
+        return Err(Failure::broken(format!(
+            "{words}, which held {keys} of {} things and evicted {evicted}",
+            tally.resources
+        )));
     }
     world
         .stage

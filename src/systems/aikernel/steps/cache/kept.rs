@@ -39,7 +39,12 @@ struct One {
 }
 
 fn kept(world: &World) -> Step<&Kept> {
-    world.state.get::<Use>().kept.as_ref().ok_or_else(|| Failure::broken("no earlier step let clients cache anything"))
+    world
+        .state
+        .get::<Use>()
+        .kept
+        .as_ref()
+        .ok_or_else(|| Failure::broken("no earlier step let clients cache anything"))
 }
 
 /// Makes the clients load 8 items of each kind, from resources to relationships, and store them in Redis.
@@ -63,7 +68,10 @@ async fn clients_have_asked(world: &mut World) -> Step {
 async fn every_key_begins_with(world: &mut World, prefix: String) -> Step {
     let (keys, wanted) = (world.keys(0, "*").await?, kept(world)?.things.len());
     if keys.len() < wanted {
-        return Err(Failure::violated(format!("clients have cached {wanted} things, and Redis has {} keys", keys.len())));
+        return Err(Failure::violated(format!(
+            "clients have cached {wanted} things, and Redis has {} keys",
+            keys.len()
+        )));
     }
     match keys.iter().find(|key| !key.starts_with(&prefix)) {
         Some(key) => Err(Failure::violated(format!("Redis has a key {key}"))
@@ -80,19 +88,32 @@ async fn the_items_have_these_ttls(world: &mut World, step: &gherkin::Step) -> S
     let mut rows = rows(step)?;
     let header = rows.remove(0);
     if header[..] != ["what", "seconds"] || rows.len() != KINDS.len() {
-        return Err(Failure::broken("the table has a row for each kind, with the columns what and seconds"));
+        return Err(Failure::broken(
+            "the table has a row for each kind, with the columns what and seconds",
+        ));
     }
     let mut failures = Vec::new();
     for row in rows {
         let known = KINDS.iter().find(|(words, ..)| *words == row[0]);
-        let (_, kind, setting) = known.ok_or_else(|| Failure::broken(format!("clients know no {}", row[0])))?;
-        let wanted = Duration::from_secs(row[1].parse().map_err(|_| Failure::broken(format!("{:?} is no number of seconds", row[1])))?);
-        let keys: Vec<String> = kept(world)?.things.iter().filter(|one| one.kind == *kind).map(|one| one.thing.key.clone()).collect();
+        let (_, kind, setting) =
+            known.ok_or_else(|| Failure::broken(format!("clients know no {}", row[0])))?;
+        let wanted = Duration::from_secs(
+            row[1]
+                .parse()
+                .map_err(|_| Failure::broken(format!("{:?} is no number of seconds", row[1])))?,
+        );
+        let keys: Vec<String> = kept(world)?
+            .things
+            .iter()
+            .filter(|one| one.kind == *kind)
+            .map(|one| one.thing.key.clone())
+            .collect();
         for key in keys {
             let left = world.in_database(0, &["PTTL", &key]).await?.as_i64().unwrap_or(-2);
             let passed = kept(world)?.began.elapsed();
-            let is_as_wanted =
-                u64::try_from(left).is_ok_and(|left| (wanted.saturating_sub(passed)..=wanted).contains(&Duration::from_millis(left)));
+            let is_as_wanted = u64::try_from(left).is_ok_and(|left| {
+                (wanted.saturating_sub(passed)..=wanted).contains(&Duration::from_millis(left))
+            });
             if !is_as_wanted {
                 let words = format!(
                     "{key} is kept for {left} ms more, {:.1} s after it was cached for {} s",
@@ -100,9 +121,13 @@ async fn the_items_have_these_ttls(world: &mut World, step: &gherkin::Step) -> S
                     wanted.as_secs()
                 );
                 let failure = Failure::violated(words)
-                    .titled(&format!("a cached item does not have the TTL of {} s", wanted.as_secs()))
+                    .titled(&format!(
+                        "a cached item does not have the TTL of {} s",
+                        wanted.as_secs()
+                    ))
                     .pointing_to(world.stage.place_of_service_setting(setting));
-                failures.push(failure.fixed_by(format!("Set `{setting}` to {}.", wanted.as_secs())));
+                failures
+                    .push(failure.fixed_by(format!("Set `{setting}` to {}.", wanted.as_secs())));
                 // One key stands for its kind.
                 break;
             }
@@ -112,9 +137,12 @@ async fn the_items_have_these_ttls(world: &mut World, step: &gherkin::Step) -> S
 }
 
 /// Texts up to this size must be stored as plain text and longer ones as gzip. Another client must be able to read both.
-#[then(expr = "values of up to {int} bytes are stored as plain text, and longer ones are compressed")]
+#[then(
+    expr = "values of up to {int} bytes are stored as plain text, and longer ones are compressed"
+)]
 async fn texts_can_be_read(world: &mut World, threshold: usize) -> Step {
-    let (endpoint, client, services) = (world.endpoint(0).await?, world.client().await?, cache_clients(world).await?);
+    let (endpoint, client, services) =
+        (world.endpoint(0).await?, world.client().await?, cache_clients(world).await?);
     let things = kept(world)?.things.clone();
     let place = world.stage.place_of_service_setting("CompressionThresholdBytes");
     let (mut plain, mut saved, mut long) = (0, 0, 0);
@@ -130,12 +158,14 @@ async fn texts_can_be_read(world: &mut World, threshold: usize) -> Step {
         } else {
             long += length;
             saved += length.saturating_sub(value.len());
-            (!value.starts_with(&GZIP) || value.len() >= length).then_some("is not compressed in Redis")
+            (!value.starts_with(&GZIP) || value.len() >= length)
+                .then_some("is not compressed in Redis")
         };
         if let Some(wrong) = wrong {
-            let failure = Failure::violated(format!("{}, a text of {length} bytes, {wrong}", thing.key))
-                .titled(&format!("a cached text of {length} bytes {wrong}"))
-                .pointing_to(place);
+            let failure =
+                Failure::violated(format!("{}, a text of {length} bytes, {wrong}", thing.key))
+                    .titled(&format!("a cached text of {length} bytes {wrong}"))
+                    .pointing_to(place);
             // A short text was compressed, so compression is on.
             return Err(if length <= threshold {
                 failure.fixed_by(format!("Raise `CompressionThresholdBytes` to {threshold}."))
@@ -149,11 +179,17 @@ async fn texts_can_be_read(world: &mut World, threshold: usize) -> Step {
         let other = &services[(id + 1) % services.len()];
         let again = other.thing(kind, *id).await?;
         if !again.from_cache || again.text != thing.text {
-            return Err(Failure::violated(format!("{other} does not get {} from the cache as it was put there", thing.key)));
+            return Err(Failure::violated(format!(
+                "{other} does not get {} from the cache as it was put there",
+                thing.key
+            )));
         }
     }
     if plain == 0 || long == 0 {
-        return Err(Failure::broken(format!("of {} texts {plain} have up to {threshold} bytes", things.len())));
+        return Err(Failure::broken(format!(
+            "of {} texts {plain} have up to {threshold} bytes",
+            things.len()
+        )));
     }
     world.stage.note(format!(
         "{plain} of {} texts are stored as they are; compression saves {} percent of the others",

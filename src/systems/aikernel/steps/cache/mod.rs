@@ -83,8 +83,18 @@ struct Thing {
 
 impl Service {
     /// The body of its answer. The inner error says why there is none.
-    async fn request(&self, method: &str, path: &str, limits: Limits) -> Step<Result<Vec<u8>, String>> {
-        let request = HttpRequest { method: method.into(), url: format!("{}{path}", self.url), limits, ..HttpRequest::default() };
+    async fn request(
+        &self,
+        method: &str,
+        path: &str,
+        limits: Limits,
+    ) -> Step<Result<Vec<u8>, String>> {
+        let request = HttpRequest {
+            method: method.into(),
+            url: format!("{}{path}", self.url),
+            limits,
+            ..HttpRequest::default()
+        };
         Ok(match self.client.http(&request).await? {
             Ok(answer) if (200..300).contains(&answer.status) => Ok(answer.body),
             // The user's own program may be a good client without the HTTP API of the example.
@@ -97,31 +107,50 @@ impl Service {
     }
 
     /// The same for an answer in JSON.
-    async fn ask<T: DeserializeOwned>(&self, method: &str, path: &str, limits: Limits) -> Step<Result<T, String>> {
+    async fn ask<T: DeserializeOwned>(
+        &self,
+        method: &str,
+        path: &str,
+        limits: Limits,
+    ) -> Step<Result<T, String>> {
         match self.request(method, path, limits).await? {
-            Ok(body) => {
-                serde_json::from_slice(&body).map(Ok).map_err(|error| Failure::broken(format!("{self} answers {path} otherwise: {error}")))
-            }
+            Ok(body) => serde_json::from_slice(&body).map(Ok).map_err(|error| {
+                Failure::broken(format!("{self} answers {path} otherwise: {error}"))
+            }),
             Err(reason) => Ok(Err(reason)),
         }
     }
 
     /// Waits until the state of its connection to Redis meets the condition.
-    async fn wait_until(&self, timeout: Duration, what: &str, condition: impl Fn(&Status) -> bool) -> Step<Status> {
+    async fn wait_until(
+        &self,
+        timeout: Duration,
+        what: &str,
+        condition: impl Fn(&Status) -> bool,
+    ) -> Step<Status> {
         let poll = || async {
             Ok(match self.ask::<Status>("GET", "/redis", Limits::PATIENT).await? {
                 Ok(status) if condition(&status) => Look::Ready(status),
-                Ok(status) => Look::NotYet(format!("{} attempts to connect; {}", status.attempts, status.reason.unwrap_or_default())),
+                Ok(status) => Look::NotYet(format!(
+                    "{} attempts to connect; {}",
+                    status.attempts,
+                    status.reason.unwrap_or_default()
+                )),
                 Err(reason) => Look::NotYet(reason),
             })
         };
-        Until::within(timeout).every(Duration::from_millis(100)).met(format!("{self} to {what}"), poll).await
+        Until::within(timeout)
+            .every(Duration::from_millis(100))
+            .met(format!("{self} to {what}"), poll)
+            .await
     }
 
     /// The same for what must be answered.
     async fn get<T: DeserializeOwned>(&self, path: &str) -> Step<T> {
         let answer = self.ask("GET", path, Limits::PATIENT).await?;
-        answer.map_err(|reason| Failure::violated(reason).titled(&format!("{self} does not answer a request")))
+        answer.map_err(|reason| {
+            Failure::violated(reason).titled(&format!("{self} does not answer a request"))
+        })
     }
 
     /// The text of a thing, from the cache or from behind it.
@@ -134,7 +163,11 @@ impl Service {
 fn has_not_ended(pod: &Value) -> Step {
     let status = ContainerStatus::only(pod);
     match status.exit().or(status.last_exit) {
-        Some(exit) => Err(Failure::violated(format!("{} has ended with exit code {}", key_of(pod).name, exit.code))),
+        Some(exit) => Err(Failure::violated(format!(
+            "{} has ended with exit code {}",
+            key_of(pod).name,
+            exit.code
+        ))),
         None => Ok(()),
     }
 }
@@ -150,7 +183,9 @@ impl Stage {
             .map(|client| client.id)
             .collect();
         if found.is_empty() {
-            return Err(Failure::absent("no workload connects to this Redis: the cache has no client"));
+            return Err(Failure::absent(
+                "no workload connects to this Redis: the cache has no client",
+            ));
         }
         for id in &found {
             API.require(self, id)?;
@@ -170,19 +205,29 @@ async fn cache_clients(world: &mut World) -> Step<Vec<Service>> {
 }
 
 /// The same, where the caller explains a client that has exited.
-async fn ready_clients(world: &mut World, explain_exit: impl Fn(Failure, &ContainerId) -> Failure) -> Step<Vec<Service>> {
+async fn ready_clients(
+    world: &mut World,
+    explain_exit: impl Fn(Failure, &ContainerId) -> Failure,
+) -> Step<Vec<Service>> {
     let roles = world.stage.roles()?;
-    let (containers, set, client) = (world.stage.containers_of_services()?, world.stage.set()?, world.client().await?);
+    let (containers, set, client) =
+        (world.stage.containers_of_services()?, world.stage.set()?, world.client().await?);
     let mut all = Vec::new();
     for id in containers {
         let workload = set.get(&id.workload).and_then(Workload::of);
-        let workload = workload.ok_or_else(|| Failure::broken(format!("{} is not in its set", id.workload)))?;
-        let port =
-            workload.containers().filter(|container| container.name() == id.name).find_map(|container| container.ports().first().copied());
+        let workload = workload
+            .ok_or_else(|| Failure::broken(format!("{} is not in its set", id.workload)))?;
+        let port = workload
+            .containers()
+            .filter(|container| container.name() == id.name)
+            .find_map(|container| container.ports().first().copied());
         let port = port.ok_or_else(|| API.missing(&format!("{} has no port", id.workload)))?;
-        let runs = |pod: &Value| has_not_ended(pod).map(|()| true).map_err(|failure| explain_exit(failure, &id));
+        let runs = |pod: &Value| {
+            has_not_ended(pod).map(|()| true).map_err(|failure| explain_exit(failure, &id))
+        };
         let pods = world.stage.ready_pods(&id.workload, runs).await?;
-        let address = roles.clients.iter().find(|role| role.id == id).and_then(|role| role.addresses.first());
+        let address =
+            roles.clients.iter().find(|role| role.id == id).and_then(|role| role.addresses.first());
         all.extend(pods.iter().map(|pod| Service {
             pod: key_of(pod),
             url: format!("http://{}:{port}", pod["status"]["podIP"].as_str().unwrap_or_default()),
@@ -198,7 +243,9 @@ async fn ready_clients(world: &mut World, explain_exit: impl Fn(Failure, &Contai
 #[then("every client uses the cache")]
 async fn every_client_uses_the_cache(world: &mut World) -> Step {
     for service in cache_clients(world).await? {
-        service.wait_until(world.stage.default_timeout(), "use Redis", |status| status.is_used).await?;
+        service
+            .wait_until(world.stage.default_timeout(), "use Redis", |status| status.is_used)
+            .await?;
     }
     Ok(())
 }

@@ -25,7 +25,10 @@ struct Scrape(Vec<Sample>);
 
 impl Scrape {
     async fn of(service: &Service) -> Step<Self> {
-        let body = service.request("GET", "/metrics", Limits::PATIENT).await?.map_err(Failure::violated)?;
+        let body = service
+            .request("GET", "/metrics", Limits::PATIENT)
+            .await?
+            .map_err(Failure::violated)?;
         let text = String::from_utf8_lossy(&body);
         Sample::all(&text).map(Self).map_err(|line| {
             Failure::violated(format!("{service} shows a line that is no metric: {line}"))
@@ -35,7 +38,12 @@ impl Scrape {
 
     /// All series of that name together; `None` without any.
     fn sum(&self, name: &str) -> Option<f64> {
-        let mut values = self.0.iter().filter(|sample| sample.name() == name).map(|sample| sample.value).peekable();
+        let mut values = self
+            .0
+            .iter()
+            .filter(|sample| sample.name() == name)
+            .map(|sample| sample.value)
+            .peekable();
         values.peek().is_some().then(|| values.sum())
     }
 
@@ -49,7 +57,8 @@ impl Scrape {
 /// Waits until the client has published its figures twice, and gives the time between.
 async fn interval(service: &Service, seconds: u32, place: Option<Place>) -> Step<f64> {
     let first = Scrape::of(service).await?;
-    let missing: Vec<&str> = METRICS.names().into_iter().filter(|name| first.sum(name).is_none()).collect();
+    let missing: Vec<&str> =
+        METRICS.names().into_iter().filter(|name| first.sum(name).is_none()).collect();
     if !missing.is_empty() {
         return Err(Failure::violated(format!("{service} does not show {}", missing.join(", ")))
             .titled(&format!("{service} lacks {} of its metrics", missing.len()))
@@ -63,7 +72,11 @@ async fn interval(service: &Service, seconds: u32, place: Option<Place>) -> Step
         .every(Duration::from_millis(200))
         .met::<_, Failure, _>(format!("{service} to publish its statistics again"), || async {
             let (asked, at) = Scrape::of(service).await?.asked();
-            Ok(if at > published { Look::Ready((asked, at)) } else { Look::NotYet(format!("{asked} requests in those of before")) })
+            Ok(if at > published {
+                Look::Ready((asked, at))
+            } else {
+                Look::NotYet(format!("{asked} requests in those of before"))
+            })
         })
         .await
         .map_err(|failure| failure.pointing_to(place.clone()))?;
@@ -74,7 +87,9 @@ async fn interval(service: &Service, seconds: u32, place: Option<Place>) -> Step
             .pointing_to(place));
     }
     if after <= before {
-        return Err(Failure::violated(format!("{service} publishes {after} requests, and had {before} before another one")));
+        return Err(Failure::violated(format!(
+            "{service} publishes {after} requests, and had {before} before another one"
+        )));
     }
     Ok(between)
 }
@@ -83,9 +98,18 @@ async fn interval(service: &Service, seconds: u32, place: Option<Place>) -> Step
 /// Fix: Set `PublishIntervalSeconds` to {1}.
 #[then(expr = "the clients publish their statistics every {int} seconds")]
 async fn statistics_are_published_every(world: &mut World, seconds: u32) -> Step {
-    let (services, place) = (cache_clients(world).await?, world.stage.place_of_service_setting("PublishIntervalSeconds"));
-    let times = try_join_all(services.iter().map(|service| interval(service, seconds, place.clone()))).await?;
+    let (services, place) = (
+        cache_clients(world).await?,
+        world.stage.place_of_service_setting("PublishIntervalSeconds"),
+    );
+    let times =
+        try_join_all(services.iter().map(|service| interval(service, seconds, place.clone())))
+            .await?;
     let times: Vec<String> = times.iter().map(|time| format!("{time:.1}")).collect();
-    world.stage.note(format!("{} clients publish their statistics after {} s", times.len(), times.join(", ")));
+    world.stage.note(format!(
+        "{} clients publish their statistics after {} s",
+        times.len(),
+        times.join(", ")
+    ));
     Ok(())
 }

@@ -19,7 +19,8 @@ declare!(clients_are_started_alone: MayAddPods, Names(1, "variant"));
 #[when(expr = "the clients of the variant {string} are started, and Redis is not")]
 async fn clients_are_started_alone(world: &mut World, variant: String) -> Step {
     let (set, redis) = (world.stage.take_set(&variant).await?, world.stage.redis()?);
-    let others: Vec<_> = set.objects.iter().filter(|object| object.key() != redis.workload).cloned().collect();
+    let others: Vec<_> =
+        set.objects.iter().filter(|object| object.key() != redis.workload).cloned().collect();
     world.stage.apply(&others).await
 }
 
@@ -37,26 +38,37 @@ async fn each_answers_without_redis(world: &mut World, attempts: u32) -> Step {
     let place = world.stage.place_of_service_setting("ConnectRetry");
     let abort = world.stage.place_of_service_setting("AbortOnConnectFail");
     let explain_exit = |failure: Failure| {
-        let failure = failure.titled("a client exits when it starts without Redis, expected it to go on");
+        let failure =
+            failure.titled("a client exits when it starts without Redis, expected it to go on");
         failure.pointing_to(abort.clone()).fixed_by("Set `AbortOnConnectFail` to false.")
     };
     let services = ready_clients(world, |failure, _| explain_exit(failure)).await?;
     let target = world.stage.target().await?;
     let mut failures = Vec::new();
     for service in services {
-        let status = service.wait_until(world.stage.default_timeout(), "go on without Redis", |status| status.gave_up_after > 0).await;
+        let status = service
+            .wait_until(world.stage.default_timeout(), "go on without Redis", |status| {
+                status.gave_up_after > 0
+            })
+            .await;
         target.get(&service.pod).await?.iter().try_for_each(has_not_ended).map_err(explain_exit)?;
         let status = status.map_err(|failure| failure.pointing_to(place.clone()))?;
         if status.gave_up_after != attempts {
             failures.push(
-                Failure::violated(format!("{service} went on after {} attempts", status.gave_up_after))
-                    .pointing_to(place.clone())
-                    .fixed_by(format!("Set `ConnectRetry` to {attempts}.")),
+                Failure::violated(format!(
+                    "{service} went on after {} attempts",
+                    status.gave_up_after
+                ))
+                .pointing_to(place.clone())
+                .fixed_by(format!("Set `ConnectRetry` to {attempts}.")),
             );
         }
         let thing = service.thing("resource", 0).await?;
         if thing.from_cache || thing.text.is_empty() {
-            return Err(Failure::broken(format!("{service} has {} from a Redis that is not there", thing.key)));
+            return Err(Failure::broken(format!(
+                "{service} has {} from a Redis that is not there",
+                thing.key
+            )));
         }
     }
     Failure::all(failures)
@@ -67,7 +79,8 @@ declare!(every_redis_is_frozen: InjectsFault);
 #[when("every Redis is frozen")]
 async fn every_redis_is_frozen(world: &mut World) -> Step {
     let freeze = async |run: &Run| {
-        let all: Vec<_> = run.view().members.into_iter().filter(|member| !member.is_sentinel).collect();
+        let all: Vec<_> =
+            run.view().members.into_iter().filter(|member| !member.is_sentinel).collect();
         Ok(run.inject_fault(FaultKind::Freeze, &all).await?)
     };
     world.inject_with(Some(FaultKind::Freeze.event()), freeze).await
@@ -81,9 +94,12 @@ async fn each_client_waits(world: &mut World, wanted: u64) -> Step {
     let waits = try_join_all(waits).await?;
     let mut failures = Vec::new();
     for (service, (answer, connection)) in services.iter().zip(waits.iter().copied()) {
-        let measured = [(answer, "an answer", "SyncTimeout"), (connection, "a connection", "ConnectTimeout")];
+        let measured =
+            [(answer, "an answer", "SyncTimeout"), (connection, "a connection", "ConnectTimeout")];
         // The second wait is measured only if the first is right.
-        if let Some((took, what, setting)) = measured.into_iter().find(|(took, ..)| !is_about(*took, wanted)) {
+        if let Some((took, what, setting)) =
+            measured.into_iter().find(|(took, ..)| !is_about(*took, wanted))
+        {
             let words = format!("{service} waits {took} ms for {what}");
             failures.push(
                 Failure::violated(words)
@@ -94,8 +110,11 @@ async fn each_client_waits(world: &mut World, wanted: u64) -> Step {
         }
     }
     Failure::all(failures)?;
-    let (answer, connection) = waits.into_iter().fold((0, 0), |most, one| (most.0.max(one.0), most.1.max(one.1)));
-    world.stage.note(format!("clients wait {answer} ms at most for an answer, and {connection} ms for a connection"));
+    let (answer, connection) =
+        waits.into_iter().fold((0, 0), |most, one| (most.0.max(one.0), most.1.max(one.1)));
+    world.stage.note(format!(
+        "clients wait {answer} ms at most for an answer, and {connection} ms for a connection"
+    ));
     Ok(())
 }
 
@@ -117,7 +136,8 @@ async fn waits_of(service: &Service, wanted: u64) -> Step<(u64, u64)> {
         return Ok((thing.took_ms, 0));
     }
     let limit = Duration::from_millis(wanted) * 2 + SLACK;
-    let has_failed = |status: &Status| status.last_failure_ms.is_some() && status.attempts > before.attempts;
+    let has_failed =
+        |status: &Status| status.last_failure_ms.is_some() && status.attempts > before.attempts;
     let status = service.wait_until(limit, "give up an attempt to connect", has_failed).await?;
     Ok((thing.took_ms, status.last_failure_ms.unwrap_or_default()))
 }

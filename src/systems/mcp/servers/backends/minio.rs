@@ -54,25 +54,40 @@ impl Backend for Minio {
     }
 
     async fn work((authority, parameters): &Self::Pool) -> anyhow::Result<Vec<String>> {
-        timeout(TIMEOUT, buckets(authority, parameters)).await.with_context(|| format!("no answer within {TIMEOUT:?}"))?
+        timeout(TIMEOUT, buckets(authority, parameters))
+            .await
+            .with_context(|| format!("no answer within {TIMEOUT:?}"))?
     }
 }
 
 async fn buckets(authority: &str, parameters: &Parameters) -> anyhow::Result<Vec<String>> {
-    let address = if authority.contains(':') { authority.to_owned() } else { format!("{authority}:80") };
-    let (mut sender, connection) = http1::handshake(TokioIo::new(TcpStream::connect(address).await?)).await?;
+    let address =
+        if authority.contains(':') { authority.to_owned() } else { format!("{authority}:80") };
+    let (mut sender, connection) =
+        http1::handshake(TokioIo::new(TcpStream::connect(address).await?)).await?;
     // It ends with its sender; what goes wrong also fails the request.
     tokio::spawn(connection);
     let mut request = Request::get("/").header(HOST, authority).body(Body::empty())?;
-    let account = Account { name: parameters.access_key.expose_secret(), secret: parameters.secret_key.expose_secret() };
+    let account = Account {
+        name: parameters.access_key.expose_secret(),
+        secret: parameters.secret_key.expose_secret(),
+    };
     let (method, uri) = (request.method().clone(), request.uri().clone());
-    account.sign(&method, &uri, request.headers_mut(), &written(SystemTime::now(), "%Y%m%dT%H%M%SZ"))?;
+    account.sign(
+        &method,
+        &uri,
+        request.headers_mut(),
+        &written(SystemTime::now(), "%Y%m%dT%H%M%SZ"),
+    )?;
     let answer = sender.send_request(request).await?;
     let status = answer.status();
     let body = axum::body::to_bytes(Body::new(answer.into_body()), LONGEST).await?;
     let text = String::from_utf8_lossy(&body);
     if status != StatusCode::OK {
-        bail!("the store answers {status}: {}", elements(&text, "Message").next().unwrap_or_default());
+        bail!(
+            "the store answers {status}: {}",
+            elements(&text, "Message").next().unwrap_or_default()
+        );
     }
     // The owner has a `DisplayName`; buckets alone have a `Name`.
     Ok(elements(&text, "Name").map(ToOwned::to_owned).collect())

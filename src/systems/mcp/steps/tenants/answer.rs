@@ -38,14 +38,22 @@ pub(super) fn interpret(called: Called) -> Called {
 /// Libraries wrap a plain result in `{"result": …}`, and tools return JSON as text.
 fn unwrapped(answer: Value) -> Value {
     match answer {
-        Value::Object(mut fields) if fields.len() == 1 && fields.contains_key("result") => unwrapped(fields["result"].take()),
-        Value::String(text) if text.starts_with(['{', '[']) => serde_json::from_str(&text).unwrap_or(Value::String(text)),
+        Value::Object(mut fields) if fields.len() == 1 && fields.contains_key("result") => {
+            unwrapped(fields["result"].take())
+        }
+        Value::String(text) if text.starts_with(['{', '[']) => {
+            serde_json::from_str(&text).unwrap_or(Value::String(text))
+        }
         other => other,
     }
 }
 
 fn is_error(answer: &Value) -> bool {
-    let is_failure = |text: &str| words(text).first().is_some_and(|word| matches!(word.as_str(), "error" | "failed" | "failure"));
+    let is_failure = |text: &str| {
+        words(text)
+            .first()
+            .is_some_and(|word| matches!(word.as_str(), "error" | "failed" | "failure"))
+    };
     match answer {
         Value::Object(_) => match answer["success"].as_bool().or(answer["ok"].as_bool()) {
             Some(succeeded) => !succeeded,
@@ -59,7 +67,9 @@ fn is_error(answer: &Value) -> bool {
         Value::String(text) => {
             let lower = text.to_lowercase();
             is_failure(text)
-                || ["not found", "unknown tenant", "no such tenant", "not registered"].iter().any(|phrase| lower.contains(phrase))
+                || ["not found", "unknown tenant", "no such tenant", "not registered"]
+                    .iter()
+                    .any(|phrase| lower.contains(phrase))
         }
         _ => false,
     }
@@ -73,7 +83,9 @@ pub(super) fn as_text(value: &Value) -> String {
 /// Every scalar, with the name of the field that holds it.
 pub(super) fn scalars<'a>(name: &'a str, value: &'a Value) -> Vec<(&'a str, &'a Value)> {
     match value {
-        Value::Object(fields) => fields.iter().flat_map(|(name, value)| scalars(name, value)).collect(),
+        Value::Object(fields) => {
+            fields.iter().flat_map(|(name, value)| scalars(name, value)).collect()
+        }
         Value::Array(items) => items.iter().flat_map(|item| scalars(name, item)).collect(),
         scalar => vec![(name, scalar)],
     }
@@ -83,7 +95,9 @@ pub(super) fn scalars<'a>(name: &'a str, value: &'a Value) -> Vec<(&'a str, &'a 
 pub(super) fn contains(value: &Value, text: &str) -> bool {
     let of_name = |letter: char| letter.is_alphanumeric() || matches!(letter, '_' | '-');
     let is_in = |whole: &str| {
-        whole.match_indices(text).any(|(at, _)| !whole[..at].ends_with(of_name) && !whole[at + text.len()..].starts_with(of_name))
+        whole.match_indices(text).any(|(at, _)| {
+            !whole[..at].ends_with(of_name) && !whole[at + text.len()..].starts_with(of_name)
+        })
     };
     scalars("", value).into_iter().any(|(_, scalar)| is_in(&as_text(scalar)))
 }
@@ -108,7 +122,9 @@ pub(super) fn warns(answer: &Value, usual: &Value) -> bool {
         "unable",
         "unsaved",
     ];
-    let count = |value: &Value| words(&value.to_string()).iter().filter(|word| WARNINGS.contains(&word.as_str())).count();
+    let count = |value: &Value| {
+        words(&value.to_string()).iter().filter(|word| WARNINGS.contains(&word.as_str())).count()
+    };
     count(answer) > count(usual)
 }
 
@@ -118,7 +134,8 @@ pub(super) fn is_outage_warning(line: &str) -> bool {
     let has = |parts: &[&str]| parts.iter().any(|part| line.contains(part));
     // The name of a server, such as mcp-postgres, may begin each of its lines.
     let is_of_backend =
-        has(&["5432", ":9000", "pool", "psycopg", "asyncpg", "to postgres", "to minio"]) && !has(&["redis", "6379", "persist"]);
+        has(&["5432", ":9000", "pool", "psycopg", "asyncpg", "to postgres", "to minio"])
+            && !has(&["redis", "6379", "persist"]);
     has(&["redis", "6379", "connect", "persist", "sav", "stor", "memory"])
         && has(&[
             "warn",
@@ -144,22 +161,28 @@ pub(super) fn is_outage_warning(line: &str) -> bool {
 /// The first argument that the stored JSON lacks. Fields may be renamed, nested or joined to a URL. The key holds the tenant's id.
 pub(super) fn difference(tenant: &str, arguments: &Value, stored: &Value) -> Option<String> {
     let fields = scalars("", stored);
-    scalars("", arguments).into_iter().filter(|(_, value)| **value != tenant).find_map(|(name, value)| {
-        let text = as_text(value);
-        let text = text.trim_start_matches("http://");
-        let is_secret = mentions(name, ANY) || words(name).iter().any(|word| word == "dsn");
-        // The document recommends encrypting secrets. A cipher text is longer than its secret, and a mask is not.
-        let is_cipher = |(field, kept): &(&str, &Value)| field.contains(name) && kept.as_str().is_some_and(|kept| kept.len() > text.len());
-        if is_secret && fields.iter().any(is_cipher) {
-            return None;
-        }
-        if let Some((_, kept)) = fields.iter().find(|(field, _)| words(field) == words(name)) {
-            return (!contains(kept, text)).then(|| format!("{name} has another value"));
-        }
-        let parts = text.trim_start_matches("postgresql://").split([':', '@', '/']);
-        let is_stored = |part: &str| contains(stored, part) || contains(stored, &part.replace('=', "%3D"));
-        (!value.is_boolean() && !parts.into_iter().all(is_stored)).then(|| format!("{name} is missing"))
-    })
+    scalars("", arguments).into_iter().filter(|(_, value)| **value != tenant).find_map(
+        |(name, value)| {
+            let text = as_text(value);
+            let text = text.trim_start_matches("http://");
+            let is_secret = mentions(name, ANY) || words(name).iter().any(|word| word == "dsn");
+            // The document recommends encrypting secrets. A cipher text is longer than its secret, and a mask is not.
+            let is_cipher = |(field, kept): &(&str, &Value)| {
+                field.contains(name) && kept.as_str().is_some_and(|kept| kept.len() > text.len())
+            };
+            if is_secret && fields.iter().any(is_cipher) {
+                return None;
+            }
+            if let Some((_, kept)) = fields.iter().find(|(field, _)| words(field) == words(name)) {
+                return (!contains(kept, text)).then(|| format!("{name} has another value"));
+            }
+            let parts = text.trim_start_matches("postgresql://").split([':', '@', '/']);
+            let is_stored =
+                |part: &str| contains(stored, part) || contains(stored, &part.replace('=', "%3D"));
+            (!value.is_boolean() && !parts.into_iter().all(is_stored))
+                .then(|| format!("{name} is missing"))
+        },
+    )
 }
 
 #[cfg(test)]
@@ -204,7 +227,11 @@ mod tests {
     #[case(json!({ "ssl": false, "persisted": false }), json!({ "ssl": false, "persisted": true }), true)]
     #[case(json!("Registered b (in memory only)"), json!("Registered a"), true)]
     #[case(json!({ "ssl": false, "warning": null, "at": 2 }), json!({ "ssl": false, "warning": null, "at": 1 }), false)]
-    fn a_warning_is_what_the_usual_answer_lacks(#[case] answer: Value, #[case] usual: Value, #[case] expected: bool) {
+    fn a_warning_is_what_the_usual_answer_lacks(
+        #[case] answer: Value,
+        #[case] usual: Value,
+        #[case] expected: bool,
+    ) {
         assert_eq!(warns(&answer, &usual), expected);
     }
 
@@ -215,7 +242,10 @@ mod tests {
     #[case::masked(json!({ "host": "10.0.0.1", "port": 5432, "password": "***" }), Some("password has another value"))]
     #[case::dropped(json!({ "host": "10.0.0.1", "password": "a=secret" }), Some("port is missing"))]
     #[case::changed(json!({ "host": "10.0.0.12", "port": 5432, "password": "a=secret" }), Some("host has another value"))]
-    fn stored_parameters_may_have_any_layout(#[case] stored: Value, #[case] expected: Option<&str>) {
+    fn stored_parameters_may_have_any_layout(
+        #[case] stored: Value,
+        #[case] expected: Option<&str>,
+    ) {
         let arguments = json!({ "tenant_id": "acme", "host": "10.0.0.1", "port": 5432, "password": "a=secret" });
         assert_eq!(difference("acme", &arguments, &stored).as_deref(), expected);
     }

@@ -71,7 +71,12 @@ pub(super) struct Values {
 impl Values {
     /// Nothing listens at this backend's address.
     pub(super) fn unreachable(kind: ServerKind, tenant: &str) -> Self {
-        Self { kind, tenant: tenant.to_owned(), host: "127.0.0.1".into(), text: DEFAULT_TEXT.into() }
+        Self {
+            kind,
+            tenant: tenant.to_owned(),
+            host: "127.0.0.1".into(),
+            text: DEFAULT_TEXT.into(),
+        }
     }
 
     fn get(&self, placeholder: &str) -> Option<String> {
@@ -94,14 +99,18 @@ impl Values {
 
     /// A message with placeholders for what differs between scenarios, so that the report shows it once.
     pub(super) fn generalize(&self, message: &str) -> String {
-        let message =
-            ["\"", "'"].iter().fold(message.to_owned(), |text, quote| text.replace(&format!("{quote}{}{quote}", self.tenant), "{tenant}"));
+        let message = ["\"", "'"].iter().fold(message.to_owned(), |text, quote| {
+            text.replace(&format!("{quote}{}{quote}", self.tenant), "{tenant}")
+        });
         if self.host.is_empty() { message } else { message.replace(&self.host, "{host}") }
     }
 
     /// Replaces the placeholders in names and values.
     pub(super) fn fill(&self, templates: &Map<String, Value>) -> Map<String, Value> {
-        templates.iter().map(|(name, template)| (self.fill_text(name), self.fill_value(template))).collect()
+        templates
+            .iter()
+            .map(|(name, template)| (self.fill_text(name), self.fill_value(template)))
+            .collect()
     }
 
     fn fill_value(&self, template: &Value) -> Value {
@@ -117,9 +126,11 @@ impl Values {
     fn fill_text(&self, template: &str) -> String {
         let mut parts = template.split('{');
         let start = parts.next().unwrap_or_default().to_owned();
-        parts.fold(start, |text, part| match part.split_once('}').and_then(|(name, rest)| Some((self.get(name)?, rest))) {
-            Some((value, rest)) => text + &value + rest,
-            None => text + "{" + part,
+        parts.fold(start, |text, part| {
+            match part.split_once('}').and_then(|(name, rest)| Some((self.get(name)?, rest))) {
+                Some((value, rest)) => text + &value + rest,
+                None => text + "{" + part,
+            }
         })
     }
 }
@@ -171,8 +182,14 @@ impl Stage {
 }
 
 /// The values for a tenant, whose backend runs from now on. Tenants with the same text share one.
-pub(super) async fn tenant_values(world: &mut World, server: &Server, tenant: &str, text: Option<&str>) -> Step<Values> {
-    let chosen = world.state.get::<Register>().texts.get(&server.tenant_key(tenant)).map(String::as_str);
+pub(super) async fn tenant_values(
+    world: &mut World,
+    server: &Server,
+    tenant: &str,
+    text: Option<&str>,
+) -> Step<Values> {
+    let chosen =
+        world.state.get::<Register>().texts.get(&server.tenant_key(tenant)).map(String::as_str);
     let text = marker(server.kind, chosen.or(text).unwrap_or(DEFAULT_TEXT));
     let key = (server.name.clone(), text.clone());
     let host = match world.state.get::<Register>().backends.get(&key) {
@@ -204,13 +221,22 @@ mod tests {
 
     #[test]
     fn every_placeholder_of_the_config_file_has_a_value() {
-        assert!(PLACEHOLDERS.iter().all(|name| Values::unreachable(ServerKind::Minio, "a").get(name).is_some()));
+        assert!(
+            PLACEHOLDERS
+                .iter()
+                .all(|name| Values::unreachable(ServerKind::Minio, "a").get(name).is_some())
+        );
     }
 
     #[test]
     fn placeholders_are_replaced_once_and_other_braces_stay() {
-        let templates = json!({ "T_{TENANT}": "{\"id\":\"{tenant}\",\"port\":{port}}", "list": ["{port}"] });
-        let filled = Values::unreachable(ServerKind::Postgres, "a{user}").fill(templates.as_object().expect("a map"));
-        assert_eq!(Value::Object(filled), json!({ "T_A{USER}": "{\"id\":\"a{user}\",\"port\":5432}", "list": [5432] }));
+        let templates =
+            json!({ "T_{TENANT}": "{\"id\":\"{tenant}\",\"port\":{port}}", "list": ["{port}"] });
+        let filled = Values::unreachable(ServerKind::Postgres, "a{user}")
+            .fill(templates.as_object().expect("a map"));
+        assert_eq!(
+            Value::Object(filled),
+            json!({ "T_A{USER}": "{\"id\":\"a{user}\",\"port\":5432}", "list": [5432] })
+        );
     }
 }

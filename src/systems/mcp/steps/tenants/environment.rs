@@ -22,14 +22,26 @@ impl Stage {
     pub(super) fn injected_port(&self, server: &ObjectKey) -> Step<Option<(String, Place)>> {
         let set = self.set()?;
         let Some(workload) = set.get(server).and_then(Workload::of) else { return Ok(None) };
-        let service = set.get(&ObjectKey { kind: "Service".into(), namespace: server.namespace.clone(), name: "redis".into() });
-        let has_address = service.is_some_and(|service| service.str_at("/spec/clusterIP") != Some("None"));
-        let has_links = workload.object.at(&format!("{}/enableServiceLinks", workload.pod_spec())) != Some(&json!(false));
+        let service = set.get(&ObjectKey {
+            kind: "Service".into(),
+            namespace: server.namespace.clone(),
+            name: "redis".into(),
+        });
+        let has_address =
+            service.is_some_and(|service| service.str_at("/spec/clusterIP") != Some("None"));
+        let has_links = workload.object.at(&format!("{}/enableServiceLinks", workload.pod_spec()))
+            != Some(&json!(false));
         let mut variables = workload.containers().flat_map(|container| set.environment(&container));
-        if !has_address || !has_links || variables.any(|variable| ["REDIS_PORT", "REDIS_URL"].contains(&variable.name.as_str())) {
+        if !has_address
+            || !has_links
+            || variables
+                .any(|variable| ["REDIS_PORT", "REDIS_URL"].contains(&variable.name.as_str()))
+        {
             return Ok(None);
         }
-        let text = format!("Kubernetes gives {server} REDIS_PORT=tcp://…, not 6379; set REDIS_PORT or enableServiceLinks: false");
+        let text = format!(
+            "Kubernetes gives {server} REDIS_PORT=tcp://…, not 6379; set REDIS_PORT or enableServiceLinks: false"
+        );
         let host = variable(&set, &workload, "REDIS_HOST").map(|(_, place)| place);
         Ok(Some((text, host.unwrap_or_else(|| workload.object.place_of(&workload.pod_spec())))))
     }
@@ -41,18 +53,24 @@ impl Stage {
 async fn no_server_gets_the_injected_port(world: &mut World) -> Step {
     let mut failures = Vec::new();
     for server in world.stage.databases()?.iter().filter(|server| server.database.is_some()) {
-        let Some((text, place)) = world.stage.injected_port(&server.workload.key())? else { continue };
-        let name = SERVERS.iter().find(|(_, port, _)| server.ports.contains(port)).map_or(server.workload.name(), |(name, ..)| name);
+        let Some((text, place)) = world.stage.injected_port(&server.workload.key())? else {
+            continue;
+        };
+        let name = SERVERS
+            .iter()
+            .find(|(_, port, _)| server.ports.contains(port))
+            .map_or(server.workload.name(), |(name, ..)| name);
         if world.stage.crashes(name).await? {
             failures.push(
-                Failure::violated_at(place, format!("the server crashes: {text}"))
-                    .titled(&format!("the {name} server crashes on the REDIS_PORT that Kubernetes sets")),
+                Failure::violated_at(place, format!("the server crashes: {text}")).titled(
+                    &format!("the {name} server crashes on the REDIS_PORT that Kubernetes sets"),
+                ),
             );
             continue;
         }
-        world.warn(
-            Failure::violated_at(place, text).titled(&format!("Kubernetes gives the {name} server a REDIS_PORT that is no number")),
-        )?;
+        world.warn(Failure::violated_at(place, text).titled(&format!(
+            "Kubernetes gives the {name} server a REDIS_PORT that is no number"
+        )))?;
     }
     Failure::all(failures)
 }
@@ -63,18 +81,28 @@ async fn run_with(world: &mut World, removed: &[&str], change: impl Fn(&mut Valu
     let mut set = original.as_ref().clone();
     for server in world.stage.databases()? {
         let Some(workload) = Workload::of(&server.workload) else { continue };
-        let Some(object) = set.objects.iter_mut().find(|object| object.key() == server.workload.key()) else { continue };
-        for container in workload.containers().filter(|container| !container.init && !removed.is_empty()) {
+        let Some(object) =
+            set.objects.iter_mut().find(|object| object.key() == server.workload.key())
+        else {
+            continue;
+        };
+        for container in
+            workload.containers().filter(|container| !container.init && !removed.is_empty())
+        {
             // Redis may use the same ConfigMap or Secret, so `envFrom` becomes references to single keys.
             let own = list(container.json, "/env");
-            let imported =
-                original.environment(&container).into_iter().filter(|variable| own.iter().all(|own| own["name"] != variable.name));
+            let imported = original
+                .environment(&container)
+                .into_iter()
+                .filter(|variable| own.iter().all(|own| own["name"] != variable.name));
             let imported = imported.filter_map(|variable| {
                 let (source, key) = variable.source?;
                 let reference = if source.kind == "Secret" { "secretKeyRef" } else { "configMapKeyRef" };
                 Some(json!({ "name": variable.name, "valueFrom": { reference: { "name": source.name, "key": key } } }))
             });
-            let kept = imported.chain(own.iter().cloned()).filter(|variable| !removed.iter().any(|name| variable["name"] == *name));
+            let kept = imported
+                .chain(own.iter().cloned())
+                .filter(|variable| !removed.iter().any(|name| variable["name"] == *name));
             if let Some(changed) = object.json.pointer_mut(&container.pointer) {
                 (changed["env"], changed["envFrom"]) = (kept.collect(), json!([]));
             }
@@ -97,7 +125,8 @@ async fn run_with_defaults(world: &mut World, service_links: bool) -> Step {
         ("REDIS_DB", true),
         ("REDIS_PASSWORD", redis.password.is_none()),
     ];
-    let removed: Vec<&str> = fits.into_iter().filter(|(_, fits)| *fits).map(|(name, _)| name).collect();
+    let removed: Vec<&str> =
+        fits.into_iter().filter(|(_, fits)| *fits).map(|(name, _)| name).collect();
     world.stage.note(format!("the servers run without {}", removed.join(", ")));
     run_with(world, &removed, |spec| spec["enableServiceLinks"] = json!(service_links)).await
 }
@@ -122,5 +151,8 @@ declare!(servers_use_the_database: StartsRedis);
 async fn servers_use_the_database(world: &mut World, number: u64) -> Step {
     world.stage.take_set(".").await?;
     let variable = json!({ "name": "REDIS_DB", "value": number.to_string() });
-    run_with(world, &[], |spec| containers(spec).for_each(|container| put(&mut container["env"], variable.clone()))).await
+    run_with(world, &[], |spec| {
+        containers(spec).for_each(|container| put(&mut container["env"], variable.clone()))
+    })
+    .await
 }

@@ -30,15 +30,20 @@ async fn roll_out_servers(world: &mut World, changes: Vec<(Server, Map<String, V
         let uid = world.stage.ready_pod(&server, None).await?["metadata"]["uid"].take();
         faults::a_fault_begins(world, &format!("{} is rolled out", server.workload.name));
         if variables.is_empty() {
-            let template = json!({ "metadata": { "annotations": { "redis-conformance/restarted": uid } } });
+            let template =
+                json!({ "metadata": { "annotations": { "redis-conformance/restarted": uid } } });
             target.patch(&server.workload, &json!({ "spec": { "template": template } })).await?;
         } else {
             // Not a patch: only `apply` gives host names the namespaces that they have on a cluster.
             let mut workload = world.stage.with_one_replica(&server)?;
             let template = &mut workload.json["spec"]["template"];
             template["metadata"]["annotations"]["redis-conformance/reconfigured"] = uid.clone();
-            for container in containers(&mut template["spec"]).filter(|container| container["name"] == server.container) {
-                variables.iter().for_each(|(name, value)| put(&mut container["env"], json!({ "name": name, "value": as_text(value) })));
+            for container in containers(&mut template["spec"])
+                .filter(|container| container["name"] == server.container)
+            {
+                variables.iter().for_each(|(name, value)| {
+                    put(&mut container["env"], json!({ "name": name, "value": as_text(value) }))
+                });
             }
             target.apply(&[workload]).await?;
         }
@@ -104,17 +109,30 @@ pub(super) fn unknown_environment(servers: &[Server]) -> Step<Failure> {
     let mut sections = Vec::new();
     for server in servers.iter().filter(|server| server.config.environment.is_empty()) {
         let arguments = server.invocation(Purpose::Register)?.arguments.into();
-        let settings = scalars("", &arguments).into_iter().filter(|(_, value)| **value != "{tenant}");
-        let lines = settings.map(|(name, value)| format!("  {}_TENANT_{{TENANT}}_{}: {value}", variable(&server.name), variable(name)));
+        let settings =
+            scalars("", &arguments).into_iter().filter(|(_, value)| **value != "{tenant}");
+        let lines = settings.map(|(name, value)| {
+            format!("  {}_TENANT_{{TENANT}}_{}: {value}", variable(&server.name), variable(name))
+        });
         sections.push((server, std::iter::once("environment:".to_owned()).chain(lines).collect()));
     }
-    Ok(needs_config("the documents do not say which environment variables define a tenant", &sections))
+    Ok(needs_config(
+        "the documents do not say which environment variables define a tenant",
+        &sections,
+    ))
 }
 
 declare!(the_server_has_a_tenant_in_its_environment: InjectsFault, StartsBackend);
 /// Adds a tenant to the server's environment, as `mcp.SERVER.environment` in the config file says, and waits for the new pod.
-#[when(expr = "the {string} server is rolled out with the tenant {string} in its environment, with the text {string}")]
-async fn the_server_has_a_tenant_in_its_environment(world: &mut World, server: String, tenant: String, text: String) -> Step {
+#[when(
+    expr = "the {string} server is rolled out with the tenant {string} in its environment, with the text {string}"
+)]
+async fn the_server_has_a_tenant_in_its_environment(
+    world: &mut World,
+    server: String,
+    tenant: String,
+    text: String,
+) -> Step {
     let (servers, mut changes) = (server::running_servers(world, &server).await?, Vec::new());
     for server in &servers {
         let mut templates = server.config.environment.clone();
@@ -123,14 +141,25 @@ async fn the_server_has_a_tenant_in_its_environment(world: &mut World, server: S
             if !server.tools.iter().any(|tool| tool.name == "list_tenants") {
                 return Err(unknown_environment(&servers)?);
             }
-            templates = Map::from_iter([("TENANTS".to_owned(), json!([server.invocation(Purpose::Register)?.arguments]))]);
-            world.state.get_mut::<Register>().in_guessed_variable.extend((!server.is_example).then(|| server.tenant_key(&tenant)));
+            templates = Map::from_iter([(
+                "TENANTS".to_owned(),
+                json!([server.invocation(Purpose::Register)?.arguments]),
+            )]);
+            world
+                .state
+                .get_mut::<Register>()
+                .in_guessed_variable
+                .extend((!server.is_example).then(|| server.tenant_key(&tenant)));
         }
-        let variables = backend::tenant_values(world, server, &tenant, Some(&text)).await?.fill(&templates);
+        let variables =
+            backend::tenant_values(world, server, &tenant, Some(&text)).await?.fill(&templates);
         changes.push((server.clone(), variables));
     }
     match roll_out_servers(world, changes).await {
-        Err(failure) if failure.is_violation() && !world.state.get::<Register>().in_guessed_variable.is_empty() => {
+        Err(failure)
+            if failure.is_violation()
+                && !world.state.get::<Register>().in_guessed_variable.is_empty() =>
+        {
             Err(unknown_environment(&servers)?)
         }
         result => result,
@@ -152,16 +181,32 @@ async fn redis_is_scaled_to_zero(world: &mut World) -> Step {
     target.patch(&redis.workload, &json!({ "spec": { "replicas": 0 } })).await?;
     let is_gone = async |target: &dyn Target| {
         let pods = pods_of(target, &redis.workload).await?;
-        Ok(if pods.is_empty() { Look::Ready(()) } else { Look::NotYet(format!("{} pods", pods.len())) })
+        Ok(if pods.is_empty() {
+            Look::Ready(())
+        } else {
+            Look::NotYet(format!("{} pods", pods.len()))
+        })
     };
-    world.stage.watch(world.stage.grace()? + world.stage.default_timeout(), "no pod of Redis".into(), is_gone).await
+    world
+        .stage
+        .watch(
+            world.stage.grace()? + world.stage.default_timeout(),
+            "no pod of Redis".into(),
+            is_gone,
+        )
+        .await
 }
 
 declare!(redis_is_scaled_up_again: MayAddPods);
 /// Scales Redis back to one replica and waits until it is ready.
 #[when("Redis is scaled up again")]
 async fn redis_is_scaled_up_again(world: &mut World) -> Step {
-    world.stage.target().await?.patch(&world.stage.redis()?.workload, &json!({ "spec": { "replicas": 1 } })).await?;
+    world
+        .stage
+        .target()
+        .await?
+        .patch(&world.stage.redis()?.workload, &json!({ "spec": { "replicas": 1 } }))
+        .await?;
     faults::record_healing_of_redis(world, std::time::Instant::now());
     world.redis_becomes_ready(None).await?;
     faults::a_fault_is_healed(world, "Redis is scaled up again");

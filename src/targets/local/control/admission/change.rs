@@ -27,31 +27,53 @@ const SET_WHEN_EMPTY: &[&str] = &["storageClassName", "affinity"];
 /// Refuses a change that the API server would refuse.
 pub(in super::super) fn check(before: &Value, after: &Value, store: &Store) -> Result<(), Refusal> {
     let changed = |fields: &[&'static str]| {
-        fields.iter().copied().find(|at| !same(before.pointer(at).unwrap_or(&Value::Null), after.pointer(at).unwrap_or(&Value::Null)))
+        fields.iter().copied().find(|at| {
+            !same(
+                before.pointer(at).unwrap_or(&Value::Null),
+                after.pointer(at).unwrap_or(&Value::Null),
+            )
+        })
     };
-    let immutable = |at: &str| format!("Invalid value: {}: field is immutable", after.pointer(at).unwrap_or(&Value::Null));
+    let immutable = |at: &str| {
+        format!("Invalid value: {}: field is immutable", after.pointer(at).unwrap_or(&Value::Null))
+    };
     let refusal = match text(after, "/kind") {
-        "Deployment" | "ReplicaSet" | "DaemonSet" => changed(&["/spec/selector"]).map(|at| invalid(after, at, immutable(at))),
+        "Deployment" | "ReplicaSet" | "DaemonSet" => {
+            changed(&["/spec/selector"]).map(|at| invalid(after, at, immutable(at)))
+        }
         "Job" => {
-            let completions = || changed(&["/spec/completions"]).filter(|_| text(after, "/spec/completionMode") != "Indexed");
-            changed(&["/spec/selector", "/spec/template"]).or_else(completions).map(|at| invalid(after, at, immutable(at)))
+            let completions = || {
+                changed(&["/spec/completions"])
+                    .filter(|_| text(after, "/spec/completionMode") != "Indexed")
+            };
+            changed(&["/spec/selector", "/spec/template"])
+                .or_else(completions)
+                .map(|at| invalid(after, at, immutable(at)))
         }
         "StatefulSet" => return stateful_set(before, after),
-        "Service" if [before, after].iter().all(|service| !text(service, "/spec/clusterIP").is_empty()) => {
+        "Service"
+            if [before, after]
+                .iter()
+                .all(|service| !text(service, "/spec/clusterIP").is_empty()) =>
+        {
             changed(&["/spec/clusterIP"]).map(|at| invalid(after, at, immutable(at)))
         }
         "Pod" => return pod(before, after),
         "PersistentVolumeClaim" => return claim(before, after, store),
-        "PersistentVolume" => {
-            changed(&["/spec/hostPath"]).map(|_| invalid(after, "/spec", "Forbidden: the volume's source is immutable after creation"))
-        }
+        "PersistentVolume" => changed(&["/spec/hostPath"]).map(|_| {
+            invalid(after, "/spec", "Forbidden: the volume's source is immutable after creation")
+        }),
         "StorageClass" => {
-            let field = changed(&["/provisioner", "/parameters", "/reclaimPolicy", "/volumeBindingMode"]);
+            let field =
+                changed(&["/provisioner", "/parameters", "/reclaimPolicy", "/volumeBindingMode"]);
             field.map(|at| invalid(after, at, immutable(at)))
         }
         "ConfigMap" | "Secret" => {
-            let frozen = changed(&["/immutable", "/data", "/binaryData"]).filter(|_| before["immutable"] == true);
-            let frozen = frozen.map(|at| invalid(after, at, "Forbidden: field is immutable when `immutable` is set"));
+            let frozen = changed(&["/immutable", "/data", "/binaryData"])
+                .filter(|_| before["immutable"] == true);
+            let frozen = frozen.map(|at| {
+                invalid(after, at, "Forbidden: field is immutable when `immutable` is set")
+            });
             frozen.or_else(|| changed(&["/type"]).map(|at| invalid(after, at, immutable(at))))
         }
         _ => None,
@@ -67,7 +89,8 @@ fn same(one: &Value, other: &Value) -> bool {
 fn meaning(value: &Value, name: &str, parent: &str) -> Value {
     let meant = match value {
         Value::Object(fields) => {
-            let fields = fields.iter().map(|(field, value)| (field.clone(), meaning(value, field, name)));
+            let fields =
+                fields.iter().map(|(field, value)| (field.clone(), meaning(value, field, name)));
             Value::Object(fields.filter(|(_, value)| !value.is_null()).collect())
         }
         Value::Array(items) => items.iter().map(|item| meaning(item, "", name)).collect(),
@@ -84,7 +107,9 @@ fn stateful_set(before: &Value, after: &Value) -> Result<(), Refusal> {
     let kept = |object: &Value| {
         let mut spec = object["spec"].as_object().cloned().unwrap_or_default();
         spec.retain(|name, _| !STATEFUL_SET.contains(&name.as_str()));
-        for template in spec.get_mut("volumeClaimTemplates").and_then(Value::as_array_mut).into_iter().flatten() {
+        for template in
+            spec.get_mut("volumeClaimTemplates").and_then(Value::as_array_mut).into_iter().flatten()
+        {
             if let Some(template) = template.as_object_mut() {
                 template.retain(|name, _| matches!(name.as_str(), "metadata" | "spec"));
             }
@@ -95,14 +120,21 @@ fn stateful_set(before: &Value, after: &Value) -> Result<(), Refusal> {
         return Ok(());
     }
     let fields = "'replicas', 'ordinals', 'template', 'updateStrategy', 'revisionHistoryLimit', 'persistentVolumeClaimRetentionPolicy' and 'minReadySeconds'";
-    Err(invalid(after, "/spec", format!("Forbidden: updates to statefulset spec for fields other than {fields} are forbidden")))
+    Err(invalid(
+        after,
+        "/spec",
+        format!(
+            "Forbidden: updates to statefulset spec for fields other than {fields} are forbidden"
+        ),
+    ))
 }
 
 fn pod(before: &Value, after: &Value) -> Result<(), Refusal> {
     let kept = |object: &Value| {
         let mut spec = object["spec"].clone();
         for field in ["containers", "initContainers"] {
-            for container in spec.get_mut(field).and_then(Value::as_array_mut).into_iter().flatten() {
+            for container in spec.get_mut(field).and_then(Value::as_array_mut).into_iter().flatten()
+            {
                 container["image"] = Value::Null;
             }
         }
@@ -112,20 +144,34 @@ fn pod(before: &Value, after: &Value) -> Result<(), Refusal> {
         spec
     };
     let tolerated = |pod: &Value| -> Vec<Value> {
-        list(pod, "/spec/tolerations").iter().map(|toleration| json!([toleration["key"], toleration["effect"]])).collect()
+        list(pod, "/spec/tolerations")
+            .iter()
+            .map(|toleration| json!([toleration["key"], toleration["effect"]]))
+            .collect()
     };
     let deadline = |pod: &Value| number(pod, "/spec/activeDeadlineSeconds").unwrap_or(i64::MAX);
     let now = tolerated(after);
-    if same(&kept(before), &kept(after)) && tolerated(before).iter().all(|old| now.contains(old)) && deadline(after) <= deadline(before) {
+    if same(&kept(before), &kept(after))
+        && tolerated(before).iter().all(|old| now.contains(old))
+        && deadline(after) <= deadline(before)
+    {
         return Ok(());
     }
     let fields = "`spec.containers[*].image`,`spec.initContainers[*].image`,`spec.activeDeadlineSeconds`,`spec.tolerations` (only additions to existing tolerations),`spec.terminationGracePeriodSeconds` (allow it to be set to 1 if it was previously negative)";
-    Err(invalid(after, "/spec", format!("Forbidden: pod updates may not change fields other than {fields}")))
+    Err(invalid(
+        after,
+        "/spec",
+        format!("Forbidden: pod updates may not change fields other than {fields}"),
+    ))
 }
 
 fn claim(before: &Value, after: &Value, store: &Store) -> Result<(), Refusal> {
-    let size =
-        |object: &Value| object.pointer("/spec/resources/requests/storage").and_then(|size| Quantity::of(size).ok()).unwrap_or_default();
+    let size = |object: &Value| {
+        object
+            .pointer("/spec/resources/requests/storage")
+            .and_then(|size| Quantity::of(size).ok())
+            .unwrap_or_default()
+    };
     let others = |object: &Value| {
         let mut spec = object["spec"].clone();
         spec["resources"] = Value::Null;
@@ -138,17 +184,28 @@ fn claim(before: &Value, after: &Value, store: &Store) -> Result<(), Refusal> {
         }
         spec
     };
-    if !same(&others(before), &others(after)) || (size(before) != size(after) && text(before, "/status/phase") != "Bound") {
+    if !same(&others(before), &others(after))
+        || (size(before) != size(after) && text(before, "/status/phase") != "Bound")
+    {
         let words = "spec is immutable after creation except resources.requests and volumeAttributesClassName for bound claims";
         return Err(invalid(after, "/spec", format!("Forbidden: {words}")));
     }
     let capacity = Quantity::of(&before["status"]["capacity"]["storage"]).unwrap_or_default();
     if size(after) < size(before) && size(after) <= capacity {
-        return Err(invalid(after, "/spec/resources/requests/storage", "Forbidden: field can not be less than status.capacity"));
+        return Err(invalid(
+            after,
+            "/spec/resources/requests/storage",
+            "Forbidden: field can not be less than status.capacity",
+        ));
     }
-    let class =
-        ObjectKey { kind: "StorageClass".into(), namespace: String::new(), name: text(before, "/spec/storageClassName").to_owned() };
-    if size(after) <= size(before) || store.get(&class).is_some_and(|class| class["allowVolumeExpansion"] == true) {
+    let class = ObjectKey {
+        kind: "StorageClass".into(),
+        namespace: String::new(),
+        name: text(before, "/spec/storageClassName").to_owned(),
+    };
+    if size(after) <= size(before)
+        || store.get(&class).is_some_and(|class| class["allowVolumeExpansion"] == true)
+    {
         return Ok(());
     }
     let words = "only dynamically provisioned pvc can be resized and the storageclass that provisions the pvc must support resize";
@@ -193,6 +250,11 @@ mod tests {
         after["spec"]["replicas"] = json!(3);
         assert_eq!(check(&before, &after, &Store::new()), Ok(()));
         after["spec"]["serviceName"] = json!("other");
-        assert!(check(&before, &after, &Store::new()).expect_err("refused").to_string().contains("updates to statefulset spec"));
+        assert!(
+            check(&before, &after, &Store::new())
+                .expect_err("refused")
+                .to_string()
+                .contains("updates to statefulset spec")
+        );
     }
 }

@@ -15,14 +15,22 @@ type Amounts = BTreeMap<String, Quantity>;
 pub(in super::super) fn fill(store: &Store, pod: &mut Value) {
     // The API server completes a LimitRange in this order. The first value wins.
     let limits = ["/default", "/max"].map(|source| ("limits", source));
-    let requests = ["/defaultRequest", "/default", "/max", "/min"].map(|source| ("requests", source));
+    let requests =
+        ["/defaultRequest", "/default", "/max", "/min"].map(|source| ("requests", source));
     for item in items(store, pod).iter().filter(|item| item["type"] == "Container") {
         for pointer in ["/spec/containers", "/spec/initContainers"] {
-            for container in pod.pointer_mut(pointer).and_then(Value::as_array_mut).into_iter().flatten() {
+            for container in
+                pod.pointer_mut(pointer).and_then(Value::as_array_mut).into_iter().flatten()
+            {
                 for (field, source) in limits.into_iter().chain(requests) {
                     for (name, value) in map(item, source) {
-                        let written = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
-                        json::default(container, &format!("/resources/{field}/{}", name.replace('/', "~1")), written.into());
+                        let written =
+                            value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+                        json::default(
+                            container,
+                            &format!("/resources/{field}/{}", name.replace('/', "~1")),
+                            written.into(),
+                        );
                     }
                 }
             }
@@ -37,14 +45,22 @@ pub(in super::super) fn check(store: &Store, object: &Value) -> Result<(), Refus
     for item in items(store, object) {
         let usages = match (kind, text(&item, "/type")) {
             ("Pod", "Container") => {
-                let containers = list(object, "/spec/containers").iter().chain(list(object, "/spec/initContainers"));
-                containers.map(|container| (amounts(container, "requests"), amounts(container, "limits"))).collect()
+                let containers = list(object, "/spec/containers")
+                    .iter()
+                    .chain(list(object, "/spec/initContainers"));
+                containers
+                    .map(|container| (amounts(container, "requests"), amounts(container, "limits")))
+                    .collect()
             }
             ("Pod", "Pod") => vec![(pod_total(object, "requests"), pod_total(object, "limits"))],
-            ("PersistentVolumeClaim", "PersistentVolumeClaim") => vec![(amounts(&object["spec"], "requests"), Amounts::new())],
+            ("PersistentVolumeClaim", "PersistentVolumeClaim") => {
+                vec![(amounts(&object["spec"], "requests"), Amounts::new())]
+            }
             _ => Vec::new(),
         };
-        for error in usages.iter().flat_map(|(requests, limits)| violations(&item, requests, limits)) {
+        for error in
+            usages.iter().flat_map(|(requests, limits)| violations(&item, requests, limits))
+        {
             if !errors.contains(&error) {
                 errors.push(error);
             }
@@ -66,7 +82,10 @@ fn items(store: &Store, object: &Value) -> Vec<Value> {
 
 /// The map of amounts at a pointer.
 pub(super) fn amounts_at(owner: &Value, pointer: &str) -> Amounts {
-    map(owner, pointer).iter().filter_map(|(name, value)| Some((name.clone(), Quantity::of(value).ok()?))).collect()
+    map(owner, pointer)
+        .iter()
+        .filter_map(|(name, value)| Some((name.clone(), Quantity::of(value).ok()?)))
+        .collect()
 }
 
 fn amounts(owner: &Value, field: &str) -> Amounts {
@@ -75,9 +94,13 @@ fn amounts(owner: &Value, field: &str) -> Amounts {
 
 /// The most that a pod needs at any time. Init containers run one by one, beside the sidecars that started before them.
 pub(super) fn pod_total(pod: &Value, field: &str) -> Amounts {
-    let init = list(pod, "/spec/initContainers").iter().map(|container| (container, container["restartPolicy"] == "Always"));
+    let init = list(pod, "/spec/initContainers")
+        .iter()
+        .map(|container| (container, container["restartPolicy"] == "Always"));
     let (mut running, mut peak) = (Amounts::new(), Amounts::new());
-    for (container, stays) in init.chain(list(pod, "/spec/containers").iter().map(|container| (container, true))) {
+    for (container, stays) in
+        init.chain(list(pod, "/spec/containers").iter().map(|container| (container, true)))
+    {
         for (name, amount) in amounts(container, field) {
             let sum = running.get(&name).map_or(amount, |others| others.saturating_add(amount));
             if stays {
@@ -111,8 +134,11 @@ fn violations(item: &Value, requests: &Amounts, limits: &Amounts) -> Vec<String>
         };
         errors.push(format!("maximum {name} usage per {kind} is {max}{problem}"));
     }
-    for (name, ratio) in amounts_at(item, "/maxLimitRequestRatio").into_iter().filter(|_| !is_claim) {
-        let problem = match [requests, limits].map(|amounts| amounts.get(&name).map_or(0, |amount| u128::from(amount.millis()))) {
+    for (name, ratio) in amounts_at(item, "/maxLimitRequestRatio").into_iter().filter(|_| !is_claim)
+    {
+        let problem = match [requests, limits]
+            .map(|amounts| amounts.get(&name).map_or(0, |amount| u128::from(amount.millis())))
+        {
             [0, _] => "no request is specified or request is 0".to_owned(),
             [_, 0] => "no limit is specified or limit is 0".to_owned(),
             [request, limit] if limit * 1000 > request * u128::from(ratio.millis()) => {
@@ -120,7 +146,9 @@ fn violations(item: &Value, requests: &Amounts, limits: &Amounts) -> Vec<String>
             }
             _ => continue,
         };
-        errors.push(format!("{name} max limit to request ratio per {kind} is {ratio}, but {problem}"));
+        errors.push(format!(
+            "{name} max limit to request ratio per {kind} is {ratio}, but {problem}"
+        ));
     }
     errors
 }

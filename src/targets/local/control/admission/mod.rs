@@ -15,7 +15,11 @@ use serde_json::Value;
 
 /// Refuses an object that lacks what it needs or contradicts itself.
 pub(super) fn check_new(object: &Value) -> Result<(), Refusal> {
-    Object::made(object.clone(), Place::default()).refusals().into_iter().next().map_or(Ok(()), |refusal| Err(Refusal::Invalid(refusal)))
+    Object::made(object.clone(), Place::default())
+        .refusals()
+        .into_iter()
+        .next()
+        .map_or(Ok(()), |refusal| Err(Refusal::Invalid(refusal)))
 }
 
 /// Our client pods are not part of what is tested, so the limits of a namespace neither stop nor count them.
@@ -26,13 +30,22 @@ pub(super) fn is_client(pod: &Value) -> bool {
 /// `Deployment.apps "redis" is invalid: spec.replicas: …`
 #[track_caller]
 pub(super) fn invalid(object: &Value, at: &str, words: impl AsRef<str>) -> Refusal {
-    Refusal::Invalid(manifest::Refusal::of(&Object::made(object.clone(), Place::default()), at, words.as_ref()))
+    Refusal::Invalid(manifest::Refusal::of(
+        &Object::made(object.clone(), Place::default()),
+        at,
+        words.as_ref(),
+    ))
 }
 
 /// `pods "redis-0" is forbidden: …`
 #[track_caller]
 pub(super) fn forbidden(object: &Value, words: impl AsRef<str>) -> Refusal {
-    let reason = format!("{} {:?} is forbidden: {}", resource(object), text(object, "/metadata/name"), words.as_ref());
+    let reason = format!(
+        "{} {:?} is forbidden: {}",
+        resource(object),
+        text(object, "/metadata/name"),
+        words.as_ref()
+    );
     #[cfg(test)]
     manifest::Refusal::note_site(&reason);
     Refusal::Forbidden(reason)

@@ -16,9 +16,9 @@ const BOTH: &[&str] = &["baseline", "restricted"];
 const BASELINE: &[&str] = &["baseline"];
 const RESTRICTED: &[&str] = &["restricted"];
 
-const CAPABILITIES: &str =
-    "AUDIT_WRITE CHOWN DAC_OVERRIDE FOWNER FSETID KILL MKNOD NET_BIND_SERVICE SETFCAP SETGID SETPCAP SETUID SYS_CHROOT";
-const VOLUMES: &str = "configMap csi downwardAPI emptyDir ephemeral image persistentVolumeClaim projected secret";
+const CAPABILITIES: &str = "AUDIT_WRITE CHOWN DAC_OVERRIDE FOWNER FSETID KILL MKNOD NET_BIND_SERVICE SETFCAP SETGID SETPCAP SETUID SYS_CHROOT";
+const VOLUMES: &str =
+    "configMap csi downwardAPI emptyDir ephemeral image persistentVolumeClaim projected secret";
 const SYSCTLS: &str = "kernel.shm_rmid_forced net.ipv4.ip_local_port_range net.ipv4.ip_local_reserved_ports \
     net.ipv4.ip_unprivileged_port_start net.ipv4.ping_group_range net.ipv4.tcp_fin_timeout net.ipv4.tcp_keepalive_intvl \
     net.ipv4.tcp_keepalive_probes net.ipv4.tcp_keepalive_time net.ipv4.tcp_rmem net.ipv4.tcp_syncookies net.ipv4.tcp_wmem";
@@ -55,7 +55,9 @@ pub(in super::super) const CONTROLS: &[Control] = &[
         levels: BOTH,
         since: 0,
         must: "not set hostNetwork, hostPID or hostIPC",
-        is_violated: |_, part| ["hostNetwork", "hostPID", "hostIPC"].into_iter().any(|field| part[field] == true),
+        is_violated: |_, part| {
+            ["hostNetwork", "hostPID", "hostIPC"].into_iter().any(|field| part[field] == true)
+        },
     },
     Control {
         name: "hostPath volumes",
@@ -70,7 +72,9 @@ pub(in super::super) const CONTROLS: &[Control] = &[
         since: 0,
         must: "not open a port of the node",
         is_violated: |pod, part| {
-            list(part, "/ports").iter().any(|port| pod["hostNetwork"] == true || json::number(port, "/hostPort").unwrap_or(0) != 0)
+            list(part, "/ports").iter().any(|port| {
+                pod["hostNetwork"] == true || json::number(port, "/hostPort").unwrap_or(0) != 0
+            })
         },
     },
     Control {
@@ -92,14 +96,20 @@ pub(in super::super) const CONTROLS: &[Control] = &[
         levels: BOTH,
         since: 0,
         must: "set only safe sysctls",
-        is_violated: |_, part| list(part, "/securityContext/sysctls").iter().any(|sysctl| !is_among(SYSCTLS, text(sysctl, "/name"))),
+        is_violated: |_, part| {
+            list(part, "/securityContext/sysctls")
+                .iter()
+                .any(|sysctl| !is_among(SYSCTLS, text(sysctl, "/name")))
+        },
     },
     Control {
         name: "allowPrivilegeEscalation != false",
         levels: RESTRICTED,
         since: 8,
         must: "set securityContext.allowPrivilegeEscalation=false",
-        is_violated: |_, part| has(part, "/name") && part["securityContext"]["allowPrivilegeEscalation"] != false,
+        is_violated: |_, part| {
+            has(part, "/name") && part["securityContext"]["allowPrivilegeEscalation"] != false
+        },
     },
     Control {
         name: "unrestricted capabilities",
@@ -107,7 +117,8 @@ pub(in super::super) const CONTROLS: &[Control] = &[
         since: 22,
         must: "set securityContext.capabilities.drop=[\"ALL\"] and add at most NET_BIND_SERVICE",
         is_violated: |_, part| {
-            let drops_all = list(part, "/securityContext/capabilities/drop").iter().any(|name| *name == "ALL");
+            let drops_all =
+                list(part, "/securityContext/capabilities/drop").iter().any(|name| *name == "ALL");
             has(part, "/name") && (!drops_all || adds_beyond(part, "NET_BIND_SERVICE"))
         },
     },
@@ -116,14 +127,20 @@ pub(in super::super) const CONTROLS: &[Control] = &[
         levels: RESTRICTED,
         since: 0,
         must: "use a claim for such storage",
-        is_violated: |_, part| list(part, "/volumes").iter().any(|volume| VOLUMES.split(' ').all(|source| volume[source].is_null())),
+        is_violated: |_, part| {
+            list(part, "/volumes")
+                .iter()
+                .any(|volume| VOLUMES.split(' ').all(|source| volume[source].is_null()))
+        },
     },
     Control {
         name: "runAsNonRoot != true",
         levels: RESTRICTED,
         since: 0,
         must: "have securityContext.runAsNonRoot=true",
-        is_violated: |pod, part| lacks(pod, part, "/securityContext/runAsNonRoot", |value| *value == true),
+        is_violated: |pod, part| {
+            lacks(pod, part, "/securityContext/runAsNonRoot", |value| *value == true)
+        },
     },
     Control {
         name: "runAsUser=0",
@@ -137,31 +154,57 @@ pub(in super::super) const CONTROLS: &[Control] = &[
         levels: RESTRICTED,
         since: 19,
         must: "have securityContext.seccompProfile.type \"RuntimeDefault\" or \"Localhost\"",
-        is_violated: |pod, part| lacks(pod, part, "/securityContext/seccompProfile/type", |value| *value != "Unconfined"),
+        is_violated: |pod, part| {
+            lacks(pod, part, "/securityContext/seccompProfile/type", |value| *value != "Unconfined")
+        },
     },
 ];
 
 /// Refuses a new pod with every control that it violates.
 pub(in super::super) fn check(store: &Store, pod: &Value) -> Result<(), Refusal> {
-    let Some(namespace) = store.get(&key_of("Namespace", "", text(pod, "/metadata/namespace"))) else { return Ok(()) };
+    let Some(namespace) = store.get(&key_of("Namespace", "", text(pod, "/metadata/namespace")))
+    else {
+        return Ok(());
+    };
     let level = text(&namespace, ENFORCE);
-    let version = Some(text(&namespace, &format!("{ENFORCE}-version"))).filter(|version| !version.is_empty()).unwrap_or("latest");
-    let minor = version.strip_prefix("v1.").and_then(|minor| minor.parse().ok()).unwrap_or(u32::MAX);
+    let version = Some(text(&namespace, &format!("{ENFORCE}-version")))
+        .filter(|version| !version.is_empty())
+        .unwrap_or("latest");
+    let minor =
+        version.strip_prefix("v1.").and_then(|minor| minor.parse().ok()).unwrap_or(u32::MAX);
     let spec = &pod["spec"];
-    let parts: Vec<&Value> = [spec].into_iter().chain(list(spec, "/initContainers")).chain(list(spec, "/containers")).collect();
+    let parts: Vec<&Value> = [spec]
+        .into_iter()
+        .chain(list(spec, "/initContainers"))
+        .chain(list(spec, "/containers"))
+        .collect();
     let mut violated = Vec::new();
-    for control in CONTROLS.iter().filter(|control| control.levels.contains(&level) && control.since <= minor) {
+    for control in
+        CONTROLS.iter().filter(|control| control.levels.contains(&level) && control.since <= minor)
+    {
         let offenders = parts.iter().filter(|part| (control.is_violated)(spec, part));
-        let names: Vec<String> =
-            offenders.map(|part| part.get("name").map_or_else(|| "the pod".to_owned(), |name| format!("container {name}"))).collect();
+        let names: Vec<String> = offenders
+            .map(|part| {
+                part.get("name")
+                    .map_or_else(|| "the pod".to_owned(), |name| format!("container {name}"))
+            })
+            .collect();
         if !names.is_empty() {
-            violated.push(format!("{} ({} must {})", control.name, names.join(" and "), control.must));
+            violated.push(format!(
+                "{} ({} must {})",
+                control.name,
+                names.join(" and "),
+                control.must
+            ));
         }
     }
     if violated.is_empty() {
         return Ok(());
     }
-    Err(forbidden(pod, format!("violates PodSecurity \"{level}:{version}\": {}", violated.join(", "))))
+    Err(forbidden(
+        pod,
+        format!("violates PodSecurity \"{level}:{version}\": {}", violated.join(", ")),
+    ))
 }
 
 fn is_among(words: &str, word: &str) -> bool {
@@ -169,7 +212,9 @@ fn is_among(words: &str, word: &str) -> bool {
 }
 
 fn adds_beyond(container: &Value, allowed: &str) -> bool {
-    strings(container, "/securityContext/capabilities/add").iter().any(|name| !is_among(allowed, name))
+    strings(container, "/securityContext/capabilities/add")
+        .iter()
+        .any(|name| !is_among(allowed, name))
 }
 
 /// Whether the part has a wrong value of its own, or is a container without one in a pod without one.

@@ -23,14 +23,20 @@ pub(super) fn reconcile(context: &Context<'_>, set: &Value) {
     let mut outdated = Vec::new();
     for node in context.store.list("Node", None) {
         let node_name = text(&node, "/metadata/name");
-        let mut pod = pods::from_template(set, &set["spec"]["template"], &pods::generated_name(set));
-        let tolerations = TOLERATED.iter().map(|(key, effect)| json!({ "key": key, "operator": "Exists", "effect": effect }));
+        let mut pod =
+            pods::from_template(set, &set["spec"]["template"], &pods::generated_name(set));
+        let tolerations = TOLERATED
+            .iter()
+            .map(|(key, effect)| json!({ "key": key, "operator": "Exists", "effect": effect }));
         list_mut(entry(&mut pod["spec"], "tolerations")).extend(tolerations);
         if scheduler::filter(&pod, &node).is_some() {
             continue;
         }
         wanted += 1;
-        let here: Vec<_> = all.iter().filter(|pod| text(pod, "/spec/nodeName") == node_name && !pods::is_finished(pod)).collect();
+        let here: Vec<_> = all
+            .iter()
+            .filter(|pod| text(pod, "/spec/nodeName") == node_name && !pods::is_finished(pod))
+            .collect();
         if let Some(present) = here.first() {
             scheduled += 1;
             ready += usize::from(pods::is_ready(present));
@@ -47,11 +53,23 @@ pub(super) fn reconcile(context: &Context<'_>, set: &Value) {
         json::set(&mut pod, "/metadata/labels/controller-revision-hash", hash.clone().into());
         if let Err(refusal) = pods::create(context.store, pod, context.options.toleration) {
             let words = format!("Error creating: {refusal}");
-            events::record_event_once(context.store, set, Level::Warning, "FailedCreate", &words, "daemonset-controller");
+            events::record_event_once(
+                context.store,
+                set,
+                Level::Warning,
+                "FailedCreate",
+                &words,
+                "daemonset-controller",
+            );
         }
     }
     if set["spec"]["updateStrategy"]["type"] != "OnDelete" {
-        let limit = rollout::share(&set["spec"]["updateStrategy"]["rollingUpdate"]["maxUnavailable"], wanted, true).unwrap_or(1);
+        let limit = rollout::share(
+            &set["spec"]["updateStrategy"]["rollingUpdate"]["maxUnavailable"],
+            wanted,
+            true,
+        )
+        .unwrap_or(1);
         let room = usize::try_from(limit).unwrap_or(1).saturating_sub(missing);
         for pod in outdated.iter().take(room) {
             pods::delete(context.store, pod, None);

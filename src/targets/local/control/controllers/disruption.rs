@@ -28,7 +28,11 @@ pub(super) fn reconcile(context: &Context<'_>) {
                 json::set(budget, &format!("/status/{field}"), pods.into());
             }
             json::set(budget, "/status/observedGeneration", generation);
-            let (allowed, reason) = if standing.allowed() > 0 { ("True", "SufficientPods") } else { ("False", "InsufficientPods") };
+            let (allowed, reason) = if standing.allowed() > 0 {
+                ("True", "SufficientPods")
+            } else {
+                ("False", "InsufficientPods")
+            };
             json::set_condition(budget, "DisruptionAllowed", allowed, reason, "");
         });
     }
@@ -49,7 +53,9 @@ impl Standing {
     /// As the disruption controller reckons: <https://kubernetes.io/docs/tasks/run-application/configure-pdb/>. A share is rounded up.
     pub(in super::super) fn of(store: &Store, budget: &Value) -> Self {
         let selected = selected(store, budget);
-        let healthy = count(selected.iter().filter(|pod| pods::is_ready(pod) && !pods::is_terminating(pod)).count());
+        let healthy = count(
+            selected.iter().filter(|pod| pods::is_ready(pod) && !pods::is_terminating(pod)).count(),
+        );
         let asked = |field: &str| budget["spec"].get(field).filter(|value| !value.is_null());
         // What has no scale cannot be reckoned, and neither can a budget that asks for nothing: then no pod may go.
         let scale = scale(store, &selected).unwrap_or(0);
@@ -72,12 +78,17 @@ impl Standing {
 /// The budgets that select a pod.
 pub(in super::super) fn budgets_of(store: &Store, pod: &Value) -> Vec<Arc<Value>> {
     let budgets = store.list("PodDisruptionBudget", Some(text(pod, "/metadata/namespace")));
-    budgets.into_iter().filter(|budget| selector::matches(&budget["spec"]["selector"], labels(pod))).collect()
+    budgets
+        .into_iter()
+        .filter(|budget| selector::matches(&budget["spec"]["selector"], labels(pod)))
+        .collect()
 }
 
 fn selected(store: &Store, budget: &Value) -> Vec<Arc<Value>> {
     let all = store.list("Pod", Some(text(budget, "/metadata/namespace")));
-    all.into_iter().filter(|pod| selector::matches(&budget["spec"]["selector"], labels(pod))).collect()
+    all.into_iter()
+        .filter(|pod| selector::matches(&budget["spec"]["selector"], labels(pod)))
+        .collect()
 }
 
 /// As many pods as their controllers are to have: a ReplicaSet's own, or those of the Deployment above it. `None` where a pod has no
@@ -95,7 +106,10 @@ fn scale(store: &Store, selected: &[Arc<Value>]) -> Option<i64> {
         if !matches!(text(&top, "/kind"), "Deployment" | "ReplicaSet" | "StatefulSet") {
             return None;
         }
-        scales.insert(text(&top, "/metadata/uid").to_owned(), number(&top, "/spec/replicas").unwrap_or(1));
+        scales.insert(
+            text(&top, "/metadata/uid").to_owned(),
+            number(&top, "/spec/replicas").unwrap_or(1),
+        );
     }
     Some(scales.values().sum())
 }

@@ -21,7 +21,11 @@ pub(super) fn reconcile(context: &Context<'_>) {
         let pods = context.store.list("Pod", Some(text(&service, "/metadata/namespace")));
         let chosen: Vec<Arc<Value>> = pods
             .into_iter()
-            .filter(|pod| selector::holds(wanted, labels(pod)) && !text(pod, "/status/podIP").is_empty() && !pods::is_finished(pod))
+            .filter(|pod| {
+                selector::holds(wanted, labels(pod))
+                    && !text(pod, "/status/podIP").is_empty()
+                    && !pods::is_finished(pod)
+            })
             .collect();
         slices(context, &service, &chosen);
         endpoints(context, &service, &chosen);
@@ -32,10 +36,15 @@ pub(super) fn reconcile(context: &Context<'_>) {
 fn ports(service: &Value, pod: &Value) -> Vec<Value> {
     let resolve = |port: &Value| match &port["targetPort"] {
         Value::String(name) => {
-            let containers = list(pod, "/spec/containers").iter().chain(list(pod, "/spec/initContainers"));
+            let containers =
+                list(pod, "/spec/containers").iter().chain(list(pod, "/spec/initContainers"));
             let mut named = containers.flat_map(|container| list(container, "/ports"));
-            let found = named.find(|candidate| candidate["name"] == **name && protocol(candidate) == protocol(port));
-            found.map(|found| found["containerPort"].clone()).or_else(|| name.parse::<u16>().ok().map(Value::from))
+            let found = named.find(|candidate| {
+                candidate["name"] == **name && protocol(candidate) == protocol(port)
+            });
+            found
+                .map(|found| found["containerPort"].clone())
+                .or_else(|| name.parse::<u16>().ok().map(Value::from))
         }
         other if other.is_null() || *other == 0 => Some(port["port"].clone()),
         other => Some(other.clone()),
@@ -57,7 +66,8 @@ fn protocol(port: &Value) -> &str {
 /// Docker resolves the name of a container while it runs, whether it is healthy or not.
 fn is_serving(pod: &Value) -> bool {
     let is_of_compose = pod["metadata"]["labels"].get(compose::SERVICE).is_some();
-    pods::is_ready(pod) || is_of_compose && json::has(pod, "/status/containerStatuses/0/state/running")
+    pods::is_ready(pod)
+        || is_of_compose && json::has(pod, "/status/containerStatuses/0/state/running")
 }
 
 fn slices(context: &Context<'_>, service: &Value, pods: &[Arc<Value>]) {
@@ -73,7 +83,9 @@ fn slices(context: &Context<'_>, service: &Value, pods: &[Arc<Value>]) {
         let endpoint = json!({
             "addresses": [pod["status"]["podIP"]], "conditions": { "ready": ready, "serving": serving, "terminating": terminating }
         });
-        let (_, endpoints) = groups.entry(Value::from(ports.clone()).to_string()).or_insert_with(|| (ports, Vec::new()));
+        let (_, endpoints) = groups
+            .entry(Value::from(ports.clone()).to_string())
+            .or_insert_with(|| (ports, Vec::new()));
         endpoints.push(located(endpoint, service, pod));
     }
     if groups.is_empty() {
@@ -82,9 +94,13 @@ fn slices(context: &Context<'_>, service: &Value, pods: &[Arc<Value>]) {
     let namespace = text(service, "/metadata/namespace");
     let name = text(service, "/metadata/name");
     let mine = |slice: &Arc<Value>| json::is_controlled_by(slice, service);
-    let mut left: Vec<Arc<Value>> = context.store.list("EndpointSlice", Some(namespace)).into_iter().filter(mine).collect();
+    let mut left: Vec<Arc<Value>> =
+        context.store.list("EndpointSlice", Some(namespace)).into_iter().filter(mine).collect();
     for (index, (ports, endpoints)) in groups.into_values().enumerate() {
-        let slice_name = format!("{name}-{}", &random::hash(&format!("{}{index}", text(service, "/metadata/uid")))[..5]);
+        let slice_name = format!(
+            "{name}-{}",
+            &random::hash(&format!("{}{index}", text(service, "/metadata/uid")))[..5]
+        );
         left.retain(|slice| text(slice, "/metadata/name") != slice_name);
         let slice = json!({
             "apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice", "addressType": "IPv4",
@@ -104,7 +120,9 @@ fn endpoints(context: &Context<'_>, service: &Value, pods: &[Arc<Value>]) {
     let mut subsets: BTreeMap<String, Value> = BTreeMap::new();
     for pod in pods.iter().filter(|pod| publish || !pods::is_terminating(pod)) {
         let ports = ports(service, pod);
-        let subset = subsets.entry(Value::from(ports.clone()).to_string()).or_insert_with(|| json!({ "ports": ports }));
+        let subset = subsets
+            .entry(Value::from(ports.clone()).to_string())
+            .or_insert_with(|| json!({ "ports": ports }));
         let list = if publish || is_serving(pod) { "addresses" } else { "notReadyAddresses" };
         let address = located(json!({ "ip": pod["status"]["podIP"] }), service, pod);
         json::list_mut(&mut subset[list]).push(address);
@@ -119,7 +137,11 @@ fn endpoints(context: &Context<'_>, service: &Value, pods: &[Arc<Value>]) {
 
 /// Endpoints written by hand for a Service without a selector become slices.
 fn mirror(context: &Context<'_>, service: &Value) {
-    let key = json::key_of("Endpoints", text(service, "/metadata/namespace"), text(service, "/metadata/name"));
+    let key = json::key_of(
+        "Endpoints",
+        text(service, "/metadata/namespace"),
+        text(service, "/metadata/name"),
+    );
     let Some(endpoints) = context.store.get(&key) else { return };
     for (index, subset) in list(&endpoints, "/subsets").iter().enumerate() {
         let addresses = list(subset, "/addresses")

@@ -14,7 +14,9 @@ pub(super) fn reconcile(context: &Context<'_>) {
     let uids: BTreeSet<&str> = all.iter().map(|object| text(object, "/metadata/uid")).collect();
     let going: BTreeSet<&str> = all
         .iter()
-        .filter(|object| object["kind"] == "Namespace" && json::has(object, "/metadata/deletionTimestamp"))
+        .filter(|object| {
+            object["kind"] == "Namespace" && json::has(object, "/metadata/deletionTimestamp")
+        })
         .map(|object| text(object, "/metadata/name"))
         .collect();
     for object in &all {
@@ -22,7 +24,8 @@ pub(super) fn reconcile(context: &Context<'_>) {
             continue;
         }
         let owners = list(object, "/metadata/ownerReferences");
-        let orphaned = !owners.is_empty() && !owners.iter().any(|owner| uids.contains(text(owner, "/uid")));
+        let orphaned =
+            !owners.is_empty() && !owners.iter().any(|owner| uids.contains(text(owner, "/uid")));
         if orphaned || going.contains(text(object, "/metadata/namespace")) {
             deletion::delete(context.store, object, None);
         }

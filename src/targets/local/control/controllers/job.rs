@@ -17,14 +17,21 @@ pub(super) fn reconcile(context: &Context<'_>, job: &Value) {
         return;
     }
     let pods = pods::of(context.store, job);
-    let phase = |wanted: &str| pods.iter().filter(|pod| text(pod, "/status/phase") == wanted).count();
+    let phase =
+        |wanted: &str| pods.iter().filter(|pod| text(pod, "/status/phase") == wanted).count();
     let (succeeded, failed) = (phase("Succeeded"), phase("Failed"));
     let active = pods.iter().filter(|pod| pods::is_active(pod)).count();
-    let count =
-        |field: &str, default: usize| number(job, &format!("/spec/{field}")).map_or(default, |count| usize::try_from(count).unwrap_or(0));
-    let (completions, parallelism, limit) = (count("completions", 1), count("parallelism", 1), count("backoffLimit", 6));
-    let restarts: i64 =
-        pods.iter().flat_map(|pod| json::list(pod, "/status/containerStatuses")).filter_map(|status| number(status, "/restartCount")).sum();
+    let count = |field: &str, default: usize| {
+        number(job, &format!("/spec/{field}"))
+            .map_or(default, |count| usize::try_from(count).unwrap_or(0))
+    };
+    let (completions, parallelism, limit) =
+        (count("completions", 1), count("parallelism", 1), count("backoffLimit", 6));
+    let restarts: i64 = pods
+        .iter()
+        .flat_map(|pod| json::list(pod, "/status/containerStatuses"))
+        .filter_map(|status| number(status, "/restartCount"))
+        .sum();
     let given_up = failed > limit || usize::try_from(restarts).unwrap_or(0) > limit;
     let mut wanted = parallelism.min(completions.saturating_sub(succeeded));
     if given_up || job["spec"]["suspend"] == true {
@@ -35,18 +42,37 @@ pub(super) fn reconcile(context: &Context<'_>, job: &Value) {
     }
     if active < wanted && backed_off(context, &pods, failed) {
         for _ in active..wanted {
-            let mut pod = pods::from_template(job, &job["spec"]["template"], &pods::generated_name(job));
+            let mut pod =
+                pods::from_template(job, &job["spec"]["template"], &pods::generated_name(job));
             for label in ["batch.kubernetes.io/job-name", "job-name"] {
-                json::set(&mut pod, &format!("/metadata/labels/{}", label.replace('/', "~1")), job["metadata"]["name"].clone());
+                json::set(
+                    &mut pod,
+                    &format!("/metadata/labels/{}", label.replace('/', "~1")),
+                    job["metadata"]["name"].clone(),
+                );
             }
             match pods::create(context.store, pod, context.options.toleration) {
                 Ok(pod) => {
                     let words = format!("Created pod: {}", text(&pod, "/metadata/name"));
-                    events::record_event(context.store, job, Level::Normal, "SuccessfulCreate", &words, "job-controller");
+                    events::record_event(
+                        context.store,
+                        job,
+                        Level::Normal,
+                        "SuccessfulCreate",
+                        &words,
+                        "job-controller",
+                    );
                 }
                 Err(refusal) => {
                     let words = format!("Error creating: {refusal}");
-                    events::record_event_once(context.store, job, Level::Warning, "FailedCreate", &words, "job-controller");
+                    events::record_event_once(
+                        context.store,
+                        job,
+                        Level::Warning,
+                        "FailedCreate",
+                        &words,
+                        "job-controller",
+                    );
                     break;
                 }
             }
@@ -61,9 +87,21 @@ pub(super) fn reconcile(context: &Context<'_>, job: &Value) {
         }
         if succeeded >= completions {
             job["status"]["completionTime"] = clock::now();
-            set_condition(job, "Complete", "True", "CompletionsReached", "Reached expected number of succeeded pods");
+            set_condition(
+                job,
+                "Complete",
+                "True",
+                "CompletionsReached",
+                "Reached expected number of succeeded pods",
+            );
         } else if given_up {
-            set_condition(job, "Failed", "True", "BackoffLimitExceeded", "Job has reached the specified backoff limit");
+            set_condition(
+                job,
+                "Failed",
+                "True",
+                "BackoffLimitExceeded",
+                "Job has reached the specified backoff limit",
+            );
         }
     });
 }

@@ -67,11 +67,15 @@ pub(super) fn reconcile(store: &Store, options: &LocalOptions, nodes: &Nodes) ->
     garbage::reconcile(context);
     for (kind, controller) in WORKLOADS {
         let objects = context.store.list(kind, None);
-        for object in objects.iter().filter(|object| !json::has(object, "/metadata/deletionTimestamp")) {
+        for object in
+            objects.iter().filter(|object| !json::has(object, "/metadata/deletionTimestamp"))
+        {
             controller(context, object);
         }
     }
-    for controller in [disruption::reconcile, scheduler::reconcile, claims::reconcile, endpoints::reconcile] {
+    for controller in
+        [disruption::reconcile, scheduler::reconcile, claims::reconcile, endpoints::reconcile]
+    {
         controller(context);
     }
     context.wake.get()

@@ -6,7 +6,9 @@ use serde_json::{Map, Value};
 
 /// Whether the volume may be used on the node.
 pub(super) fn volume_is_for(volume: &Value, node: &Value) -> bool {
-    volume.pointer("/spec/nodeAffinity/required").is_none_or(|required| node_matches(required, node))
+    volume
+        .pointer("/spec/nodeAffinity/required")
+        .is_none_or(|required| node_matches(required, node))
 }
 
 /// Whether a node selector (`nodeSelectorTerms`) chooses the node.

@@ -32,12 +32,15 @@ pub(super) fn reconcile(context: &Context<'_>) {
 }
 
 fn awake(context: &Context<'_>, node: &Value) {
-    if holds(node, "Ready") && list(node, "/spec/taints").iter().all(|taint| text(taint, "/key") != UNREACHABLE) {
+    if holds(node, "Ready")
+        && list(node, "/spec/taints").iter().all(|taint| text(taint, "/key") != UNREACHABLE)
+    {
         return;
     }
     context.update(node, |node| {
         set_condition(node, "Ready", "True", "KubeletReady", "kubelet is posting ready status");
-        list_mut(entry(&mut node["spec"], "taints")).retain(|taint| text(taint, "/key") != UNREACHABLE);
+        list_mut(entry(&mut node["spec"], "taints"))
+            .retain(|taint| text(taint, "/key") != UNREACHABLE);
     });
     record_event(context, node, "NodeReady", "kubelet");
 }
@@ -48,16 +51,34 @@ fn silent(context: &Context<'_>, node: &Value) {
     }
     let name = text(node, "/metadata/name");
     context.update(node, |node| {
-        set_condition(node, "Ready", "Unknown", "NodeStatusUnknown", "Kubelet stopped posting node status.");
+        set_condition(
+            node,
+            "Ready",
+            "Unknown",
+            "NodeStatusUnknown",
+            "Kubelet stopped posting node status.",
+        );
         for effect in ["NoSchedule", "NoExecute"] {
             let taint = json!({ "key": UNREACHABLE, "effect": effect, "timeAdded": clock::now() });
             list_mut(entry(&mut node["spec"], "taints")).push(taint);
         }
     });
     record_event(context, node, "NodeNotReady", "node-controller");
-    for pod in context.store.list("Pod", None).iter().filter(|pod| text(pod, "/spec/nodeName") == name && pods::is_ready(pod)) {
+    for pod in context
+        .store
+        .list("Pod", None)
+        .iter()
+        .filter(|pod| text(pod, "/spec/nodeName") == name && pods::is_ready(pod))
+    {
         context.update(pod, |pod| set_condition(pod, "Ready", "False", "", ""));
-        events::record_event(context.store, pod, Level::Warning, "NodeNotReady", "Node is not ready", "node-controller");
+        events::record_event(
+            context.store,
+            pod,
+            Level::Warning,
+            "NodeNotReady",
+            "Node is not ready",
+            "node-controller",
+        );
     }
 }
 
@@ -70,7 +91,9 @@ fn record_event(context: &Context<'_>, node: &Value, status: &str, source: &str)
 fn evict(context: &Context<'_>, node: &Value) {
     let name = text(node, "/metadata/name");
     for taint in list(node, "/spec/taints").iter().filter(|taint| taint["effect"] == "NoExecute") {
-        for pod in context.store.list("Pod", None).iter().filter(|pod| text(pod, "/spec/nodeName") == name) {
+        for pod in
+            context.store.list("Pod", None).iter().filter(|pod| text(pod, "/spec/nodeName") == name)
+        {
             let borne = taint::tolerates(pod, taint);
             if text(taint, "/key") == OUT_OF_SERVICE && borne.is_none() && !holds(node, "Ready") {
                 // The operator vouches that the node is off: its pods are let go without a kubelet's word.
@@ -92,8 +115,19 @@ fn evict(context: &Context<'_>, node: &Value) {
                 context.requeue_after(limit.saturating_sub(since));
                 continue;
             }
-            let words = format!("Marking for deletion Pod {}/{}", text(pod, "/metadata/namespace"), text(pod, "/metadata/name"));
-            events::record_event(context.store, pod, Level::Normal, "TaintManagerEviction", &words, "taint-eviction-controller");
+            let words = format!(
+                "Marking for deletion Pod {}/{}",
+                text(pod, "/metadata/namespace"),
+                text(pod, "/metadata/name")
+            );
+            events::record_event(
+                context.store,
+                pod,
+                Level::Normal,
+                "TaintManagerEviction",
+                &words,
+                "taint-eviction-controller",
+            );
             pods::delete(context.store, pod, None);
         }
     }

@@ -18,8 +18,14 @@ impl Limits {
             return Self { surge: 0, unavailable: replicas };
         }
         let surge = share(&strategy["rollingUpdate"]["maxSurge"], replicas, true).unwrap_or(1);
-        let unavailable = share(&strategy["rollingUpdate"]["maxUnavailable"], replicas, false).unwrap_or(1).min(replicas);
-        if surge == 0 && unavailable == 0 { Self { surge, unavailable: 1 } } else { Self { surge, unavailable } }
+        let unavailable = share(&strategy["rollingUpdate"]["maxUnavailable"], replicas, false)
+            .unwrap_or(1)
+            .min(replicas);
+        if surge == 0 && unavailable == 0 {
+            Self { surge, unavailable: 1 }
+        } else {
+            Self { surge, unavailable }
+        }
     }
 }
 
@@ -115,7 +121,15 @@ mod tests {
     fn without_a_surge_the_old_pod_goes_first() {
         let limits = Limits { surge: 0, unavailable: 1 };
         assert_eq!(new_size(1, limits, 0, 1), 0);
-        assert_eq!(old_sizes(1, limits, Set { wanted: 0, available: 0 }, &[Set { wanted: 1, available: 1 }]), [0]);
+        assert_eq!(
+            old_sizes(
+                1,
+                limits,
+                Set { wanted: 0, available: 0 },
+                &[Set { wanted: 1, available: 1 }]
+            ),
+            [0]
+        );
     }
 
     #[test]

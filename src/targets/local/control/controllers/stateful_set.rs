@@ -18,7 +18,9 @@ const REVISION: &str = "/metadata/labels/controller-revision-hash";
 
 pub(super) fn reconcile(context: &Context<'_>, set: &Value) {
     let update = revision_of(context, set);
-    let current = Some(text(set, "/status/currentRevision")).filter(|name| !name.is_empty()).unwrap_or(&update);
+    let current = Some(text(set, "/status/currentRevision"))
+        .filter(|name| !name.is_empty())
+        .unwrap_or(&update);
     step(context, set, current, &update);
     status(context, set, current, &update);
 }
@@ -29,9 +31,15 @@ fn step(context: &Context<'_>, set: &Value, current: &str, update: &str) {
     let start = number(set, "/spec/ordinals/start").unwrap_or(0);
     let end = start + number(set, "/spec/replicas").unwrap_or(1);
     let rolling = set["spec"]["updateStrategy"]["type"] == "RollingUpdate";
-    let partition = if rolling { start + number(set, "/spec/updateStrategy/rollingUpdate/partition").unwrap_or(0) } else { i64::MIN };
-    let mut pods: BTreeMap<i64, Arc<Value>> =
-        pods::of(context.store, set).into_iter().filter_map(|pod| Some((ordinal(set, &pod)?, pod))).collect();
+    let partition = if rolling {
+        start + number(set, "/spec/updateStrategy/rollingUpdate/partition").unwrap_or(0)
+    } else {
+        i64::MIN
+    };
+    let mut pods: BTreeMap<i64, Arc<Value>> = pods::of(context.store, set)
+        .into_iter()
+        .filter_map(|pod| Some((ordinal(set, &pod)?, pod)))
+        .collect();
     for ordinal in start..end {
         let revision = if ordinal < partition { current } else { update };
         match pods.get(&ordinal) {
@@ -94,10 +102,11 @@ fn create(context: &Context<'_>, set: &Value, ordinal: i64, revision: &str) -> b
         return false;
     }
     let namespace = text(set, "/metadata/namespace");
-    let template = context
-        .store
-        .get(&key_of("ControllerRevision", namespace, revision))
-        .map_or_else(|| set["spec"]["template"].clone(), |revision| revision["data"]["spec"]["template"].clone());
+    let template =
+        context.store.get(&key_of("ControllerRevision", namespace, revision)).map_or_else(
+            || set["spec"]["template"].clone(),
+            |revision| revision["data"]["spec"]["template"].clone(),
+        );
     let pod_name = format!("{}-{ordinal}", name(set));
     let mut pod = pods::from_template(set, &template, &pod_name);
     for (label, value) in [
@@ -182,13 +191,18 @@ fn ordinal(set: &Value, pod: &Value) -> Option<i64> {
 /// The revision that holds the set's template, made where it is new.
 fn revision_of(context: &Context<'_>, set: &Value) -> String {
     let template = &set["spec"]["template"];
-    let revisions = context.store.list("ControllerRevision", Some(text(set, "/metadata/namespace")));
-    let mine: Vec<_> = revisions.iter().filter(|revision| json::is_controlled_by(revision, set)).collect();
-    if let Some(same) = mine.iter().find(|revision| revision["data"]["spec"]["template"] == *template) {
+    let revisions =
+        context.store.list("ControllerRevision", Some(text(set, "/metadata/namespace")));
+    let mine: Vec<_> =
+        revisions.iter().filter(|revision| json::is_controlled_by(revision, set)).collect();
+    if let Some(same) =
+        mine.iter().find(|revision| revision["data"]["spec"]["template"] == *template)
+    {
         return name(same).to_owned();
     }
     let revision_name = format!("{}-{}", name(set), random::hash(&template.to_string()));
-    let number = mine.iter().filter_map(|revision| number(revision, "/revision")).max().unwrap_or(0) + 1;
+    let number =
+        mine.iter().filter_map(|revision| number(revision, "/revision")).max().unwrap_or(0) + 1;
     let revision = json!({
         "apiVersion": "apps/v1", "kind": "ControllerRevision", "revision": number,
         "metadata": { "name": revision_name, "namespace": set["metadata"]["namespace"], "ownerReferences": json::owner_reference(set) },
@@ -203,14 +217,18 @@ fn status(context: &Context<'_>, set: &Value, current: &str, update: &str) {
     let pods = pods::of(context.store, set);
     let start = number(set, "/spec/ordinals/start").unwrap_or(0);
     let replicas = number(set, "/spec/replicas").unwrap_or(1);
-    let pods: Vec<_> = pods.iter().filter(|pod| ordinal(set, pod).is_some() && !pods::is_finished(pod)).collect();
+    let pods: Vec<_> =
+        pods.iter().filter(|pod| ordinal(set, pod).is_some() && !pods::is_finished(pod)).collect();
     let count = |fits: &dyn Fn(&Value) -> bool| pods.iter().filter(|pod| fits(pod)).count();
     let seconds = number(set, "/spec/minReadySeconds").unwrap_or(0);
     let ready = count(&pods::is_ready);
     let updated = count(&|pod| text(pod, REVISION) == update && !pods::is_terminating(pod));
     let available = count(&|pod| pods::is_available(pod, seconds).unwrap_or(false));
     let wanted = usize::try_from(replicas).unwrap_or(0);
-    let complete = set["spec"]["updateStrategy"]["type"] == "RollingUpdate" && updated == wanted && ready == wanted && pods.len() == wanted;
+    let complete = set["spec"]["updateStrategy"]["type"] == "RollingUpdate"
+        && updated == wanted
+        && ready == wanted
+        && pods.len() == wanted;
     let current = if complete { update } else { current };
     let of_current = count(&|pod| text(pod, REVISION) == current && !pods::is_terminating(pod));
     context.update(set, |set| {
@@ -241,7 +259,11 @@ fn scaled_claims(context: &Context<'_>, set: &Value, start: i64, end: i64) {
     for claim in context.store.list("PersistentVolumeClaim", Some(namespace)) {
         for template in list(set, "/spec/volumeClaimTemplates") {
             let prefix = format!("{}-{}-", name(template), name(set));
-            let Some(ordinal) = name(&claim).strip_prefix(&prefix).and_then(|ordinal| ordinal.parse::<i64>().ok()) else { continue };
+            let Some(ordinal) =
+                name(&claim).strip_prefix(&prefix).and_then(|ordinal| ordinal.parse::<i64>().ok())
+            else {
+                continue;
+            };
             let pod = key_of("Pod", namespace, &format!("{}-{ordinal}", name(set)));
             if !(start..end).contains(&ordinal) && context.store.get(&pod).is_none() {
                 deletion::delete(context.store, &claim, None);

@@ -27,7 +27,9 @@ pub(super) trait Server {
 }
 
 pub(super) fn prepare(server: &mut dyn Server, cases: &Cases) {
-    for object in list(&cases.file, "/cluster").iter().chain(cases.all.iter().flat_map(|case| &case.setting)) {
+    for object in
+        list(&cases.file, "/cluster").iter().chain(cases.all.iter().flat_map(|case| &case.setting))
+    {
         server.create(object);
         if object["kind"] == "ResourceQuota" {
             start_counting(server, object);
@@ -40,13 +42,15 @@ pub(super) fn prepare(server: &mut dyn Server, cases: &Cases) {
 
 /// What the controller does to a quota in an empty namespace. The API server counts from there.
 pub(super) fn start_counting(server: &mut dyn Server, quota: &Value) {
-    let used: BTreeMap<&String, &str> = json::map(quota, "/spec/hard").keys().map(|name| (name, "0")).collect();
+    let used: BTreeMap<&String, &str> =
+        json::map(quota, "/spec/hard").keys().map(|name| (name, "0")).collect();
     server.control(quota, &json!({ "status": { "hard": quota["spec"]["hard"], "used": used } }));
 }
 
 /// One for each request. `ok` is followed by the defaults that differ from those of the kind's plain object; `!` marks one that is missing.
 pub(super) fn answers(server: &mut dyn Server, cases: &Cases) -> Vec<String> {
-    let (mut answers, mut usual) = (Vec::<String>::new(), BTreeMap::<&str, BTreeSet<String>>::new());
+    let (mut answers, mut usual) =
+        (Vec::<String>::new(), BTreeMap::<&str, BTreeSet<String>>::new());
     for case in &cases.all {
         let mut has_ended = false;
         for request in &case.requests {
@@ -59,12 +63,17 @@ pub(super) fn answers(server: &mut dyn Server, cases: &Cases) -> Vec<String> {
                     if kind == "PersistentVolumeClaim" {
                         bind(server, &stored);
                     }
-                    let found: BTreeSet<String> =
-                        defaults(cases, sent, &stored).iter().map(|fact| fact.replace(&case.namespace, "NS")).collect();
+                    let found: BTreeSet<String> = defaults(cases, sent, &stored)
+                        .iter()
+                        .map(|fact| fact.replace(&case.namespace, "NS"))
+                        .collect();
                     let plain = usual.get(kind).cloned().unwrap_or_default();
                     let missing = plain.difference(&found).map(|fact| format!("!{fact}"));
-                    let words: Vec<String> =
-                        ["ok".to_owned()].into_iter().chain(found.difference(&plain).cloned()).chain(missing).collect();
+                    let words: Vec<String> = ["ok".to_owned()]
+                        .into_iter()
+                        .chain(found.difference(&plain).cloned())
+                        .chain(missing)
+                        .collect();
                     usual.entry(kind).or_insert(found);
                     words.join(" ")
                 }
@@ -92,24 +101,37 @@ fn defaults(cases: &Cases, sent: &Value, stored: &Value) -> Vec<String> {
         leaves(object, "", &mut found);
         found
     });
-    let [ignored, allocated] = ["/ignored", "/allocated"].map(|name| json::strings(&cases.file, name));
-    let mut facts: Vec<String> = sent.keys().filter(|at| !stored.contains_key(*at)).map(|at| format!("{at}=")).collect();
+    let [ignored, allocated] =
+        ["/ignored", "/allocated"].map(|name| json::strings(&cases.file, name));
+    let mut facts: Vec<String> =
+        sent.keys().filter(|at| !stored.contains_key(*at)).map(|at| format!("{at}=")).collect();
     for (at, value) in stored.iter().filter(|(at, value)| sent.get(*at) != Some(*value)) {
-        let is_allocated = value != "None" && allocated.iter().any(|part| at.contains(part.as_str()));
+        let is_allocated =
+            value != "None" && allocated.iter().any(|part| at.contains(part.as_str()));
         facts.push(format!("{at}={}", if is_allocated { "*" } else { value.as_str() }));
     }
     facts.retain(|fact| !ignored.iter().any(|part| fact.contains(part.as_str())));
-    facts.iter().map(|fact| fact.replace("/spec/jobTemplate", "").replace("/spec/template/spec", "~")).collect()
+    facts
+        .iter()
+        .map(|fact| fact.replace("/spec/jobTemplate", "").replace("/spec/template/spec", "~"))
+        .collect()
 }
 
 /// The values that are not empty, with amounts by size.
 fn leaves(value: &Value, at: &str, found: &mut BTreeMap<String, String>) {
     match value {
-        Value::Object(fields) => fields.iter().for_each(|(name, value)| leaves(value, &pointer::join(at, name), found)),
-        Value::Array(items) => items.iter().enumerate().for_each(|(index, item)| leaves(item, &format!("{at}/{index}"), found)),
+        Value::Object(fields) => {
+            fields.iter().for_each(|(name, value)| leaves(value, &pointer::join(at, name), found))
+        }
+        Value::Array(items) => items
+            .iter()
+            .enumerate()
+            .for_each(|(index, item)| leaves(item, &format!("{at}/{index}"), found)),
         _ if value.is_null() || *value == "" => {}
         _ => {
-            let amount = Quantity::of(value).ok().filter(|_| at.contains("/resources/") || at.ends_with("/sizeLimit"));
+            let amount = Quantity::of(value)
+                .ok()
+                .filter(|_| at.contains("/resources/") || at.ends_with("/sizeLimit"));
             let written = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
             found.insert(at.to_owned(), amount.map_or(written, |amount| amount.to_string()));
         }
@@ -130,11 +152,16 @@ pub(super) fn field(name: &str) -> String {
 
 /// The field that the real server refuses too, if ours is that one, or above it, or below it. A refusal without fields has an empty one.
 pub(super) fn shared_field<'r>(ours: &str, real: &'r str) -> Option<&'r str> {
-    if real == MALFORMED || real.strip_prefix("forbidden ") == Some(without(ours, " (", ')').as_str()) {
+    if real == MALFORMED
+        || real.strip_prefix("forbidden ") == Some(without(ours, " (", ')').as_str())
+    {
         return Some("");
     }
     let ours = field(ours.split_once(" is invalid: ")?.1.split_once(": ")?.0);
-    let shared = real.strip_prefix("invalid ")?.split(' ').filter(|real| real.starts_with(ours.as_str()) || ours.starts_with(*real));
+    let shared = real
+        .strip_prefix("invalid ")?
+        .split(' ')
+        .filter(|real| real.starts_with(ours.as_str()) || ours.starts_with(*real));
     shared.max_by_key(|real| real.len())
 }
 

@@ -37,19 +37,34 @@ impl Cases {
         let file = manifest::embedded(&file).expect("the cases are YAML");
         let mut cases = Self { file: file.clone(), all: Vec::new(), seed };
         for kind in map(&file, "/objects").keys() {
-            cases.add(&json!({ "name": "plain" }), kind, "-", vec![("plain".to_owned(), plain(&file, &Value::Null, kind))]);
+            cases.add(
+                &json!({ "name": "plain" }),
+                kind,
+                "-",
+                vec![("plain".to_owned(), plain(&file, &Value::Null, kind))],
+            );
         }
         for topic in list(&file, "/topics") {
             let kinds = json::strings(topic, "/kinds");
             for group in ["choices", "mistakes"] {
                 for (index, patch) in list(topic, &format!("/{group}")).iter().enumerate() {
                     let id = format!("{}{index}", &group[..1]);
-                    for kind in [kinds.first(), cases.pick(&kinds[1..], &patch.to_string())].into_iter().flatten() {
+                    for kind in [kinds.first(), cases.pick(&kinds[1..], &patch.to_string())]
+                        .into_iter()
+                        .flatten()
+                    {
                         let base = plain(&file, topic, kind);
                         let varied = varied(&base, topic, patch);
                         // A creation, an update that takes the patch away, and one that brings it back.
-                        let mut steps = vec![("new".to_owned(), varied.clone()), ("plain".to_owned(), base), ("again".to_owned(), varied)];
-                        steps.extend((group == "choices").then(|| cases.mixed(topic, kind, &format!("{kind}{patch}"))));
+                        let mut steps = vec![
+                            ("new".to_owned(), varied.clone()),
+                            ("plain".to_owned(), base),
+                            ("again".to_owned(), varied),
+                        ];
+                        steps.extend(
+                            (group == "choices")
+                                .then(|| cases.mixed(topic, kind, &format!("{kind}{patch}"))),
+                        );
                         cases.add(topic, kind, &id, steps);
                     }
                 }
@@ -60,26 +75,36 @@ impl Cases {
 
     /// It changes whenever a request does.
     pub(super) fn digest(&self) -> String {
-        let sent = self.all.iter().flat_map(|case| case.setting.iter().chain(case.requests.iter().map(|request| &request.object)));
+        let sent = self.all.iter().flat_map(|case| {
+            case.setting.iter().chain(case.requests.iter().map(|request| &request.object))
+        });
         random::hash(&sent.map(Value::to_string).collect::<String>())
     }
 
     /// One of the items. It depends on the seed and the salt only, so a new patch leaves most other cases as they are.
     fn pick<'i, T>(&self, items: &'i [T], salt: &str) -> Option<&'i T> {
-        let number: usize =
-            random::hash(&format!("{} {salt}", self.seed)).bytes().fold(0, |sum, byte| (sum * 31 + usize::from(byte)) % 65_521);
+        let number: usize = random::hash(&format!("{} {salt}", self.seed))
+            .bytes()
+            .fold(0, |sum, byte| (sum * 31 + usize::from(byte)) % 65_521);
         items.get(number.checked_rem(items.len())?)
     }
 
     /// The plain object with any choice of the topic, and one of another topic.
     fn mixed(&self, topic: &Value, kind: &str, salt: &str) -> (String, Value) {
         let is_free = |topic: &Value| topic["namespace"].is_null() && topic["plain"].is_null();
-        let fits = |other: &&Value| is_free(topic) && is_free(other) && *other != topic && list(other, "/kinds").contains(&json!(kind));
+        let fits = |other: &&Value| {
+            is_free(topic)
+                && is_free(other)
+                && *other != topic
+                && list(other, "/kinds").contains(&json!(kind))
+        };
         let others: Vec<&Value> = list(&self.file, "/topics").iter().filter(fits).collect();
         let (mut names, mut object) = (Vec::new(), plain(&self.file, topic, kind));
         for topic in [Some(topic), self.pick(&others, salt).copied()].into_iter().flatten() {
-            let (name, choices) = (text(topic, "/name"), Vec::from_iter(list(topic, "/choices").iter().enumerate()));
-            let (index, patch) = self.pick(&choices, &format!("{name}{salt}")).expect("a topic has choices");
+            let (name, choices) =
+                (text(topic, "/name"), Vec::from_iter(list(topic, "/choices").iter().enumerate()));
+            let (index, patch) =
+                self.pick(&choices, &format!("{name}{salt}")).expect("a topic has choices");
             object = varied(&object, topic, patch);
             names.push(format!("{name}.c{index}"));
         }
@@ -89,9 +114,14 @@ impl Cases {
     fn add(&mut self, topic: &Value, kind: &str, id: &str, steps: Vec<(String, Value)>) {
         let namespace = format!("case-{:04}", self.all.len());
         let metadata = json!({ "name": namespace, "labels": map(topic, "/namespace/labels") });
-        let mut setting = vec![json!({ "apiVersion": "v1", "kind": "Namespace", "metadata": metadata })];
+        let mut setting =
+            vec![json!({ "apiVersion": "v1", "kind": "Namespace", "metadata": metadata })];
         let account = json!({ "apiVersion": "v1", "kind": "ServiceAccount", "metadata": { "name": "default" } });
-        for mut object in list(topic, "/namespace/objects").iter().cloned().chain((kind == "Pod").then_some(account)) {
+        for mut object in list(topic, "/namespace/objects")
+            .iter()
+            .cloned()
+            .chain((kind == "Pod").then_some(account))
+        {
             json::default(&mut object, "/metadata/name", "limits".into());
             object["metadata"]["namespace"] = namespace.as_str().into();
             setting.push(object);
@@ -106,16 +136,25 @@ impl Cases {
             if topic["apart"] == true {
                 object["metadata"]["name"] = format!("redis-{number}").into();
             }
-            let object: Value = serde_json::from_str(&object.to_string().replace("\"(null)\"", "null")).expect("JSON");
+            let object: Value =
+                serde_json::from_str(&object.to_string().replace("\"(null)\"", "null"))
+                    .expect("JSON");
             let title = format!("{} {kind} {id} {step}", text(topic, "/name"));
             requests.push(Request { title, object, is_mistake: id.starts_with('m') });
         }
-        self.all.push(Case { namespace, setting, is_deleted: topic["namespace"]["deleted"] == true, requests });
+        self.all.push(Case {
+            namespace,
+            setting,
+            is_deleted: topic["namespace"]["deleted"] == true,
+            requests,
+        });
     }
 }
 
 pub(super) fn fixture(name: &str) -> PathBuf {
-    PathBuf::from(env::var_os("CARGO_MANIFEST_DIR").unwrap_or_default()).join("fixtures/apiserver").join(name)
+    PathBuf::from(env::var_os("CARGO_MANIFEST_DIR").unwrap_or_default())
+        .join("fixtures/apiserver")
+        .join(name)
 }
 
 fn plain(file: &Value, topic: &Value, kind: &str) -> Value {

@@ -28,7 +28,10 @@ const REFUSING: &str = "refuse refuse_as required needed forbidden invalid dupli
 
 fn recorded(cases: &Cases) -> Vec<String> {
     let file = fs::read_to_string(fixture(RECORDED)).expect("the recorded answers");
-    assert!(file.lines().next().is_some_and(|line| line.ends_with(&cases.digest())), "the cases have changed; run {RECORD}");
+    assert!(
+        file.lines().next().is_some_and(|line| line.ends_with(&cases.digest())),
+        "the cases have changed; run {RECORD}"
+    );
     file.lines().filter_map(|line| Some(line.split_once('\t')?.1.to_owned())).collect()
 }
 
@@ -41,7 +44,13 @@ fn our_answers(cases: &Cases) -> (Ours, Vec<String>) {
 
 fn assert_agreement(cases: &Cases, real: &[String]) {
     let different = answers::disagreements(cases, &our_answers(cases).1, real);
-    assert!(different.is_empty(), "{}\n{} of {} answers differ", different.join("\n"), different.len(), real.len());
+    assert!(
+        different.is_empty(),
+        "{}\n{} of {} answers differ",
+        different.join("\n"),
+        different.len(),
+        real.len()
+    );
 }
 
 #[test]
@@ -49,7 +58,10 @@ fn our_answers_are_the_recorded_ones() {
     let cases = Cases::new(SEED);
     let real = recorded(&cases);
     for (answer, least) in [("ok", 300), ("invalid", 300), ("forbidden", 50)] {
-        assert!(real.iter().filter(|line| line.starts_with(answer)).count() >= least, "fewer than {least} answers are {answer}");
+        assert!(
+            real.iter().filter(|line| line.starts_with(answer)).count() >= least,
+            "fewer than {least} answers are {answer}"
+        );
     }
     assert_agreement(&cases, &real);
 }
@@ -60,11 +72,15 @@ fn the_real_server_confirms_every_refusal() {
     let cases = Cases::new(SEED);
     let ((ours, _), real) = (our_answers(&cases), recorded(&cases));
     let mut confirmed = BTreeSet::new();
-    let namespaces = cases.all.iter().flat_map(|case| case.requests.iter().map(move |_| case.namespace.as_str()));
+    let namespaces = cases
+        .all
+        .iter()
+        .flat_map(|case| case.requests.iter().map(move |_| case.namespace.as_str()));
     for ((sites, real), namespace) in ours.sites.iter().zip(&real).zip(namespaces) {
         // That the whole `spec` is immutable says nothing about a field in it.
         let confirms = |reason: &str| {
-            answers::shared_field(reason, real).is_some_and(|field| field != "spec" || reason.contains(" is invalid: spec: "))
+            answers::shared_field(reason, real)
+                .is_some_and(|field| field != "spec" || reason.contains(" is invalid: spec: "))
         };
         confirmed.extend(
             sites
@@ -77,17 +93,29 @@ fn the_real_server_confirms_every_refusal() {
     for folder in ["src/manifest/object/refusal", "src/targets/local/control"] {
         refusing_lines(Path::new(folder), &mut refusing);
     }
-    let (unconfirmed, unseen): (Vec<_>, Vec<_>) = (refusing.difference(&confirmed).collect(), confirmed.difference(&refusing).collect());
-    assert!(unconfirmed.is_empty(), "add a case to fixtures/apiserver/cases.yaml, or remove the rule: {unconfirmed:#?}");
+    let (unconfirmed, unseen): (Vec<_>, Vec<_>) =
+        (refusing.difference(&confirmed).collect(), confirmed.difference(&refusing).collect());
+    assert!(
+        unconfirmed.is_empty(),
+        "add a case to fixtures/apiserver/cases.yaml, or remove the rule: {unconfirmed:#?}"
+    );
     assert!(unseen.is_empty(), "REFUSING lacks the call at {unseen:#?}");
     for control in CONTROLS {
-        assert!(real.iter().any(|answer| answer.contains("PodSecurity") && answer.contains(control.name)), "{}", control.name);
+        assert!(
+            real.iter()
+                .any(|answer| answer.contains("PodSecurity") && answer.contains(control.name)),
+            "{}",
+            control.name
+        );
     }
 }
 
 /// Adds `file:line` for each refusing call below a path. The files that define these calls are left out.
 fn refusing_lines(path: &Path, found: &mut BTreeSet<String>) {
-    if ["differential", "words.rs", "refusal/mod.rs", "admission/mod.rs"].into_iter().any(|end| path.ends_with(end)) {
+    if ["differential", "words.rs", "refusal/mod.rs", "admission/mod.rs"]
+        .into_iter()
+        .any(|end| path.ends_with(end))
+    {
         return;
     }
     let whole = Path::new(env!("CARGO_MANIFEST_DIR")).join(path);
@@ -98,7 +126,9 @@ fn refusing_lines(path: &Path, found: &mut BTreeSet<String>) {
         return;
     }
     let calls = REFUSING.split(' ').map(|name| format!("report.{name}("));
-    let calls: Vec<String> = calls.chain([" invalid(", "(invalid(", "forbidden(", "::invalid("].map(str::to_owned)).collect();
+    let calls: Vec<String> = calls
+        .chain([" invalid(", "(invalid(", "forbidden(", "::invalid("].map(str::to_owned))
+        .collect();
     let source = fs::read_to_string(whole).expect("a source");
     for (index, line) in source.lines().take_while(|line| *line != "mod tests {").enumerate() {
         if calls.iter().any(|call| line.contains(call.as_str())) {
@@ -115,12 +145,19 @@ async fn our_answers_are_those_of_the_live_server() {
     let mut server = Real::start(&cases).await;
     let real = answers::answers(&mut server, &cases);
     if seed == SEED && env::var_os("UPDATE").is_some_and(|value| value == "1") {
-        let mut file = format!("# Recorded from kube-apiserver {} by {RECORD}, for the cases {}\n", server.version(), cases.digest());
+        let mut file = format!(
+            "# Recorded from kube-apiserver {} by {RECORD}, for the cases {}\n",
+            server.version(),
+            cases.digest()
+        );
         for (request, answer) in cases.all.iter().flat_map(|case| &case.requests).zip(&real) {
             file.push_str(&format!("{}\t{answer}\n", request.title));
         }
         fs::write(fixture(RECORDED), file).expect("the answers are written");
     }
     assert_agreement(&cases, &real);
-    assert!(seed != SEED || real == recorded(&cases), "the recorded answers are not the live server's; run {RECORD}");
+    assert!(
+        seed != SEED || real == recorded(&cases),
+        "the recorded answers are not the live server's; run {RECORD}"
+    );
 }

@@ -35,9 +35,12 @@ impl Ours {
         {
             let mut changed = Value::clone(&live);
             merge::patch(&mut changed, &patch);
-            api::change(&self.store, &live, changed, TOLERATION).map_err(|refusal| refusal.to_string())?;
+            api::change(&self.store, &live, changed, TOLERATION)
+                .map_err(|refusal| refusal.to_string())?;
         }
-        api::put(&self.store, &object.json, TOLERATION).map(|stored| Value::clone(&stored)).map_err(|refusal| refusal.to_string())
+        api::put(&self.store, &object.json, TOLERATION)
+            .map(|stored| Value::clone(&stored))
+            .map_err(|refusal| refusal.to_string())
     }
 }
 
@@ -52,13 +55,17 @@ impl Server for Ours {
         let (predicted, reply) = (object.refusals(), self.put(&object));
         self.sites.push(Refusal::take_sites());
         match predicted.first() {
-            Some(refusal) if reply.is_ok() => Err(format!("only `check` refuses {}", refusal.pointer)),
+            Some(refusal) if reply.is_ok() => {
+                Err(format!("only `check` refuses {}", refusal.pointer))
+            }
             _ => reply,
         }
     }
 
     fn control(&mut self, object: &Value, patch: &Value) {
-        self.store.update(&json::key(object), |object| merge::patch(object, patch)).expect("the object exists");
+        self.store
+            .update(&json::key(object), |object| merge::patch(object, patch))
+            .expect("the object exists");
     }
 
     fn delete(&mut self, object: &Value) {

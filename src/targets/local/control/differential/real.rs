@@ -21,7 +21,8 @@ use std::{
 use tempfile::TempDir;
 
 const PROGRAMS: &str = "/usr/local/lib/kube-apiserver/bin";
-const LAST_APPLIED: &str = "/metadata/annotations/kubectl.kubernetes.io~1last-applied-configuration";
+const LAST_APPLIED: &str =
+    "/metadata/annotations/kubectl.kubernetes.io~1last-applied-configuration";
 const APPLY: &str = "application/apply-patch+yaml";
 
 /// etcd listens on sockets in its folder.
@@ -41,16 +42,27 @@ pub(super) struct Real {
 impl Real {
     /// A new server with the settings of all cases in force.
     pub(super) async fn start(cases: &Cases) -> Self {
-        let port = TcpListener::bind("127.0.0.1:0").and_then(|listener| listener.local_addr()).expect("a free port").port();
+        let port = TcpListener::bind("127.0.0.1:0")
+            .and_then(|listener| listener.local_addr())
+            .expect("a free port")
+            .port();
         let (folder, bearer) = (TempDir::new().expect("a folder"), super::super::random::uid());
-        let mut real = Self { processes: Vec::new(), folder, url: format!("https://127.0.0.1:{port}"), bearer };
+        let mut real = Self {
+            processes: Vec::new(),
+            folder,
+            url: format!("https://127.0.0.1:{port}"),
+            bearer,
+        };
         let kubeconfig = json!({ "apiVersion": "v1", "kind": "Config", "current-context": "test",
             "clusters": [{ "name": "test", "cluster": { "server": real.url, "certificate-authority": "apiserver.crt" } }],
             "users": [{ "name": "test", "user": { "token": real.bearer } }],
             "contexts": [{ "name": "test", "context": { "cluster": "test", "user": "test" } }] });
         real.write("kubeconfig", &kubeconfig.to_string());
         real.write("users.csv", &format!("{},test,1,system:masters\n", real.bearer));
-        let key = real.run("openssl", &["ecparam", "-name", "prime256v1", "-genkey", "-noout", "-out", "accounts.key"]);
+        let key = real.run(
+            "openssl",
+            &["ecparam", "-name", "prime256v1", "-genkey", "-noout", "-out", "accounts.key"],
+        );
         assert!(key.status.success(), "{key:?}");
         real.spawn("etcd", ETCD);
         real.spawn("kube-apiserver", &format!("{API_SERVER} --secure-port={port}"));
@@ -59,12 +71,20 @@ impl Real {
         // Admission reads quotas from a cache. This one is counted last, so all are in force once it is.
         let metadata = json!({ "name": "last", "namespace": "last" });
         let quota = json!({ "apiVersion": "v1", "kind": "ResourceQuota", "metadata": metadata, "spec": { "hard": { "secrets": "0" } } });
-        real.create(&json!({ "apiVersion": "v1", "kind": "Namespace", "metadata": { "name": "last" } }));
+        real.create(
+            &json!({ "apiVersion": "v1", "kind": "Namespace", "metadata": { "name": "last" } }),
+        );
         real.create(&quota);
         answers::prepare(&mut real, cases);
         answers::start_counting(&mut real, &quota);
         let trial = json!({ "apiVersion": "v1", "kind": "Secret", "metadata": metadata });
-        real.wait_for("exceeded quota", "PATCH", &format!("{}?fieldManager=test&dryRun=All", path(&trial)), &trial).await;
+        real.wait_for(
+            "exceeded quota",
+            "PATCH",
+            &format!("{}?fieldManager=test&dryRun=All", path(&trial)),
+            &trial,
+        )
+        .await;
         real
     }
 
@@ -88,16 +108,35 @@ impl Real {
         assert!(file.exists(), "{} is missing; run: ci/bootstrap --api-server", file.display());
         let log = File::create(self.folder.path().join(format!("{program}.log"))).expect("a log");
         let mut command = Command::new("setpriv");
-        command.args(["--pdeathsig", "KILL"]).arg(file).args(arguments.split(' ')).current_dir(self.folder.path()).stderr(log);
+        command
+            .args(["--pdeathsig", "KILL"])
+            .arg(file)
+            .args(arguments.split(' '))
+            .current_dir(self.folder.path())
+            .stderr(log);
         self.processes.push(command.spawn().expect("setpriv starts"));
     }
 
     /// The body of the response, or curl's error.
     fn send(&self, method: &str, path: &str, content_type: &str, body: &Value) -> String {
-        let (login, content_type) = (format!("Authorization: Bearer {}", self.bearer), format!("Content-Type: {content_type}"));
+        let (login, content_type) = (
+            format!("Authorization: Bearer {}", self.bearer),
+            format!("Content-Type: {content_type}"),
+        );
         let (url, data) = (format!("{}{path}", self.url), body.to_string());
-        let mut arguments =
-            vec!["-q", "-sS", "--noproxy", "*", "--cacert", "apiserver.crt", "-X", method, "-H", login.as_str(), url.as_str()];
+        let mut arguments = vec![
+            "-q",
+            "-sS",
+            "--noproxy",
+            "*",
+            "--cacert",
+            "apiserver.crt",
+            "-X",
+            method,
+            "-H",
+            login.as_str(),
+            url.as_str(),
+        ];
         if !body.is_null() {
             arguments.extend(["-H", content_type.as_str(), "--data-binary", data.as_str()]);
         }
@@ -107,7 +146,8 @@ impl Real {
 
     fn ask(&self, method: &str, path: &str, content_type: &str, body: &Value) -> Value {
         let response = self.send(method, path, content_type, body);
-        serde_json::from_str(&response).unwrap_or_else(|error| panic!("{method} {path}: {error}: {response}"))
+        serde_json::from_str(&response)
+            .unwrap_or_else(|error| panic!("{method} {path}: {error}: {response}"))
     }
 
     fn put(&self, object: &Value) -> Value {
@@ -120,8 +160,13 @@ impl Real {
             let is_there = response == words || response.contains(&format!("forbidden: {words}"));
             Ok::<_, TimedOut>(if is_there { Look::Ready(()) } else { Look::NotYet(response) })
         };
-        if let Err(error) = Until::within(Duration::from_secs(300)).every(Duration::from_millis(200)).met(path, look).await {
-            let logs = ["etcd.log", "kube-apiserver.log"].map(|name| fs::read_to_string(self.folder.path().join(name)).expect("a log"));
+        if let Err(error) = Until::within(Duration::from_secs(300))
+            .every(Duration::from_millis(200))
+            .met(path, look)
+            .await
+        {
+            let logs = ["etcd.log", "kube-apiserver.log"]
+                .map(|name| fs::read_to_string(self.folder.path().join(name)).expect("a log"));
             panic!("{error}\n{}", logs.concat());
         }
     }
@@ -129,8 +174,17 @@ impl Real {
     /// Whether client-side apply would be accepted.
     fn kubectl_applies(&self, object: &Value) -> bool {
         self.write("object.json", &object.to_string());
-        let output =
-            self.run("kubectl", &["--kubeconfig=kubeconfig", "--cache-dir=cache", "apply", "--dry-run=server", "-f", "object.json"]);
+        let output = self.run(
+            "kubectl",
+            &[
+                "--kubeconfig=kubeconfig",
+                "--cache-dir=cache",
+                "apply",
+                "--dry-run=server",
+                "-f",
+                "object.json",
+            ],
+        );
         let error = String::from_utf8_lossy(&output.stderr);
         assert!(output.status.success() || error.contains(" is invalid"), "kubectl: {error}");
         output.status.success()
@@ -152,10 +206,17 @@ impl Server for Real {
             crate::manifest::pointer::remove(&mut reply, LAST_APPLIED);
             return Ok(reply);
         }
-        let fields: BTreeSet<String> = list(&reply, "/details/causes").iter().map(|cause| answers::field(text(cause, "/field"))).collect();
+        let fields: BTreeSet<String> = list(&reply, "/details/causes")
+            .iter()
+            .map(|cause| answers::field(text(cause, "/field")))
+            .collect();
         Err(match json::number(&reply, "/code") {
-            Some(403) => format!("forbidden {}", answers::without(text(&reply, "/message"), " (", ')')),
-            Some(422) if !request.is_mistake && self.kubectl_applies(&request.object) => ONLY_SERVER_SIDE.to_owned(),
+            Some(403) => {
+                format!("forbidden {}", answers::without(text(&reply, "/message"), " (", ')'))
+            }
+            Some(422) if !request.is_mistake && self.kubectl_applies(&request.object) => {
+                ONLY_SERVER_SIDE.to_owned()
+            }
             Some(422) => format!("invalid {}", Vec::from_iter(fields).join(" ")),
             _ => {
                 assert!(request.is_mistake, "{}: {reply}", request.title);
@@ -166,7 +227,12 @@ impl Server for Real {
 
     fn control(&mut self, object: &Value, patch: &Value) {
         let part = if json::has(patch, "/status") { "/status" } else { "" };
-        let stored = self.ask("PATCH", &format!("{}{part}", path(object)), "application/merge-patch+json", patch);
+        let stored = self.ask(
+            "PATCH",
+            &format!("{}{part}", path(object)),
+            "application/merge-patch+json",
+            patch,
+        );
         assert_eq!(stored["kind"], object["kind"], "{stored}");
     }
 
@@ -185,8 +251,17 @@ impl Drop for Real {
 }
 
 fn path(object: &Value) -> String {
-    let (version, key, resource) = (text(object, "/apiVersion"), json::key(object), admission::resource(object));
+    let (version, key, resource) =
+        (text(object, "/apiVersion"), json::key(object), admission::resource(object));
     let root = if version == "v1" { "api" } else { "apis" };
-    let namespace = if key.namespace.is_empty() { String::new() } else { format!("/namespaces/{}", key.namespace) };
-    format!("/{root}/{version}{namespace}/{}/{}", resource.split('.').next().unwrap_or_default(), key.name)
+    let namespace = if key.namespace.is_empty() {
+        String::new()
+    } else {
+        format!("/namespaces/{}", key.namespace)
+    };
+    format!(
+        "/{root}/{version}{namespace}/{}/{}",
+        resource.split('.').next().unwrap_or_default(),
+        key.name
+    )
 }

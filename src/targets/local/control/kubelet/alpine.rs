@@ -13,9 +13,15 @@ use crate::{
 use serde_json::Value;
 use std::{io, path::Path};
 
-pub(super) fn adapt(spec: &mut ContainerSpec, store: &Store, pod: &Value, container: &Value) -> io::Result<()> {
+pub(super) fn adapt(
+    spec: &mut ContainerSpec,
+    store: &Store,
+    pod: &Value,
+    container: &Value,
+) -> io::Result<()> {
     let image = ImageRef::parse(text(container, "/image"));
-    let runs_on_busybox = image.is_alpine() && image.family().is_some() || shell::is_busybox(&image);
+    let runs_on_busybox =
+        image.is_alpine() && image.family().is_some() || shell::is_busybox(&image);
     if spec.root.lower.is_some() || !runs_on_busybox {
         return Ok(());
     }
@@ -45,8 +51,15 @@ pub(super) fn adapt(spec: &mut ContainerSpec, store: &Store, pod: &Value, contai
 }
 
 fn replaced_tools(store: &Store, pod: &Value, container: &Value) -> Option<Vec<&'static str>> {
-    let files = ["ConfigMap", "Secret"].map(|kind| store.list(kind, Some(text(pod, "/metadata/namespace")))).concat();
-    let objects = files.iter().map(|file| &**file).chain([pod]).map(|json| Object::made(json.clone(), Place::default())).collect();
+    let files = ["ConfigMap", "Secret"]
+        .map(|kind| store.list(kind, Some(text(pod, "/metadata/namespace"))))
+        .concat();
+    let objects = files
+        .iter()
+        .map(|file| &**file)
+        .chain([pod])
+        .map(|json| Object::made(json.clone(), Place::default()))
+        .collect();
     let set = ManifestSet { objects, remarks: Vec::new() };
     let workload = Workload::of(set.objects.last()?)?;
     let container = workload.containers().find(|other| other.json["name"] == container["name"])?;
@@ -55,14 +68,28 @@ fn replaced_tools(store: &Store, pod: &Value, container: &Value) -> Option<Vec<&
 
 /// BusyBox's shell becomes the last command of `sh -c`, unless a line break follows it or a trap is set. Debian's shell never does.
 fn exec_last_command(command: &mut [String]) {
-    let is_call = |words: &[String]| words[0].rsplit('/').next() == Some("sh") && words[1].starts_with('-') && words[1].ends_with('c');
+    let is_call = |words: &[String]| {
+        words[0].rsplit('/').next() == Some("sh")
+            && words[1].starts_with('-')
+            && words[1].ends_with('c')
+    };
     let Some(shell) = command.windows(3).position(is_call) else { return };
     let script = &mut command[shell + 2];
     let starts = starts_of_commands(script.trim_end_matches([' ', ';']));
-    let program = |start: usize| script[start..].split_whitespace().next().and_then(|path| path.rsplit('/').next()).unwrap_or_default();
+    let program = |start: usize| {
+        script[start..]
+            .split_whitespace()
+            .next()
+            .and_then(|path| path.rsplit('/').next())
+            .unwrap_or_default()
+    };
     let last = starts.last().copied().unwrap_or_default();
-    let is_server = ["-server", "-sentinel"].iter().any(|suffix| products::is_redis_with(program(last), suffix));
-    if (is_server || program(last) == "docker-entrypoint.sh") && starts.iter().all(|start| program(*start) != "trap") {
+    let is_server = ["-server", "-sentinel"]
+        .iter()
+        .any(|suffix| products::is_redis_with(program(last), suffix));
+    if (is_server || program(last) == "docker-entrypoint.sh")
+        && starts.iter().all(|start| program(*start) != "trap")
+    {
         script.insert_str(last, "exec ");
     }
 }
@@ -75,7 +102,9 @@ fn starts_of_commands(script: &str) -> Vec<usize> {
     let mut letters = script.char_indices();
     while let Some((at, letter)) = letters.next() {
         match (quote, letter) {
-            (None | Some('"'), '\\') | (None, '>') if letter == '\\' || script[at..].starts_with(">&") => {
+            (None | Some('"'), '\\') | (None, '>')
+                if letter == '\\' || script[at..].starts_with(">&") =>
+            {
                 letters.next();
             }
             (Some(open), _) if open == letter => quote = None,

@@ -29,7 +29,9 @@ impl Backoff {
     /// It is started again after it ended at `ended`.
     pub(super) fn restarted(&mut self, ended: Instant) {
         let wait = match self.last {
-            Some((wait, at)) if ended.saturating_duration_since(at) <= MOST * 2 => (wait * 2).min(MOST),
+            Some((wait, at)) if ended.saturating_duration_since(at) <= MOST * 2 => {
+                (wait * 2).min(MOST)
+            }
             _ => FIRST,
         };
         self.last = Some((wait, Instant::now()));

@@ -64,7 +64,10 @@ pub(super) fn of(store: &Store, pod: &Value, container: &Value) -> Result<Enviro
         let name = text(variable, "/name");
         let value = if variable["valueFrom"].is_null() {
             let known = |name: &str| own.get(name).or_else(|| services.get(name));
-            Some(expand_within(&guard, text(variable, "/value"), &known).map_err(|refused| format!("the variable {name} {refused}"))?)
+            Some(
+                expand_within(&guard, text(variable, "/value"), &known)
+                    .map_err(|refused| format!("the variable {name} {refused}"))?,
+            )
         } else {
             referenced(store, pod, container, &variable["valueFrom"])?
         };
@@ -86,7 +89,12 @@ fn data(kind: &str, value: &Value) -> String {
     }
 }
 
-fn referenced(store: &Store, pod: &Value, container: &Value, from: &Value) -> Result<Option<String>, String> {
+fn referenced(
+    store: &Store,
+    pod: &Value,
+    container: &Value,
+    from: &Value,
+) -> Result<Option<String>, String> {
     let namespace = text(pod, "/metadata/namespace");
     if !from["fieldRef"].is_null() {
         return fields::field(pod, text(from, "/fieldRef/fieldPath")).map(Some);
@@ -99,9 +107,14 @@ fn referenced(store: &Store, pod: &Value, container: &Value, from: &Value) -> Re
         if reference.is_null() {
             continue;
         }
-        let (name, key, optional) = (text(reference, "/name"), text(reference, "/key"), reference["optional"] == true);
+        let (name, key, optional) =
+            (text(reference, "/name"), text(reference, "/key"), reference["optional"] == true);
         let Some(object) = store.get(&key_of(kind, namespace, name)) else {
-            return if optional { Ok(None) } else { Err(format!("{} {name:?} not found", kind.to_lowercase())) };
+            return if optional {
+                Ok(None)
+            } else {
+                Err(format!("{} {name:?} not found", kind.to_lowercase()))
+            };
         };
         return match object["data"].get(key) {
             Some(value) => Ok(Some(data(kind, value))),
@@ -134,7 +147,10 @@ fn services(store: &Store, namespace: &str, links: bool) -> Environment {
             }
             let port_name = text(port, "/name");
             if !port_name.is_empty() {
-                environment.set(format!("{prefix}_SERVICE_PORT_{}", port_name.to_uppercase().replace('-', "_")), &number);
+                environment.set(
+                    format!("{prefix}_SERVICE_PORT_{}", port_name.to_uppercase().replace('-', "_")),
+                    &number,
+                );
             }
             let one = format!("{prefix}_PORT_{number}_{protocol}");
             environment.set(&one, &url);
@@ -199,7 +215,10 @@ mod tests {
         ] });
         let environment = environment(&container, true).expect("complete");
         assert_eq!(environment.get("URL").as_deref(), Some("redis://:s/+=@redis:6379/$(NONE)"));
-        assert_eq!((environment.get("POD").as_deref(), environment.get("MAYBE")), (Some("redis-0"), None));
+        assert_eq!(
+            (environment.get("POD").as_deref(), environment.get("MAYBE")),
+            (Some("redis-0"), None)
+        );
         assert_eq!(environment.get("MY_REDIS_PORT").as_deref(), Some("6379"));
     }
 

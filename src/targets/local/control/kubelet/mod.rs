@@ -63,11 +63,16 @@ impl Kubelets {
     pub(super) fn reconcile(&self, cluster: &Arc<Cluster>) {
         let pods = cluster.store.list("Pod", None);
         let mut tracked = self.lock();
-        tracked.retain(|uid, pod| pod.is_alive() || pods.iter().any(|pod| text(pod, "/metadata/uid") == uid));
+        tracked.retain(|uid, pod| {
+            pod.is_alive() || pods.iter().any(|pod| text(pod, "/metadata/uid") == uid)
+        });
         for pod in pods {
             let uid = text(&pod, "/metadata/uid");
             let node = text(&pod, "/spec/nodeName");
-            if node.is_empty() || !cluster.nodes.is_up(node) || tracked.get(uid).is_some_and(Tracked::is_alive) {
+            if node.is_empty()
+                || !cluster.nodes.is_up(node)
+                || tracked.get(uid).is_some_and(Tracked::is_alive)
+            {
                 continue;
             }
             let known = tracked.get(uid).map(|pod| pod.runtime.clone());
@@ -82,7 +87,12 @@ impl Kubelets {
 
     /// Takes power from the pods for which `of` says so; returns once nothing of them runs.
     pub(super) async fn cut_power(&self, of: impl Fn(&PodRuntime) -> bool) {
-        let hit: Vec<Arc<PodRuntime>> = self.lock().values().filter(|pod| of(&pod.runtime)).map(|pod| pod.runtime.clone()).collect();
+        let hit: Vec<Arc<PodRuntime>> = self
+            .lock()
+            .values()
+            .filter(|pod| of(&pod.runtime))
+            .map(|pod| pod.runtime.clone())
+            .collect();
         // All off the network first, so that none of them sees another one go.
         futures::future::join_all(hit.iter().map(|pod| pod.unplug())).await;
         Self::power_off(&hit).await;
@@ -91,9 +101,11 @@ impl Kubelets {
     /// Ends every pod, with nobody left to see in which order they go: pulling plugs would take the kernel tens of milliseconds. Returns
     /// once no worker is left.
     pub(super) async fn end(&self) {
-        let all: Vec<Arc<PodRuntime>> = self.lock().values().map(|pod| pod.runtime.clone()).collect();
+        let all: Vec<Arc<PodRuntime>> =
+            self.lock().values().map(|pod| pod.runtime.clone()).collect();
         Self::power_off(&all).await;
-        let workers: Vec<JoinHandle<()>> = std::mem::take(&mut *self.lock()).into_values().map(|pod| pod.worker).collect();
+        let workers: Vec<JoinHandle<()>> =
+            std::mem::take(&mut *self.lock()).into_values().map(|pod| pod.worker).collect();
         for worker in workers {
             // A worker that panicked has reported that already.
             drop(worker.await);

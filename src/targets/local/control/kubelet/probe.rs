@@ -37,7 +37,10 @@ impl Rhythm {
     /// From the probe's fields.
     pub(super) fn of(probe: &Value) -> Self {
         let field = |name: &str, default: u32| {
-            number(probe, &format!("/{name}")).and_then(|value| u32::try_from(value).ok()).filter(|value| *value > 0).unwrap_or(default)
+            number(probe, &format!("/{name}"))
+                .and_then(|value| u32::try_from(value).ok())
+                .filter(|value| *value > 0)
+                .unwrap_or(default)
         };
         let seconds = |name: &str, default: u32| Duration::from_secs(field(name, default).into());
         Self {
@@ -79,14 +82,22 @@ pub(super) async fn run_probe(
     if !probe["exec"].is_null() {
         return exec(probe, running, limit).await;
     }
-    let (kind, is_http) = if probe["httpGet"].is_null() { ("tcpSocket", false) } else { ("httpGet", true) };
+    let (kind, is_http) =
+        if probe["httpGet"].is_null() { ("tcpSocket", false) } else { ("httpGet", true) };
     let handler = &probe[kind];
-    let Some(port) = port(container, &handler["port"]) else { return Found::Unknown(format!("couldn't find port: {}", handler["port"])) };
+    let Some(port) = port(container, &handler["port"]) else {
+        return Found::Unknown(format!("couldn't find port: {}", handler["port"]));
+    };
     let host = Some(text(handler, "/host")).filter(|host| !host.is_empty());
     let to = match host.map(str::parse) {
         None => SocketAddr::from((address, port)),
         Some(Ok(ip)) => SocketAddr::new(ip, port),
-        Some(Err(_)) => return Found::Failure(format!("dial tcp: lookup {}: no such host", host.unwrap_or_default())),
+        Some(Err(_)) => {
+            return Found::Failure(format!(
+                "dial tcp: lookup {}: no such host",
+                host.unwrap_or_default()
+            ));
+        }
     };
     if is_http { http(handler, network, to, limit).await } else { tcp(network, to, limit).await }
 }
@@ -96,27 +107,37 @@ fn port(container: &Value, port: &Value) -> Option<u16> {
         Value::Number(number) => u16::try_from(number.as_u64()?).ok(),
         Value::String(name) => {
             let named = list(container, "/ports").iter().find(|port| text(port, "/name") == name);
-            named.and_then(|port| number(port, "/containerPort")).and_then(|port| u16::try_from(port).ok()).or_else(|| name.parse().ok())
+            named
+                .and_then(|port| number(port, "/containerPort"))
+                .and_then(|port| u16::try_from(port).ok())
+                .or_else(|| name.parse().ok())
         }
         _ => None,
     }
 }
 
 async fn exec(probe: &Value, running: &Running, limit: Duration) -> Found {
-    let command: Vec<String> = list(probe, "/exec/command").iter().map(|word| word.as_str().unwrap_or_default().to_owned()).collect();
+    let command: Vec<String> = list(probe, "/exec/command")
+        .iter()
+        .map(|word| word.as_str().unwrap_or_default().to_owned())
+        .collect();
     match running.exec(&command, &[], &[], Some(limit)).await {
         Ok(output) if output.code == 0 => Found::Success,
         Ok(output) => {
             let printed = [output.stdout, output.stderr].concat();
-            Found::Failure(String::from_utf8_lossy(&printed[..printed.len().min(10 << 10)]).into_owned())
+            Found::Failure(
+                String::from_utf8_lossy(&printed[..printed.len().min(10 << 10)]).into_owned(),
+            )
         }
-        Err(ExecError::TimedOut { .. }) => {
-            Found::Failure(format!("command timed out: {:?} timed out after {}s", command.join(" "), limit.as_secs()))
-        }
+        Err(ExecError::TimedOut { .. }) => Found::Failure(format!(
+            "command timed out: {:?} timed out after {}s",
+            command.join(" "),
+            limit.as_secs()
+        )),
         // The engine could not start it: Kubernetes takes that for no answer at all.
-        Err(error) => {
-            Found::Unknown(format!("failed to exec in container: failed to start exec: OCI runtime exec failed: exec failed: {error}"))
-        }
+        Err(error) => Found::Unknown(format!(
+            "failed to exec in container: failed to start exec: OCI runtime exec failed: exec failed: {error}"
+        )),
     }
 }
 
@@ -134,9 +155,15 @@ async fn http(handler: &Value, network: &Network, to: SocketAddr, limit: Duratio
         path if path.starts_with('/') => path.to_owned(),
         path => format!("/{path}"),
     };
-    let mut headers: Vec<(String, String)> =
-        list(handler, "/httpHeaders").iter().map(|header| (text(header, "/name").to_owned(), text(header, "/value").to_owned())).collect();
-    for (name, value) in [("Host", to.to_string()), ("User-Agent", "kube-probe/1.34".to_owned()), ("Accept", "*/*".to_owned())] {
+    let mut headers: Vec<(String, String)> = list(handler, "/httpHeaders")
+        .iter()
+        .map(|header| (text(header, "/name").to_owned(), text(header, "/value").to_owned()))
+        .collect();
+    for (name, value) in [
+        ("Host", to.to_string()),
+        ("User-Agent", "kube-probe/1.34".to_owned()),
+        ("Accept", "*/*".to_owned()),
+    ] {
         if !headers.iter().any(|(other, _)| other.eq_ignore_ascii_case(name)) {
             headers.push((name.to_owned(), value));
         }
@@ -161,13 +188,17 @@ async fn http(handler: &Value, network: &Network, to: SocketAddr, limit: Duratio
         Ok(Ok((code, _))) if (200..400).contains(&code) => Found::Success,
         Ok(Ok((code, _))) => Found::Failure(format!("HTTP probe failed with statuscode: {code}")),
         Ok(Err(error)) => Found::Failure(format!("Get {url:?}: {error}")),
-        Err(Elapsed { .. }) => {
-            Found::Failure(format!("Get {url:?}: context deadline exceeded (Client.Timeout exceeded while awaiting headers)"))
-        }
+        Err(Elapsed { .. }) => Found::Failure(format!(
+            "Get {url:?}: context deadline exceeded (Client.Timeout exceeded while awaiting headers)"
+        )),
     }
 }
 
-async fn get(mut stream: TcpStream, path: &str, headers: &[(String, String)]) -> std::io::Result<(u16, Option<String>, String)> {
+async fn get(
+    mut stream: TcpStream,
+    path: &str,
+    headers: &[(String, String)],
+) -> std::io::Result<(u16, Option<String>, String)> {
     let mut request = format!("GET {path} HTTP/1.1\r\n");
     for (name, value) in headers {
         request.push_str(&format!("{name}: {value}\r\n"));
@@ -182,11 +213,20 @@ async fn get(mut stream: TcpStream, path: &str, headers: &[(String, String)]) ->
         }
     }
     let text = String::from_utf8_lossy(&answer).into_owned();
-    let malformed = || std::io::Error::other(format!("malformed HTTP response {:?}", text.lines().next().unwrap_or_default()));
-    let line = text.lines().next().filter(|line| line.starts_with("HTTP/")).ok_or_else(malformed)?;
-    let code = line.split_whitespace().nth(1).and_then(|code| code.parse().ok()).ok_or_else(malformed)?;
+    let malformed = || {
+        std::io::Error::other(format!(
+            "malformed HTTP response {:?}",
+            text.lines().next().unwrap_or_default()
+        ))
+    };
+    let line =
+        text.lines().next().filter(|line| line.starts_with("HTTP/")).ok_or_else(malformed)?;
+    let code =
+        line.split_whitespace().nth(1).and_then(|code| code.parse().ok()).ok_or_else(malformed)?;
     let location = text.lines().find_map(|line| {
-        line.split_once(':').filter(|(name, _)| name.eq_ignore_ascii_case("location")).map(|(_, value)| value.trim().to_owned())
+        line.split_once(':')
+            .filter(|(name, _)| name.eq_ignore_ascii_case("location"))
+            .map(|(_, value)| value.trim().to_owned())
     });
     Ok((code, location, text))
 }
@@ -201,7 +241,10 @@ mod tests {
     fn a_verdict_needs_its_threshold_in_a_row() {
         let rhythm = Rhythm::of(&json!({ "failureThreshold": 2, "successThreshold": 1 }));
         let mut row = Row::default();
-        let verdicts: Vec<_> = [false, true, false, false, false].into_iter().map(|success| row.add(success, rhythm)).collect();
+        let verdicts: Vec<_> = [false, true, false, false, false]
+            .into_iter()
+            .map(|success| row.add(success, rhythm))
+            .collect();
         assert_eq!(verdicts, [None, Some(true), None, Some(false), Some(false)]);
     }
 
@@ -210,12 +253,23 @@ mod tests {
     #[case(json!("redis"), Some(6380))]
     #[case(json!("none"), None)]
     fn a_port_may_be_named(#[case] given: Value, #[case] expected: Option<u16>) {
-        assert_eq!(port(&json!({ "ports": [{ "name": "redis", "containerPort": 6380 }] }), &given), expected);
+        assert_eq!(
+            port(&json!({ "ports": [{ "name": "redis", "containerPort": 6380 }] }), &given),
+            expected
+        );
     }
 
     #[test]
     fn a_probe_has_the_defaults_of_kubernetes() {
         let rhythm = Rhythm::of(&json!({}));
-        assert_eq!((rhythm.delay.as_secs(), rhythm.period.as_secs(), rhythm.timeout.as_secs(), rhythm.failures), (0, 10, 1, 3));
+        assert_eq!(
+            (
+                rhythm.delay.as_secs(),
+                rhythm.period.as_secs(),
+                rhythm.timeout.as_secs(),
+                rhythm.failures
+            ),
+            (0, 10, 1, 3)
+        );
     }
 }

@@ -24,21 +24,32 @@ pub(super) fn user(pod: &Value, container: &Value, image: &OfImage<'_>) -> Resul
         found.and_then(|id| u32::try_from(id).ok())
     };
     let asked = id("runAsUser");
-    let non_root =
-        container["securityContext"].get("runAsNonRoot").or(pod["spec"]["securityContext"].get("runAsNonRoot")) == Some(&Value::Bool(true));
+    let non_root = container["securityContext"]
+        .get("runAsNonRoot")
+        .or(pod["spec"]["securityContext"].get("runAsNonRoot"))
+        == Some(&Value::Bool(true));
     let who = || {
-        let pod = format!("{}_{}({})", text(pod, "/metadata/name"), text(pod, "/metadata/namespace"), text(pod, "/metadata/uid"));
+        let pod = format!(
+            "{}_{}({})",
+            text(pod, "/metadata/name"),
+            text(pod, "/metadata/namespace"),
+            text(pod, "/metadata/uid")
+        );
         format!("(pod: {pod:?}, container: {})", text(container, "/name"))
     };
     match asked {
-        Some(0) if non_root => return Err(format!("container's runAsUser breaks non-root policy {}", who())),
+        Some(0) if non_root => {
+            return Err(format!("container's runAsUser breaks non-root policy {}", who()));
+        }
         None if let Some(name) = image.name.filter(|_| non_root) => {
             return Err(format!(
                 "container has runAsNonRoot and image has non-numeric user ({name}), cannot verify user is non-root {}",
                 who()
             ));
         }
-        None if non_root && image.user.0 == 0 => return Err(format!("container has runAsNonRoot and image will run as root {}", who())),
+        None if non_root && image.user.0 == 0 => {
+            return Err(format!("container has runAsNonRoot and image will run as root {}", who()));
+        }
         _ => {}
     }
     let uid = asked.unwrap_or(image.user.0);
@@ -47,8 +58,10 @@ pub(super) fn user(pod: &Value, container: &Value, image: &OfImage<'_>) -> Resul
         // As container engines: the group that the image's own list has for the user.
         Some(uid) => (image.group_of)(uid).unwrap_or(0),
     });
-    let mut groups: Vec<u32> =
-        list(&pod["spec"], "/securityContext/supplementalGroups").iter().filter_map(|group| u32::try_from(group.as_i64()?).ok()).collect();
+    let mut groups: Vec<u32> = list(&pod["spec"], "/securityContext/supplementalGroups")
+        .iter()
+        .filter_map(|group| u32::try_from(group.as_i64()?).ok())
+        .collect();
     groups.extend(fs_group(pod));
     groups.sort_unstable();
     groups.dedup();
@@ -63,7 +76,10 @@ pub(super) fn fs_group(pod: &Value) -> Option<u32> {
 /// Capabilities dropped and added.
 pub(super) fn capabilities(container: &Value) -> (Vec<String>, Vec<String>) {
     let capabilities = "/securityContext/capabilities";
-    (strings(container, &format!("{capabilities}/drop")), strings(container, &format!("{capabilities}/add")))
+    (
+        strings(container, &format!("{capabilities}/drop")),
+        strings(container, &format!("{capabilities}/add")),
+    )
 }
 
 pub(super) fn group_of(passwd: &str, uid: u32) -> Option<u32> {
@@ -90,7 +106,11 @@ mod tests {
     #[case::root_image(json!({ "runAsNonRoot": true }), json!({}), Err("container has runAsNonRoot and image will run as root (pod: \"p_n(1)\", container: c)".to_owned()))]
     #[case::root_asked(json!({ "runAsNonRoot": true }), json!({ "runAsUser": 0 }), Err("container's runAsUser breaks non-root policy (pod: \"p_n(1)\", container: c)".to_owned()))]
     #[case::allowed_again(json!({ "runAsNonRoot": true }), json!({ "runAsNonRoot": false }), Ok((0, 0, vec![])))]
-    fn the_nearer_context_wins(#[case] of_pod: Value, #[case] own: Value, #[case] expected: Result<User, String>) {
+    fn the_nearer_context_wins(
+        #[case] of_pod: Value,
+        #[case] own: Value,
+        #[case] expected: Result<User, String>,
+    ) {
         let pod = json!({ "metadata": { "name": "p", "namespace": "n", "uid": "1" }, "spec": { "securityContext": of_pod } });
         let image = OfImage { user: (0, 0), name: None, group_of: &|uid| group_of(PASSWD, uid) };
         assert_eq!(user(&pod, &json!({ "name": "c", "securityContext": own }), &image), expected);
@@ -99,7 +119,8 @@ mod tests {
     #[test]
     fn who_has_a_name_only_may_be_root() {
         let image = OfImage { user: (999, 999), name: Some("redis"), group_of: &|_| None };
-        let container = |non_root| json!({ "name": "c", "securityContext": { "runAsNonRoot": non_root } });
+        let container =
+            |non_root| json!({ "name": "c", "securityContext": { "runAsNonRoot": non_root } });
         assert_eq!(user(&json!({}), &container(false), &image), Ok((999, 999, vec![])));
         let refused = user(&json!({}), &container(true), &image).expect_err("refused");
         assert!(

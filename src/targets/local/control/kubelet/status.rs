@@ -60,22 +60,42 @@ impl Container {
     /// An init container that counts as done without a start.
     pub(super) fn completed() -> Self {
         let (started_at, finished_at) = (clock::now(), clock::now());
-        let ended = Ended { code: 0, reason: "Completed".to_owned(), started_at, finished_at, id: String::new(), message: String::new() };
-        Self { state: State::Terminated(ended), last: None, restarts: 0, ready: true, started: false, id: String::new() }
+        let ended = Ended {
+            code: 0,
+            reason: "Completed".to_owned(),
+            started_at,
+            finished_at,
+            id: String::new(),
+            message: String::new(),
+        };
+        Self {
+            state: State::Terminated(ended),
+            last: None,
+            restarts: 0,
+            ready: true,
+            started: false,
+            id: String::new(),
+        }
     }
 
     /// Takes over what the API says of a container that ran before its node lost power.
     pub(super) fn restore(&mut self, pod: &Value, name: &str) {
-        let statuses = list(pod, "/status/containerStatuses").iter().chain(list(pod, "/status/initContainerStatuses"));
-        let Some(before) = statuses.into_iter().find(|status| text(status, "/name") == name && !text(status, "/containerID").is_empty())
-        else {
+        let statuses = list(pod, "/status/containerStatuses")
+            .iter()
+            .chain(list(pod, "/status/initContainerStatuses"));
+        let Some(before) = statuses.into_iter().find(|status| {
+            text(status, "/name") == name && !text(status, "/containerID").is_empty()
+        }) else {
             return;
         };
-        self.restarts = json::number(before, "/restartCount").and_then(|count| u32::try_from(count).ok()).unwrap_or(0);
+        self.restarts = json::number(before, "/restartCount")
+            .and_then(|count| u32::try_from(count).ok())
+            .unwrap_or(0);
         self.id = text(before, "/containerID").to_owned();
         let (now, reason) = (clock::now(), "Unknown".to_owned());
         let (started_at, finished_at, id) = (now.clone(), now, self.id.clone());
-        self.last = Some(Ended { code: 255, reason, started_at, finished_at, id, message: String::new() });
+        self.last =
+            Some(Ended { code: 255, reason, started_at, finished_at, id, message: String::new() });
     }
 
     /// Takes it over into another state; how it ended before stays known.
@@ -120,9 +140,13 @@ impl Report {
     pub(super) fn write(&self, pod: &mut Value) {
         let waiting = Container::waiting("PodInitializing");
         let statuses = |specs: &[Value]| -> Vec<Value> {
-            specs.iter().map(|spec| self.containers.get(text(spec, "/name")).unwrap_or(&waiting).json(spec)).collect()
+            specs
+                .iter()
+                .map(|spec| self.containers.get(text(spec, "/name")).unwrap_or(&waiting).json(spec))
+                .collect()
         };
-        let (mains, inits) = (list(pod, "/spec/containers").to_vec(), list(pod, "/spec/initContainers").to_vec());
+        let (mains, inits) =
+            (list(pod, "/spec/containers").to_vec(), list(pod, "/spec/initContainers").to_vec());
         pod["status"]["containerStatuses"] = statuses(&mains).into();
         if !inits.is_empty() {
             pod["status"]["initContainerStatuses"] = statuses(&inits).into();
@@ -133,10 +157,12 @@ impl Report {
             .chain(inits.iter().filter(|spec| is_sidecar(spec)))
             .map(|spec| text(spec, "/name"))
             .filter(|name| {
-                !self.left_out.iter().any(|left| left == name) && !self.containers.get(*name).is_some_and(|container| container.ready)
+                !self.left_out.iter().any(|left| left == name)
+                    && !self.containers.get(*name).is_some_and(|container| container.ready)
             })
             .collect();
-        let phase = if self.failed.is_some() { "Failed" } else { self.phase(pod, &mains, initialized) };
+        let phase =
+            if self.failed.is_some() { "Failed" } else { self.phase(pod, &mains, initialized) };
         pod["status"]["phase"] = phase.into();
         if let Some((reason, message)) = &self.failed {
             pod["status"]["reason"] = (*reason).into();
@@ -153,12 +179,17 @@ impl Report {
         }
         let sandboxed = if self.address.is_some() { "True" } else { "False" };
         set_condition(pod, "PodReadyToStartContainers", sandboxed, "", "");
-        let uninitialized: Vec<&str> = inits.iter().filter(|spec| !self.is_initialized(spec)).map(|spec| text(spec, "/name")).collect();
+        let uninitialized: Vec<&str> = inits
+            .iter()
+            .filter(|spec| !self.is_initialized(spec))
+            .map(|spec| text(spec, "/name"))
+            .collect();
         match (initialized, phase) {
             (true, "Succeeded") => set_condition(pod, "Initialized", "True", "PodCompleted", ""),
             (true, _) => set_condition(pod, "Initialized", "True", "", ""),
             (false, _) => {
-                let message = format!("containers with incomplete status: [{}]", uninitialized.join(" "));
+                let message =
+                    format!("containers with incomplete status: [{}]", uninitialized.join(" "));
                 set_condition(pod, "Initialized", "False", "ContainersNotInitialized", &message);
             }
         }
@@ -166,9 +197,12 @@ impl Report {
             match phase {
                 "Succeeded" => set_condition(pod, condition, "False", "PodCompleted", ""),
                 "Failed" => set_condition(pod, condition, "False", "PodFailed", ""),
-                _ if unready.is_empty() && initialized => set_condition(pod, condition, "True", "", ""),
+                _ if unready.is_empty() && initialized => {
+                    set_condition(pod, condition, "True", "", "")
+                }
                 _ => {
-                    let message = format!("containers with unready status: [{}]", unready.join(" "));
+                    let message =
+                        format!("containers with unready status: [{}]", unready.join(" "));
                     set_condition(pod, condition, "False", "ContainersNotReady", &message);
                 }
             }
@@ -179,7 +213,11 @@ impl Report {
     fn is_initialized(&self, spec: &Value) -> bool {
         self.initialized
             || self.containers.get(text(spec, "/name")).is_some_and(|container| {
-                if is_sidecar(spec) { container.started } else { matches!(&container.state, State::Terminated(ended) if ended.code == 0) }
+                if is_sidecar(spec) {
+                    container.started
+                } else {
+                    matches!(&container.state, State::Terminated(ended) if ended.code == 0)
+                }
             })
     }
 
@@ -244,7 +282,14 @@ mod tests {
 
     fn ended(code: i32) -> Ended {
         let now = clock::now();
-        Ended { code, reason: "Error".into(), started_at: now.clone(), finished_at: now, id: String::new(), message: String::new() }
+        Ended {
+            code,
+            reason: "Error".into(),
+            started_at: now.clone(),
+            finished_at: now,
+            id: String::new(),
+            message: String::new(),
+        }
     }
 
     #[rstest]
@@ -254,7 +299,11 @@ mod tests {
     #[case::done(container(State::Terminated(ended(0)), None), "Never", "Succeeded")]
     #[case::failed(container(State::Terminated(ended(1)), None), "Never", "Failed")]
     #[case::to_be_retried(container(State::Terminated(ended(1)), None), "OnFailure", "Running")]
-    fn a_phase_follows_from_the_containers(#[case] container: Container, #[case] policy: &str, #[case] phase: &str) {
+    fn a_phase_follows_from_the_containers(
+        #[case] container: Container,
+        #[case] policy: &str,
+        #[case] phase: &str,
+    ) {
         let mut pod = json!({ "spec": { "restartPolicy": policy, "containers": [{ "name": "a", "image": "redis" }] } });
         let containers = BTreeMap::from([("a".to_owned(), container)]);
         Report { containers, ..Report::default() }.write(&mut pod);
@@ -264,9 +313,21 @@ mod tests {
     #[test]
     fn a_container_that_is_left_out_does_not_keep_the_pod_from_being_ready() {
         let mut pod = json!({ "spec": { "restartPolicy": "Always", "containers": [{ "name": "a" }, { "name": "exporter" }] } });
-        let running = Container { ready: true, ..container(State::Running { started_at: clock::now() }, None) };
-        let containers = BTreeMap::from([("a".to_owned(), running), ("exporter".to_owned(), Container::waiting("ErrImagePull"))]);
-        Report { containers, left_out: vec!["exporter".to_owned()], initialized: true, ..Report::default() }.write(&mut pod);
+        let running = Container {
+            ready: true,
+            ..container(State::Running { started_at: clock::now() }, None)
+        };
+        let containers = BTreeMap::from([
+            ("a".to_owned(), running),
+            ("exporter".to_owned(), Container::waiting("ErrImagePull")),
+        ]);
+        Report {
+            containers,
+            left_out: vec!["exporter".to_owned()],
+            initialized: true,
+            ..Report::default()
+        }
+        .write(&mut pod);
         assert!(json::holds(&pod, "Ready"));
         assert_eq!(pod["status"]["phase"], "Running");
     }

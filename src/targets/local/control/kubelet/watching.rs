@@ -33,12 +33,15 @@ impl Worker {
     ) -> (&'static str, &'a Value) {
         let name = text(spec, "/name");
         if let Some(startup) = given(spec, "startupProbe")
-            && early.run_until_cancelled(self.starts(spec, startup, running, started)).await == Some(false)
+            && early.run_until_cancelled(self.starts(spec, startup, running, started)).await
+                == Some(false)
         {
             return ("startup", startup);
         }
         let without_readiness = given(spec, "readinessProbe").is_none();
-        self.change(name, |status| (status.started, status.ready) = (true, without_readiness || early.is_cancelled()));
+        self.change(name, |status| {
+            (status.started, status.ready) = (true, without_readiness || early.is_cancelled())
+        });
         let Some(liveness) = given(spec, "livenessProbe") else { return pending().await };
         let rhythm = Rhythm::of(liveness);
         let mut row = Row::default();
@@ -59,7 +62,13 @@ impl Worker {
     ///
     /// A kubelet's first look comes with its first report of the running container, some time within a second of the start; looking
     /// early and ever less often within that second finds a Redis that needs 15 ms without waiting for a whole period.
-    async fn succeeds_early(&self, spec: &Value, probe: &Value, rhythm: Rhythm, running: &Running) -> bool {
+    async fn succeeds_early(
+        &self,
+        spec: &Value,
+        probe: &Value,
+        rhythm: Rhythm,
+        running: &Running,
+    ) -> bool {
         let begun = Instant::now();
         let mut nap = FIRST_NAP;
         while rhythm.delay.is_zero() && begun.elapsed() < FIRST_REPORT.min(rhythm.period) {
@@ -73,7 +82,13 @@ impl Worker {
     }
 
     /// Whether the startup probe succeeds before its failures are used up.
-    async fn starts(&self, spec: &Value, startup: &Value, running: &Running, started: Instant) -> bool {
+    async fn starts(
+        &self,
+        spec: &Value,
+        startup: &Value,
+        running: &Running,
+        started: Instant,
+    ) -> bool {
         let rhythm = Rhythm::of(startup);
         if self.succeeds_early(spec, startup, rhythm, running).await {
             return true;
@@ -93,7 +108,13 @@ impl Worker {
     }
 
     /// Keeps the container's readiness as its probe finds it; never resolves.
-    pub(super) async fn keep_readiness(&self, spec: &Value, running: &Running, started: Instant, early: &CancellationToken) -> Exit {
+    pub(super) async fn keep_readiness(
+        &self,
+        spec: &Value,
+        running: &Running,
+        started: Instant,
+        early: &CancellationToken,
+    ) -> Exit {
         let name = text(spec, "/name");
         let Some(readiness) = given(spec, "readinessProbe") else { return pending().await };
         let rhythm = Rhythm::of(readiness);
@@ -107,38 +128,81 @@ impl Worker {
         let mut row = Row::default();
         let mut passed_until = started;
         let mut next = started + if rhythm.delay.is_zero() { rhythm.period } else { rhythm.delay };
-        if self.succeeds_early(spec, readiness, rhythm, running).await && row.add(true, rhythm) == Some(true) {
+        if self.succeeds_early(spec, readiness, rhythm, running).await
+            && row.add(true, rhythm) == Some(true)
+        {
             self.change(name, |status| status.ready = true);
         }
         loop {
             tick(next, rhythm, early).await;
             let begun = Instant::now();
             next = begun + rhythm.period;
-            if begun < passed_until && self.cluster.skips_waits().repeated_probes && !running.frozen() {
+            if begun < passed_until
+                && self.cluster.skips_waits().repeated_probes
+                && !running.frozen()
+            {
                 continue;
             }
-            let ready = self.run_probe("Readiness", spec, readiness, rhythm, running).await.and_then(|success| row.add(success, rhythm));
+            let ready = self
+                .run_probe("Readiness", spec, readiness, rhythm, running)
+                .await
+                .and_then(|success| row.add(success, rhythm));
             ready.into_iter().for_each(|ready| self.change(name, |status| status.ready = ready));
-            passed_until = if ready == Some(true) { begun + LONGEST_GAP.min(rhythm.period * rhythm.failures) } else { begun };
+            passed_until = if ready == Some(true) {
+                begun + LONGEST_GAP.min(rhythm.period * rhythm.failures)
+            } else {
+                begun
+            };
         }
     }
 
-    pub(super) async fn found(&self, spec: &Value, probe: &Value, rhythm: Rhythm, running: &Running) -> Found {
-        let Some(sandbox) = self.sandbox.get() else { return Found::Unknown("the pod has no sandbox".into()) };
-        probe::run_probe(probe, spec, &self.cluster.network, sandbox.address(), running, rhythm.timeout).await
+    pub(super) async fn found(
+        &self,
+        spec: &Value,
+        probe: &Value,
+        rhythm: Rhythm,
+        running: &Running,
+    ) -> Found {
+        let Some(sandbox) = self.sandbox.get() else {
+            return Found::Unknown("the pod has no sandbox".into());
+        };
+        probe::run_probe(
+            probe,
+            spec,
+            &self.cluster.network,
+            sandbox.address(),
+            running,
+            rhythm.timeout,
+        )
+        .await
     }
 
     /// Runs the probe once and records a failure; `None` where it counts neither way.
-    async fn run_probe(&self, kind: &str, spec: &Value, probe: &Value, rhythm: Rhythm, running: &Running) -> Option<bool> {
+    async fn run_probe(
+        &self,
+        kind: &str,
+        spec: &Value,
+        probe: &Value,
+        rhythm: Rhythm,
+        running: &Running,
+    ) -> Option<bool> {
         match self.found(spec, probe, rhythm, running).await {
             Found::Success => Some(true),
             Found::Failure(_) | Found::Unknown(_) if running.exit().is_some() => None,
             Found::Failure(seen) => {
-                self.record_event(Level::Warning, "Unhealthy", &format!("{kind} probe failed: {seen}"));
+                self.record_event(
+                    Level::Warning,
+                    "Unhealthy",
+                    &format!("{kind} probe failed: {seen}"),
+                );
                 Some(false)
             }
             Found::Unknown(why) => {
-                self.record_event(Level::Warning, "Unhealthy", &format!("{kind} probe errored and resulted in unknown state: {why}"));
+                self.record_event(
+                    Level::Warning,
+                    "Unhealthy",
+                    &format!("{kind} probe errored and resulted in unknown state: {why}"),
+                );
                 None
             }
         }
@@ -173,7 +237,11 @@ mod tests {
     #[case(10, 15, 15)]
     #[case(15, 10, 20)]
     #[case(20, 10, 20)]
-    fn the_first_counted_look_is_at_a_whole_period(#[case] delay: u64, #[case] period: u64, #[case] first: u64) {
+    fn the_first_counted_look_is_at_a_whole_period(
+        #[case] delay: u64,
+        #[case] period: u64,
+        #[case] first: u64,
+    ) {
         let rhythm = Rhythm::of(&json!({ "initialDelaySeconds": delay, "periodSeconds": period }));
         assert_eq!(first_tick(rhythm), Duration::from_secs(first));
     }

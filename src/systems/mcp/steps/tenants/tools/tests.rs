@@ -5,12 +5,21 @@ use rstest::rstest;
 
 /// A tool whose arguments are required strings.
 fn tool(name: &str, arguments: &[&str]) -> Tool {
-    let properties: Map<String, Value> = arguments.iter().map(|name| ((*name).to_owned(), json!({ "type": "string" }))).collect();
-    Tool { name: name.into(), input_schema: json!({ "properties": properties, "required": arguments }) }
+    let properties: Map<String, Value> =
+        arguments.iter().map(|name| ((*name).to_owned(), json!({ "type": "string" }))).collect();
+    Tool {
+        name: name.into(),
+        input_schema: json!({ "properties": properties, "required": arguments }),
+    }
 }
 
 fn registration(kind: ServerKind, input_schema: Value) -> Result<Invocation, Undiscovered> {
-    discover(&[Tool { name: "register_tenant".into(), input_schema }], kind, Purpose::Register, &ToolConfig::default())
+    discover(
+        &[Tool { name: "register_tenant".into(), input_schema }],
+        kind,
+        Purpose::Register,
+        &ToolConfig::default(),
+    )
 }
 
 #[rstest]
@@ -21,7 +30,11 @@ fn registration(kind: ServerKind, input_schema: Value) -> Result<Invocation, Und
 #[case::of_the_document(Purpose::Call, &["list_foreign_tables", "pg.list-tables", "vacuum"], Some("pg.list-tables"))]
 #[case::the_only_harmless_one(Purpose::Call, &["register_tenant", "remove_tenant", "show_schema"], Some("show_schema"))]
 #[case::one_of_several(Purpose::Call, &["show_schema", "vacuum"], None)]
-fn a_tool_is_chosen_only_if_there_is_no_doubt(#[case] purpose: Purpose, #[case] names: &[&str], #[case] expected: Option<&str>) {
+fn a_tool_is_chosen_only_if_there_is_no_doubt(
+    #[case] purpose: Purpose,
+    #[case] names: &[&str],
+    #[case] expected: Option<&str>,
+) {
     let tools: Vec<Tool> = names.iter().map(|name| tool(name, &["tenant_id"])).collect();
     let found = discover(&tools, Postgres, purpose, &ToolConfig::default());
     assert_eq!(found.ok().map(|invocation| invocation.tool).as_deref(), expected);
@@ -32,7 +45,11 @@ fn a_tool_is_chosen_only_if_there_is_no_doubt(#[case] purpose: Purpose, #[case] 
 #[case(Postgres, &["name", "connection_string"], &["{tenant}", "{url}"])]
 #[case(Minio, &["tenant", "endpoint_url", "access_key_id", "secret_access_key"], &["{tenant}", "{url}", "{user}", "{password}"])]
 #[case(PdfGenerator, &["tenant_id", "footer", "api_key"], &["{tenant}", "{text}", "{password}"])]
-fn arguments_are_known_by_their_names(#[case] kind: ServerKind, #[case] names: &[&str], #[case] expected: &[&str]) {
+fn arguments_are_known_by_their_names(
+    #[case] kind: ServerKind,
+    #[case] names: &[&str],
+    #[case] expected: &[&str],
+) {
     let found = registration(kind, tool("", names).input_schema).expect("discovered");
     assert_eq!(found.arguments.values().filter_map(Value::as_str).collect::<Vec<_>>(), expected);
 }
@@ -47,17 +64,34 @@ fn nested_models_are_filled_in_and_tls_is_turned_off() {
         } } },
     });
     let found = registration(Minio, schema).expect("discovered");
-    assert_eq!(found.arguments["config"], json!({ "tenant_id": "{tenant}", "endpoint": "{endpoint}", "secure": false }));
-    assert_eq!(found.with_other_endpoint().expect("another spelling").arguments["config"]["endpoint"], "{url}");
+    assert_eq!(
+        found.arguments["config"],
+        json!({ "tenant_id": "{tenant}", "endpoint": "{endpoint}", "secure": false })
+    );
+    assert_eq!(
+        found.with_other_endpoint().expect("another spelling").arguments["config"]["endpoint"],
+        "{url}"
+    );
 }
 
 #[test]
 fn an_unknown_argument_comes_from_the_config_file() {
     let tools = [tool("register_tenant", &["tenant_id", "plan"])];
-    let open = discover(&tools, Postgres, Purpose::Register, &ToolConfig::default()).expect_err("the plan is unknown");
+    let open = discover(&tools, Postgres, Purpose::Register, &ToolConfig::default())
+        .expect_err("the plan is unknown");
     assert_eq!(open.problem, "needs a value for plan in register_tenant");
-    assert_eq!(open.lines, ["register:", "  tool: register_tenant", "  arguments:", "    tenant_id: \"{tenant}\"", "    plan: null"]);
-    let config = ToolConfig { tool: None, arguments: Map::from_iter([("plan".into(), json!("gold"))]) };
+    assert_eq!(
+        open.lines,
+        [
+            "register:",
+            "  tool: register_tenant",
+            "  arguments:",
+            "    tenant_id: \"{tenant}\"",
+            "    plan: null"
+        ]
+    );
+    let config =
+        ToolConfig { tool: None, arguments: Map::from_iter([("plan".into(), json!("gold"))]) };
     let found = discover(&tools, Postgres, Purpose::Register, &config).expect("configured");
     assert_eq!(Value::Object(found.arguments), json!({ "tenant_id": "{tenant}", "plan": "gold" }));
 }
@@ -71,9 +105,19 @@ fn schemas() -> impl Strategy<Value = Value> {
         json!(true),
     ];
     prop::sample::select(leaves).prop_recursive(3, 24, 4, |inner| {
-        prop::collection::btree_map("tenant_id|host|port|dsn|ssl|[a-zA-Z_é]{0,4}", (inner, any::<bool>()), 0..5).prop_map(|fields| {
-            let required: Vec<&String> = fields.iter().filter(|(_, (_, required))| *required).map(|(name, _)| name).collect();
-            let properties: Map<String, Value> = fields.iter().map(|(name, (schema, _))| (name.clone(), schema.clone())).collect();
+        prop::collection::btree_map(
+            "tenant_id|host|port|dsn|ssl|[a-zA-Z_é]{0,4}",
+            (inner, any::<bool>()),
+            0..5,
+        )
+        .prop_map(|fields| {
+            let required: Vec<&String> = fields
+                .iter()
+                .filter(|(_, (_, required))| *required)
+                .map(|(name, _)| name)
+                .collect();
+            let properties: Map<String, Value> =
+                fields.iter().map(|(name, (schema, _))| (name.clone(), schema.clone())).collect();
             json!({ "properties": properties, "required": required })
         })
     })

@@ -25,13 +25,16 @@ pub(super) fn of(store: &Store, claim: &Value) -> Option<Arc<Value>> {
 /// The class of claims that name none: the youngest of those marked.
 pub(super) fn default(store: &Store) -> Option<Arc<Value>> {
     let classes = store.list("StorageClass", None);
-    let marked = classes.into_iter().filter(|class| text(class, DEFAULT) == "true" || text(class, OLD_DEFAULT) == "true");
+    let marked = classes
+        .into_iter()
+        .filter(|class| text(class, DEFAULT) == "true" || text(class, OLD_DEFAULT) == "true");
     marked.max_by_key(|class| text(class, "/metadata/creationTimestamp").to_owned())
 }
 
 /// Whether the claim's volume is chosen or made only once a pod needs it.
 pub(in super::super) fn waits_for_consumer(context: &Context<'_>, claim: &Value) -> bool {
-    of(context.store, claim).is_some_and(|class| class["volumeBindingMode"] == "WaitForFirstConsumer")
+    of(context.store, claim)
+        .is_some_and(|class| class["volumeBindingMode"] == "WaitForFirstConsumer")
 }
 
 /// Whether a provisioner here really expands volumes of the class.

@@ -65,7 +65,8 @@ pub(super) fn reconcile(context: &Context<'_>) {
 fn is_used(context: &Context<'_>, claim: &Value) -> bool {
     let name = text(claim, "/metadata/name");
     context.store.list("Pod", Some(text(claim, "/metadata/namespace"))).iter().any(|pod| {
-        let uses = |volume: &Value| pods::claim_name(pod, volume).is_some_and(|claim| claim == name);
+        let uses =
+            |volume: &Value| pods::claim_name(pod, volume).is_some_and(|claim| claim == name);
         !text(pod, "/spec/nodeName").is_empty() && list(pod, "/spec/volumes").iter().any(uses)
     })
 }
@@ -75,13 +76,21 @@ fn bind(context: &Context<'_>, claim: &Value) {
     if !json::has(claim, "/spec/storageClassName")
         && let Some(class) = classes::default(context.store)
     {
-        context.update(claim, |claim| claim["spec"]["storageClassName"] = class["metadata"]["name"].clone());
+        context.update(claim, |claim| {
+            claim["spec"]["storageClassName"] = class["metadata"]["name"].clone()
+        });
         return;
     }
     let waits = waits_for_consumer(context, claim);
     let selected = text(claim, SELECTED_NODE);
     if waits && selected.is_empty() {
-        record_event(context, claim, Level::Normal, "WaitForFirstConsumer", "waiting for first consumer to be created before binding");
+        record_event(
+            context,
+            claim,
+            Level::Normal,
+            "WaitForFirstConsumer",
+            "waiting for first consumer to be created before binding",
+        );
         return;
     }
     let node = context.store.get(&key_of("Node", "", selected));
@@ -93,11 +102,18 @@ fn bind(context: &Context<'_>, claim: &Value) {
     match classes::of(context.store, claim) {
         Some(class) => provision::provision(context, claim, &class, selected),
         None if name.is_empty() => {
-            let words = "no persistent volumes available for this claim and no storage class is set";
+            let words =
+                "no persistent volumes available for this claim and no storage class is set";
             record_event(context, claim, Level::Normal, "FailedBinding", words);
         }
         None => {
-            record_event(context, claim, Level::Warning, "ProvisioningFailed", &format!("storageclass.storage.k8s.io {name:?} not found"));
+            record_event(
+                context,
+                claim,
+                Level::Warning,
+                "ProvisioningFailed",
+                &format!("storageclass.storage.k8s.io {name:?} not found"),
+            );
         }
     }
 }
@@ -125,17 +141,23 @@ fn available(context: &Context<'_>, claim: &Value, node: Option<&Value>) -> Opti
             && volume["spec"]["volumeMode"] == claim["spec"]["volumeMode"]
             && capacity(volume) >= wanted
             && list(claim, "/spec/accessModes").iter().all(|mode| modes.contains(mode))
-            && (claim["spec"]["selector"].is_null() || selector::matches(&claim["spec"]["selector"], json::labels(volume)))
+            && (claim["spec"]["selector"].is_null()
+                || selector::matches(&claim["spec"]["selector"], json::labels(volume)))
             && node.is_none_or(|node| volume_is_for(volume, node))
     };
     let volumes = context.store.list("PersistentVolume", None);
-    volumes.iter().filter(fits).min_by_key(|volume| (volume["spec"]["claimRef"].is_null(), capacity(volume))).cloned()
+    volumes
+        .iter()
+        .filter(fits)
+        .min_by_key(|volume| (volume["spec"]["claimRef"].is_null(), capacity(volume)))
+        .cloned()
 }
 
 /// Whether a volume for the claim could be had on the node.
 pub(super) fn can_be_made(context: &Context<'_>, claim: &Value, node: &Value) -> bool {
     available(context, claim, Some(node)).is_some()
-        || classes::of(context.store, claim).is_some_and(|class| class["provisioner"] != classes::NO_PROVISIONER)
+        || classes::of(context.store, claim)
+            .is_some_and(|class| class["provisioner"] != classes::NO_PROVISIONER)
 }
 
 fn marry(context: &Context<'_>, claim: &Value, volume: &Value) {
@@ -159,19 +181,34 @@ fn grow(context: &Context<'_>, claim: &Value) {
         return;
     }
     if classes::of(context.store, claim).is_none_or(|class| !classes::has_resizer(&class)) {
-        record_event(context, claim, Level::Normal, "ExternalExpanding", "waiting for an external controller to expand this PVC");
+        record_event(
+            context,
+            claim,
+            Level::Normal,
+            "ExternalExpanding",
+            "waiting for an external controller to expand this PVC",
+        );
         return;
     }
-    if let Some(volume) = context.store.get(&key_of("PersistentVolume", "", text(claim, "/spec/volumeName"))) {
+    if let Some(volume) =
+        context.store.get(&key_of("PersistentVolume", "", text(claim, "/spec/volumeName")))
+    {
         context.update(&volume, |volume| volume["spec"]["capacity"]["storage"] = request.clone());
     }
     context.update(claim, |claim| claim["status"]["capacity"]["storage"] = request.clone());
-    record_event(context, claim, Level::Normal, "FileSystemResizeSuccessful", "MountVolume.NodeExpandVolume succeeded for volume");
+    record_event(
+        context,
+        claim,
+        Level::Normal,
+        "FileSystemResizeSuccessful",
+        "MountVolume.NodeExpandVolume succeeded for volume",
+    );
 }
 
 fn reclaim(context: &Context<'_>, volume: &Value) {
     let reference = &volume["spec"]["claimRef"];
-    let phase = |phase: &str| context.update(volume, |volume| volume["status"]["phase"] = phase.into());
+    let phase =
+        |phase: &str| context.update(volume, |volume| volume["status"]["phase"] = phase.into());
     if json::has(volume, "/metadata/deletionTimestamp") {
         context.store.remove(&json::key(volume));
         return;
@@ -179,7 +216,8 @@ fn reclaim(context: &Context<'_>, volume: &Value) {
     if reference.is_null() || reference["uid"].is_null() {
         return phase("Available");
     }
-    let key = key_of("PersistentVolumeClaim", text(reference, "/namespace"), text(reference, "/name"));
+    let key =
+        key_of("PersistentVolumeClaim", text(reference, "/namespace"), text(reference, "/name"));
     if context.store.get(&key).is_some_and(|claim| claim["metadata"]["uid"] == reference["uid"]) {
         return;
     }

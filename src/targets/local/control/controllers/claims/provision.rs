@@ -28,9 +28,15 @@ pub(super) fn provision(context: &Context<'_>, claim: &Value, class: &Value, sel
             let words = "no persistent volumes available for this claim and no provisioner is set";
             return record_event(context, claim, Level::Normal, "FailedBinding", words);
         }
-        LOCAL_PATH if selected.is_empty() => return fail("configuration error, no node was specified"),
-        LOCAL_PATH if modes.iter().any(|mode| mode != "ReadWriteOnce" && mode != "ReadWriteOncePod") => {
-            return fail("NodePath only supports ReadWriteOnce and ReadWriteOncePod (1.22+) access modes");
+        LOCAL_PATH if selected.is_empty() => {
+            return fail("configuration error, no node was specified");
+        }
+        LOCAL_PATH
+            if modes.iter().any(|mode| mode != "ReadWriteOnce" && mode != "ReadWriteOncePod") =>
+        {
+            return fail(
+                "NodePath only supports ReadWriteOnce and ReadWriteOncePod (1.22+) access modes",
+            );
         }
         LOCAL_PATH | DISK => {}
         other => {
@@ -60,7 +66,11 @@ pub(super) fn provision(context: &Context<'_>, claim: &Value, class: &Value, sel
         let mode = class["parameters"].get("mode").cloned().unwrap_or(json!("0755"));
         volume["spec"]["csi"] = json!({ "driver": DISK, "volumeHandle": name, "fsType": "ext4", "volumeAttributes": { "mode": mode } });
     } else {
-        let path = format!("/var/local-path-provisioner/{name}_{}_{}", text(claim, "/metadata/namespace"), text(claim, "/metadata/name"));
+        let path = format!(
+            "/var/local-path-provisioner/{name}_{}_{}",
+            text(claim, "/metadata/namespace"),
+            text(claim, "/metadata/name")
+        );
         volume["spec"]["hostPath"] = json!({ "path": path, "type": "DirectoryOrCreate" });
     }
     if !shared && !selected.is_empty() {
@@ -69,7 +79,13 @@ pub(super) fn provision(context: &Context<'_>, claim: &Value, class: &Value, sel
     match context.store.create(volume) {
         Ok(volume) => {
             marry(context, claim, &volume);
-            record_event(context, claim, Level::Normal, "ProvisioningSucceeded", &format!("Successfully provisioned volume {name}"));
+            record_event(
+                context,
+                claim,
+                Level::Normal,
+                "ProvisioningSucceeded",
+                &format!("Successfully provisioned volume {name}"),
+            );
         }
         Err(refusal) => fail(&refusal.to_string()),
     }

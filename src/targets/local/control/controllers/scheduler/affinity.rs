@@ -18,7 +18,10 @@ pub(super) struct World<'a> {
 impl World<'_> {
     fn node_of(&self, pod: &Value) -> Option<&Value> {
         let name = text(pod, "/spec/nodeName");
-        self.nodes.iter().find(|node| !name.is_empty() && text(node, "/metadata/name") == name).map(|node| &**node)
+        self.nodes
+            .iter()
+            .find(|node| !name.is_empty() && text(node, "/metadata/name") == name)
+            .map(|node| &**node)
     }
 
     /// Pods on nodes of the same domain that the term chooses; `None` where the node is in no such domain.
@@ -26,7 +29,15 @@ impl World<'_> {
         let key = text(term, "/topologyKey");
         let domain = label(node, key)?;
         let chosen = self.pods.iter().filter(|pod| self.chooses(owner, term, pod));
-        Some(chosen.filter(|pod| self.node_of(pod).and_then(|node| label(node, key)).is_some_and(|other| other == domain)).count())
+        Some(
+            chosen
+                .filter(|pod| {
+                    self.node_of(pod)
+                        .and_then(|node| label(node, key))
+                        .is_some_and(|other| other == domain)
+                })
+                .count(),
+        )
     }
 
     fn chooses(&self, owner: &Value, term: &Value, pod: &Value) -> bool {
@@ -37,10 +48,10 @@ impl World<'_> {
             namespace == text(owner, "/metadata/namespace")
         } else {
             named.iter().any(|name| name == namespace)
-                || self
-                    .namespaces
-                    .iter()
-                    .any(|other| text(other, "/metadata/name") == namespace && selector::matches(selector, labels(other)))
+                || self.namespaces.iter().any(|other| {
+                    text(other, "/metadata/name") == namespace
+                        && selector::matches(selector, labels(other))
+                })
         };
         right_namespace && selector::matches(&term["labelSelector"], labels(pod))
     }
@@ -67,15 +78,21 @@ pub(super) fn filter(pod: &Value, node: &Value, world: &World<'_>) -> Option<Str
         }
     }
     for term in list(pod, &format!("/spec/affinity/podAffinity/{REQUIRED}")) {
-        let nobody_anywhere = !world.pods.iter().any(|other| world.chooses(pod, term, other) && world.node_of(other).is_some());
+        let nobody_anywhere = !world
+            .pods
+            .iter()
+            .any(|other| world.chooses(pod, term, other) && world.node_of(other).is_some());
         // The first of a group that seeks itself may go anywhere.
-        let first = nobody_anywhere && world.chooses(pod, term, pod) && label(node, text(term, "/topologyKey")).is_some();
+        let first = nobody_anywhere
+            && world.chooses(pod, term, pod)
+            && label(node, text(term, "/topologyKey")).is_some();
         if !first && world.in_domain(pod, term, node).is_none_or(|count| count == 0) {
             return Some("node(s) didn't match pod affinity rules".into());
         }
     }
-    for constraint in
-        list(pod, "/spec/topologySpreadConstraints").iter().filter(|constraint| constraint["whenUnsatisfiable"] != "ScheduleAnyway")
+    for constraint in list(pod, "/spec/topologySpreadConstraints")
+        .iter()
+        .filter(|constraint| constraint["whenUnsatisfiable"] != "ScheduleAnyway")
     {
         if let Some(reason) = skewed(pod, node, world, constraint) {
             return Some(reason);
@@ -87,12 +104,22 @@ pub(super) fn filter(pod: &Value, node: &Value, world: &World<'_>) -> Option<Str
 fn skewed(pod: &Value, node: &Value, world: &World<'_>, constraint: &Value) -> Option<String> {
     let key = text(constraint, "/topologyKey");
     let Some(domain) = label(node, key) else {
-        return Some("node(s) didn't match pod topology spread constraints (missing required label)".into());
+        return Some(
+            "node(s) didn't match pod topology spread constraints (missing required label)".into(),
+        );
     };
-    let mut counts: BTreeMap<&str, i64> =
-        world.nodes.iter().filter(|node| super::filter(pod, node).is_none()).filter_map(|node| Some((label(node, key)?, 0))).collect();
+    let mut counts: BTreeMap<&str, i64> = world
+        .nodes
+        .iter()
+        .filter(|node| super::filter(pod, node).is_none())
+        .filter_map(|node| Some((label(node, key)?, 0)))
+        .collect();
     for other in world.pods.iter().filter(|other| world.chooses(pod, constraint, other)) {
-        if let Some(count) = world.node_of(other).and_then(|node| label(node, key)).and_then(|domain| counts.get_mut(domain)) {
+        if let Some(count) = world
+            .node_of(other)
+            .and_then(|node| label(node, key))
+            .and_then(|domain| counts.get_mut(domain))
+        {
             *count += 1;
         }
     }
@@ -100,7 +127,8 @@ fn skewed(pod: &Value, node: &Value, world: &World<'_>, constraint: &Value) -> O
     let least = counts.values().copied().min().unwrap_or(0);
     let here = counts.get(domain).copied().unwrap_or(0);
     let most = number(constraint, "/maxSkew").unwrap_or(1);
-    (here + own - least > most).then(|| "node(s) didn't match pod topology spread constraints".into())
+    (here + own - least > most)
+        .then(|| "node(s) didn't match pod topology spread constraints".into())
 }
 
 /// How much the pod would like the node.
@@ -119,12 +147,16 @@ pub(super) fn preference(pod: &Value, node: &Value, world: &World<'_>) -> i64 {
             score += sign * weight(entry) * i64::try_from(count).unwrap_or(i64::MAX);
         }
     }
-    for constraint in
-        list(pod, "/spec/topologySpreadConstraints").iter().filter(|constraint| constraint["whenUnsatisfiable"] == "ScheduleAnyway")
+    for constraint in list(pod, "/spec/topologySpreadConstraints")
+        .iter()
+        .filter(|constraint| constraint["whenUnsatisfiable"] == "ScheduleAnyway")
     {
-        score -= i64::try_from(world.in_domain(pod, constraint, node).unwrap_or(0)).unwrap_or(i64::MAX);
+        score -=
+            i64::try_from(world.in_domain(pod, constraint, node).unwrap_or(0)).unwrap_or(i64::MAX);
     }
-    for taint in list(node, "/spec/taints").iter().filter(|taint| taint["effect"] == "PreferNoSchedule") {
+    for taint in
+        list(node, "/spec/taints").iter().filter(|taint| taint["effect"] == "PreferNoSchedule")
+    {
         score -= i64::from(taint::tolerates(pod, taint).is_none());
     }
     score

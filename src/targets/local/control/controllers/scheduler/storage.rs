@@ -21,13 +21,16 @@ pub(super) fn claims(context: &Context<'_>, pod: &Value) -> Result<Vec<Arc<Value
         if json::has(volume, "/ephemeral") {
             make_ephemeral(context, pod, volume, &name);
         }
-        let Some(claim) = context.store.get(&key_of("PersistentVolumeClaim", namespace, &name)) else {
+        let Some(claim) = context.store.get(&key_of("PersistentVolumeClaim", namespace, &name))
+        else {
             return Err(format!("persistentvolumeclaim {name:?} not found."));
         };
         if json::has(&claim, "/metadata/deletionTimestamp") {
             return Err(format!("persistentvolumeclaim {name:?} is being deleted."));
         }
-        if list(&claim, "/spec/accessModes").iter().any(|mode| mode == "ReadWriteOncePod") && taken(context, pod, &name) {
+        if list(&claim, "/spec/accessModes").iter().any(|mode| mode == "ReadWriteOncePod")
+            && taken(context, pod, &name)
+        {
             return Err("node has pod using PersistentVolumeClaim with the same name and ReadWriteOncePod access mode.".into());
         }
         if claim["status"]["phase"] != "Bound" && !claims::waits_for_consumer(context, &claim) {
@@ -42,7 +45,11 @@ pub(super) fn claims(context: &Context<'_>, pod: &Value) -> Result<Vec<Arc<Value
 pub(super) fn filter(context: &Context<'_>, claims: &[Arc<Value>], node: &Value) -> Option<String> {
     claims.iter().find_map(|claim| {
         if claim["status"]["phase"] == "Bound" {
-            let volume = context.store.get(&key_of("PersistentVolume", "", text(claim, "/spec/volumeName")))?;
+            let volume = context.store.get(&key_of(
+                "PersistentVolume",
+                "",
+                text(claim, "/spec/volumeName"),
+            ))?;
             let fits = volume_is_for(&volume, node);
             return (!fits).then(|| "node(s) didn't match PersistentVolume's node affinity".into());
         }
@@ -50,7 +57,8 @@ pub(super) fn filter(context: &Context<'_>, claims: &[Arc<Value>], node: &Value)
         if !selected.is_empty() && selected != text(node, "/metadata/name") {
             return Some("node(s) didn't match PersistentVolume's node affinity".into());
         }
-        (!claims::can_be_made(context, claim, node)).then(|| "node(s) didn't find available persistent volumes to bind".into())
+        (!claims::can_be_made(context, claim, node))
+            .then(|| "node(s) didn't find available persistent volumes to bind".into())
     })
 }
 
@@ -83,9 +91,19 @@ pub(super) fn promised(context: &Context<'_>, pod: &Value) -> Option<Promise> {
     let claims: Vec<Arc<Value>> = list(pod, "/spec/volumes")
         .iter()
         .filter_map(|volume| pods::claim_name(pod, volume))
-        .filter_map(|name| context.store.get(&key_of("PersistentVolumeClaim", text(pod, "/metadata/namespace"), &name)))
+        .filter_map(|name| {
+            context.store.get(&key_of(
+                "PersistentVolumeClaim",
+                text(pod, "/metadata/namespace"),
+                &name,
+            ))
+        })
         .collect();
-    let node = claims.iter().map(|claim| text(claim, SELECTED_NODE)).find(|node| !node.is_empty())?.to_owned();
+    let node = claims
+        .iter()
+        .map(|claim| text(claim, SELECTED_NODE))
+        .find(|node| !node.is_empty())?
+        .to_owned();
     Some(Promise { node, is_kept: claims.iter().all(|claim| claim["status"]["phase"] == "Bound") })
 }
 
@@ -107,6 +125,8 @@ fn taken(context: &Context<'_>, pod: &Value, claim: &str) -> bool {
         other["metadata"]["uid"] != pod["metadata"]["uid"]
             && !pods::is_finished(other)
             && !text(other, "/spec/nodeName").is_empty()
-            && list(other, "/spec/volumes").iter().any(|volume| text(volume, "/persistentVolumeClaim/claimName") == claim)
+            && list(other, "/spec/volumes")
+                .iter()
+                .any(|volume| text(volume, "/persistentVolumeClaim/claimName") == claim)
     })
 }

@@ -45,9 +45,13 @@ impl Worker {
 
         let poll = || async {
             let awaited = life.depends_on.keys().find(|service| !self.has_started(service));
-            Ok::<_, TimedOut>(awaited.map_or(Look::Ready(()), |service| Look::NotYet(format!("{service} has not started"))))
+            Ok::<_, TimedOut>(awaited.map_or(Look::Ready(()), |service| {
+                Look::NotYet(format!("{service} has not started"))
+            }))
         };
-        if let Err(late) = Until::within(DEPENDENCIES).met(format!("the dependencies of {}", self.key), poll).await {
+        if let Err(late) =
+            Until::within(DEPENDENCIES).met(format!("the dependencies of {}", self.key), poll).await
+        {
             tracing::warn!(%late, "a service starts without its dependencies");
         }
     }
@@ -55,18 +59,32 @@ impl Worker {
     /// Waits as `up` does for the end of `down`.
     async fn await_removals(&self) {
         let poll = || async {
-            let left = self.cluster.removals.pods().into_iter().find(|pod| *pod != self.key && self.cluster.store.get(pod).is_some());
-            Ok::<_, TimedOut>(left.map_or(Look::Ready(()), |pod| Look::NotYet(format!("{pod} is still there"))))
+            let left = self
+                .cluster
+                .removals
+                .pods()
+                .into_iter()
+                .find(|pod| *pod != self.key && self.cluster.store.get(pod).is_some());
+            Ok::<_, TimedOut>(
+                left.map_or(Look::Ready(()), |pod| Look::NotYet(format!("{pod} is still there"))),
+            )
         };
-        if let Err(late) = Until::within(REMOVAL).met(format!("the removed containers to go before {}", self.key), poll).await {
+        if let Err(late) = Until::within(REMOVAL)
+            .met(format!("the removed containers to go before {}", self.key), poll)
+            .await
+        {
             tracing::warn!(%late, "a service starts beside removed containers");
         }
     }
 
     fn has_started(&self, service: &str) -> bool {
-        let is_of_service = |object: &Value| labels(object).get(SERVICE).is_some_and(|name| name == service);
+        let is_of_service =
+            |object: &Value| labels(object).get(SERVICE).is_some_and(|name| name == service);
         let all = |kind| self.cluster.store.list(kind, Some(&self.key.namespace));
-        if !all("Deployment").iter().any(|deployment| is_of_service(deployment) && deployment["spec"]["replicas"] != 0) {
+        if !all("Deployment")
+            .iter()
+            .any(|deployment| is_of_service(deployment) && deployment["spec"]["replicas"] != 0)
+        {
             return true;
         }
         all("Pod").iter().any(|pod| is_of_service(pod) && self.is_past_its_start(pod))
@@ -75,9 +93,12 @@ impl Worker {
     fn is_past_its_start(&self, pod: &Value) -> bool {
         let status = ContainerStatus::only(pod);
         if status.is_running() {
-            return text(pod, "/status/podIP").parse().is_ok_and(|address| self.cluster.network.has_service_name(address));
+            return text(pod, "/status/podIP")
+                .parse()
+                .is_ok_and(|address| self.cluster.network.has_service_name(address));
         }
-        !status.id.is_empty() || ContainerStatus::all(pod).any(|status| status.obstacle(true, 0).is_some())
+        !status.id.is_empty()
+            || ContainerStatus::all(pod).any(|status| status.obstacle(true, 0).is_some())
     }
 
     /// Lets a container keep its files from start to start, but for those on a tmpfs.
@@ -86,13 +107,18 @@ impl Worker {
         spec.root.kept = Some(storage::directory(&self.own_files(), 0o755)?);
 
         for (number, target) in life.tmpfs.iter().map(Path::new).enumerate() {
-            let source = storage::directory(&format!("{}/.tmpfs/{restarts}-{number}", self.directory()), 0o1777)?;
+            let source = storage::directory(
+                &format!("{}/.tmpfs/{restarts}-{number}", self.directory()),
+                0o1777,
+            )?;
             spec.mounts.retain(|mount| mount.target != target);
             spec.mounts.push(Mount { source, target: target.to_owned(), read_only: false });
         }
         spec.mounts.sort_by_key(|mount| mount.target.components().count());
 
-        for mount in spec.mounts.iter().filter(|mount| life.root_folders.iter().any(|target| mount.target == Path::new(target))) {
+        for mount in spec.mounts.iter().filter(|mount| {
+            life.root_folders.iter().any(|target| mount.target == Path::new(target))
+        }) {
             close_if_new(&mount.source)?;
         }
         Ok(())
@@ -101,7 +127,11 @@ impl Worker {
     /// Removes what a new container would lack. Its volumes stay, the anonymous ones too.
     pub(super) async fn remove_own_files(&self) -> io::Result<()> {
         let files = self.own_files();
-        let layer = self.volumes.get().and_then(|volumes| volumes.get(CONTAINER_LAYER)).map(|volume| volume.path.clone());
+        let layer = self
+            .volumes
+            .get()
+            .and_then(|volumes| volumes.get(CONTAINER_LAYER))
+            .map(|volume| volume.path.clone());
         let removed = tokio::task::spawn_blocking(move || {
             storage::remove(&files)?;
             layer.map_or(Ok(()), |layer| empty(&layer))

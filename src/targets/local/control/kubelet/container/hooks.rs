@@ -32,7 +32,11 @@ impl Worker {
         if let Some(hook) = spec.pointer("/lifecycle/preStop")
             && let Some(why) = run(hook, running, Some(left)).await
         {
-            self.warn_of_container(spec, "FailedPreStopHook", &format!("PreStopHook failed: {why}"));
+            self.warn_of_container(
+                spec,
+                "FailedPreStopHook",
+                &format!("PreStopHook failed: {why}"),
+            );
         }
     }
 }

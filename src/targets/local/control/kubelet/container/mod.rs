@@ -44,7 +44,12 @@ impl Worker {
             let image = text(spec, "/image");
             let words = format!("Failed to pull image {image:?}: no program stands for it here");
             self.record_event_once(Level::Warning, "Failed", &words);
-            self.change(name, |status| status.state = State::Waiting { reason: "ErrImagePull".into(), message: unsupported.to_string() });
+            self.change(name, |status| {
+                status.state = State::Waiting {
+                    reason: "ErrImagePull".into(),
+                    message: unsupported.to_string(),
+                }
+            });
             // Only the end of the pod ends this.
             drop(stop.wait_for(Option::is_some).await);
             return;
@@ -76,10 +81,15 @@ impl Worker {
             ended_at = Some(Instant::now());
             let code = ended.code;
             let is_by_itself = self.order_for(name).is_none() && stop.borrow().is_none();
-            is_left_stopped = role == Role::Main && is_by_itself && self.policy_leaves_stopped(code);
+            is_left_stopped =
+                role == Role::Main && is_by_itself && self.policy_leaves_stopped(code);
             if is_left_stopped {
                 ended.message = LEFT_STOPPED.to_owned();
-            } else if role == Role::Main && is_by_itself && ended.message.is_empty() && self.docker_leaves_stopped(code) {
+            } else if role == Role::Main
+                && is_by_itself
+                && ended.message.is_empty()
+                && self.docker_leaves_stopped(code)
+            {
                 ended.message = RETRIED.to_owned();
             }
             self.change(name, |status| {
@@ -109,7 +119,13 @@ impl Worker {
     }
 
     /// Waits for the end of the back-off, unless there is an order for the container; `false` if the pod is stopped meanwhile.
-    async fn await_restart(&self, name: &str, backoff: &mut Backoff, ended: Instant, stop: &mut Stop) -> bool {
+    async fn await_restart(
+        &self,
+        name: &str,
+        backoff: &mut Backoff,
+        ended: Instant,
+        stop: &mut Stop,
+    ) -> bool {
         let container = self.reference(name);
         let mut orders = self.cluster.orders.subscribe();
         tokio::select! {
@@ -140,7 +156,9 @@ impl Worker {
         let is_recreated = self.order_for(name) == Some(Order::Recreate);
         self.cluster.orders.send_if_modified(|all| all.remove(&container).is_some());
         if is_recreated && let Err(error) = self.remove_own_files().await {
-            self.cluster.failed_order.get_or_init(|| format!("the files of {} were not removed: {error}", self.key));
+            self.cluster
+                .failed_order
+                .get_or_init(|| format!("the files of {} were not removed: {error}", self.key));
         }
         true
     }
@@ -148,7 +166,9 @@ impl Worker {
     async fn set_reachable(&self, is_reachable: bool) {
         let Some(sandbox) = self.sandbox.get() else { return };
         if let Err(error) = sandbox.set_reachable(is_reachable).await {
-            self.cluster.failed_order.get_or_init(|| format!("the route to {} was not changed: {error}", self.key));
+            self.cluster
+                .failed_order
+                .get_or_init(|| format!("the route to {} was not changed: {error}", self.key));
         }
     }
 
@@ -157,23 +177,38 @@ impl Worker {
     }
 
     fn reference(&self, name: &str) -> ContainerRef {
-        ContainerRef { namespace: self.key.namespace.clone(), pod: self.key.name.clone(), container: name.to_owned() }
+        ContainerRef {
+            namespace: self.key.namespace.clone(),
+            pod: self.key.name.clone(),
+            container: name.to_owned(),
+        }
     }
 
     /// Waits as long as a container that keeps ending must; `false` where its pod is stopped meanwhile.
-    async fn back_off(&self, name: &str, backoff: &Backoff, ended: Instant, stop: &mut Stop) -> bool {
+    async fn back_off(
+        &self,
+        name: &str,
+        backoff: &Backoff,
+        ended: Instant,
+        stop: &mut Stop,
+    ) -> bool {
         let ready = backoff.ready_at(ended);
         let now = Instant::now();
         if ready <= now {
             return true;
         }
         let (wait, long) = (backoff.wait().as_secs(), self.long_name());
-        let wait = if wait >= 60 { format!("{}m{}s", wait / 60, wait % 60) } else { format!("{wait}s") };
+        let wait =
+            if wait >= 60 { format!("{}m{}s", wait / 60, wait % 60) } else { format!("{wait}s") };
         self.change(name, |status| {
             let message = format!("back-off {wait} restarting failed container={name} pod={long}");
             status.enter(State::Waiting { reason: "CrashLoopBackOff".into(), message });
         });
-        self.record_event(Level::Warning, "BackOff", &format!("Back-off restarting failed container {name} in pod {long}"));
+        self.record_event(
+            Level::Warning,
+            "BackOff",
+            &format!("Back-off restarting failed container {name} in pod {long}"),
+        );
         let wait = async {
             // A part remains, because the container may be waiting for another pod.
             pause((ready - now) / 4).await;
@@ -188,7 +223,13 @@ impl Worker {
     }
 
     /// How one start of a container ended; `None` where the pod was stopped before it could run.
-    async fn once(&self, spec: &Value, role: Role, restarts: u32, stop: &mut Stop) -> Option<Ended> {
+    async fn once(
+        &self,
+        spec: &Value,
+        role: Role,
+        restarts: u32,
+        stop: &mut Stop,
+    ) -> Option<Ended> {
         let name = text(spec, "/name");
         let id = format!("local://{}", random::uid().replace('-', ""));
         let running = match self.start(spec, role, restarts, stop).await? {
@@ -200,7 +241,14 @@ impl Worker {
                 self.record_event(Level::Warning, "Failed", &format!("Error: {message}"));
                 self.change(name, |status| (status.restarts, status.id) = (restarts, id.clone()));
                 let (started_at, finished_at) = (clock::at(SystemTime::UNIX_EPOCH), clock::now());
-                return Some(Ended { code: 128, reason: "StartError".into(), started_at, finished_at, id, message });
+                return Some(Ended {
+                    code: 128,
+                    reason: "StartError".into(),
+                    started_at,
+                    finished_at,
+                    id,
+                    message,
+                });
             }
         };
         let started_at = clock::at(running.started());
@@ -226,12 +274,21 @@ impl Worker {
             _ => "Error",
         };
         let finished_at = clock::now();
-        Some(Ended { code: exit.code, reason: reason.into(), started_at, finished_at, id, message: String::new() })
+        Some(Ended {
+            code: exit.code,
+            reason: reason.into(),
+            started_at,
+            finished_at,
+            id,
+            message: String::new(),
+        })
     }
 
     /// Resolves when a container without a control group is above its limit in two polls, since a fork can distort one.
     async fn exceeds_memory_limit(&self, running: &Running) {
-        let Some(limit) = running.unenforced_memory_limit() else { return std::future::pending().await };
+        let Some(limit) = running.unenforced_memory_limit() else {
+            return std::future::pending().await;
+        };
         let began = Instant::now();
         let mut above = 0;
         while above < 2 {
@@ -244,44 +301,86 @@ impl Worker {
     }
 
     /// Makes the specification and the process; `None` where the pod is stopped before.
-    async fn start(&self, spec: &Value, role: Role, restarts: u32, stop: &mut Stop) -> Option<Result<Running, StartError>> {
+    async fn start(
+        &self,
+        spec: &Value,
+        role: Role,
+        restarts: u32,
+        stop: &mut Stop,
+    ) -> Option<Result<Running, StartError>> {
         let name = text(spec, "/name");
         let mut changes = self.cluster.store.state_changes();
-        let (Some(Ok(image)), Some(sandbox), Some(volumes)) = (self.images.get(name), self.sandbox.get(), self.volumes.get()) else {
+        let (Some(Ok(image)), Some(sandbox), Some(volumes)) =
+            (self.images.get(name), self.sandbox.get(), self.volumes.get())
+        else {
             return None;
         };
-        let log =
-            super::logs(&self.cluster.options.name).join(self.uid.as_str().unwrap_or_default()).join(format!("{name}.{restarts}.log"));
+        let log = super::logs(&self.cluster.options.name)
+            .join(self.uid.as_str().unwrap_or_default())
+            .join(format!("{name}.{restarts}.log"));
         loop {
             changes.mark_unchanged();
             let pod = self.live_pod()?;
-            match start::specification(&self.cluster.store, &self.cluster.options.name, &pod, spec, image, volumes, log.clone()) {
+            match start::specification(
+                &self.cluster.store,
+                &self.cluster.options.name,
+                &pod,
+                spec,
+                image,
+                volumes,
+                log.clone(),
+            ) {
                 Ok(mut specification) => {
-                    if let Err(error) = super::alpine::adapt(&mut specification, &self.cluster.store, &pod, spec) {
-                        return Some(Err(std::io::Error::other(format!("copying BusyBox: {error}")).into()));
+                    if let Err(error) =
+                        super::alpine::adapt(&mut specification, &self.cluster.store, &pod, spec)
+                    {
+                        return Some(Err(std::io::Error::other(format!(
+                            "copying BusyBox: {error}"
+                        ))
+                        .into()));
                     }
                     if role == Role::Main
                         && let Err(error) = self.keep_files(&mut specification, restarts)
                     {
-                        return Some(Err(std::io::Error::other(format!("keeping the container's files: {error}")).into()));
+                        return Some(Err(std::io::Error::other(format!(
+                            "keeping the container's files: {error}"
+                        ))
+                        .into()));
                     }
-                    specification.memory.take_if(|_| self.cluster.resizable_volumes.load(std::sync::atomic::Ordering::Relaxed));
+                    specification.memory.take_if(|_| {
+                        self.cluster.resizable_volumes.load(std::sync::atomic::Ordering::Relaxed)
+                    });
                     self.record_event(
                         Level::Normal,
                         "Pulled",
-                        &format!("Container image {:?} already present on machine", text(spec, "/image")),
+                        &format!(
+                            "Container image {:?} already present on machine",
+                            text(spec, "/image")
+                        ),
                     );
-                    let started = self.runtime.start(sandbox.clone(), name, restarts, specification).await;
+                    let started =
+                        self.runtime.start(sandbox.clone(), name, restarts, specification).await;
                     if started.is_ok() {
-                        self.record_event(Level::Normal, "Created", &format!("Created container: {name}"));
-                        self.record_event(Level::Normal, "Started", &format!("Started container {name}"));
+                        self.record_event(
+                            Level::Normal,
+                            "Created",
+                            &format!("Created container: {name}"),
+                        );
+                        self.record_event(
+                            Level::Normal,
+                            "Started",
+                            &format!("Started container {name}"),
+                        );
                     }
                     return Some(started);
                 }
                 Err(why) => {
                     self.record_event_once(Level::Warning, "Failed", &format!("Error: {why}"));
                     self.change(name, |status| {
-                        status.enter(State::Waiting { reason: "CreateContainerConfigError".into(), message: why });
+                        status.enter(State::Waiting {
+                            reason: "CreateContainerConfigError".into(),
+                            message: why,
+                        });
                     });
                 }
             }
@@ -293,14 +392,23 @@ impl Worker {
     }
 
     /// Stays with a process until it has ended: by itself, because a probe gave it up, or because its pod is stopped.
-    async fn accompany(&self, spec: &Value, role: Role, running: &Running, stop: &mut Stop, report: impl FnOnce(&mut Container)) -> Exit {
+    async fn accompany(
+        &self,
+        spec: &Value,
+        role: Role,
+        running: &Running,
+        stop: &mut Stop,
+        report: impl FnOnce(&mut Container),
+    ) -> Exit {
         let name = text(spec, "/name");
         let started = Instant::now();
         if let Some(why) = self.post_start(spec, running).await {
             self.warn_of_container(spec, "FailedPostStartHook", &why);
             self.change(name, report);
             self.record_event(Level::Normal, "Killing", "FailedPostStartHook");
-            return self.end(spec, running, Instant::now() + self.grace().max(LEAST_GRACE), None).await;
+            return self
+                .end(spec, running, Instant::now() + self.grace().max(LEAST_GRACE), None)
+                .await;
         }
         self.change(name, report);
         if role == Role::Init {
@@ -339,7 +447,13 @@ impl Worker {
     }
 
     /// Hook, SIGTERM, and SIGKILL at the deadline, which may come nearer meanwhile.
-    async fn end(&self, spec: &Value, running: &Running, deadline: Instant, mut stop: Option<&mut Stop>) -> Exit {
+    async fn end(
+        &self,
+        spec: &Value,
+        running: &Running,
+        deadline: Instant,
+        mut stop: Option<&mut Stop>,
+    ) -> Exit {
         // See `Target::delete`: this is how a pod crashes.
         if self.live_pod().is_none() && running.frozen() {
             self.signal(running, Signal::SIGKILL);
@@ -376,8 +490,11 @@ impl Worker {
 
     /// What asks the container to end: its image may want another signal than SIGTERM.
     fn stop_signal(&self, name: &str) -> Signal {
-        let unpacked = self.images.get(name).and_then(|image| image.as_ref().ok()?.unpacked.as_ref());
-        unpacked.and_then(|unpacked| signal_named(unpacked.config().stop_signal.as_deref()?)).unwrap_or(Signal::SIGTERM)
+        let unpacked =
+            self.images.get(name).and_then(|image| image.as_ref().ok()?.unpacked.as_ref());
+        unpacked
+            .and_then(|unpacked| signal_named(unpacked.config().stop_signal.as_deref()?))
+            .unwrap_or(Signal::SIGTERM)
     }
 
     fn signal(&self, running: &Running, signal: Signal) {
@@ -391,7 +508,9 @@ impl Worker {
 fn signal_named(text: &str) -> Option<Signal> {
     let number = text.parse::<i32>().ok().and_then(|number| Signal::try_from(number).ok());
     let name = text.to_uppercase();
-    number.or_else(|| if name.starts_with("SIG") { name.parse() } else { format!("SIG{name}").parse() }.ok())
+    number.or_else(|| {
+        if name.starts_with("SIG") { name.parse() } else { format!("SIG{name}").parse() }.ok()
+    })
 }
 
 /// Resolves when the pod is stopped, to its deadline.

@@ -95,14 +95,24 @@ pub(super) struct Worker {
 impl Worker {
     fn new(cluster: Arc<Cluster>, pod: &Value, runtime: Arc<PodRuntime>) -> Self {
         let all = || list(pod, "/spec/containers").iter().chain(list(pod, "/spec/initContainers"));
-        let images: BTreeMap<_, _> = all().map(|spec| (text(spec, "/name").to_owned(), image_of(&cluster, pod, spec))).collect();
+        let images: BTreeMap<_, _> = all()
+            .map(|spec| (text(spec, "/name").to_owned(), image_of(&cluster, pod, spec)))
+            .collect();
         let mains = || list(pod, "/spec/containers").iter().map(|spec| text(spec, "/name"));
-        let without: Vec<String> = mains().filter(|name| images.get(*name).is_some_and(Result::is_err)).map(str::to_owned).collect();
+        let without: Vec<String> = mains()
+            .filter(|name| images.get(*name).is_some_and(Result::is_err))
+            .map(str::to_owned)
+            .collect();
         // As long as one of them runs the pod is worth having.
         let has_sidecar = list(pod, "/spec/initContainers").iter().any(status::is_sidecar);
-        let left_out = if has_sidecar || without.len() < mains().count() { without } else { Vec::new() };
+        let left_out =
+            if has_sidecar || without.len() < mains().count() { without } else { Vec::new() };
         // As the kubelet says while init containers have the floor.
-        let reason = if list(pod, "/spec/initContainers").is_empty() { "ContainerCreating" } else { "PodInitializing" };
+        let reason = if list(pod, "/spec/initContainers").is_empty() {
+            "ContainerCreating"
+        } else {
+            "PodInitializing"
+        };
         let statuses = all().map(|spec| {
             let name = text(spec, "/name");
             let mut status = status::Container::waiting(reason);
@@ -112,7 +122,11 @@ impl Worker {
         Self {
             key: json::key(pod),
             uid: pod["metadata"]["uid"].clone(),
-            report: Mutex::new(Report { containers: statuses.collect(), left_out, ..Report::default() }),
+            report: Mutex::new(Report {
+                containers: statuses.collect(),
+                left_out,
+                ..Report::default()
+            }),
             pod: pod.clone(),
             life: life::of(pod),
             sandbox: OnceLock::new(),
@@ -144,14 +158,18 @@ impl Worker {
                 // Its object is gone already: by force.
                 None => Some(1),
                 Some(pod) if pods::is_terminating(&pod) => {
-                    number(&pod, "/metadata/deletionGracePeriodSeconds").and_then(|seconds| u64::try_from(seconds).ok()).or(Some(30))
+                    number(&pod, "/metadata/deletionGracePeriodSeconds")
+                        .and_then(|seconds| u64::try_from(seconds).ok())
+                        .or(Some(30))
                 }
                 Some(_) => None,
             };
             if grace.is_some() && grace != announced {
                 announced = grace;
                 let deadline = Instant::now() + Duration::from_secs(grace.unwrap_or(0));
-                stop.send_modify(|stop| *stop = Some(stop.map_or(deadline, |before| before.min(deadline))));
+                stop.send_modify(|stop| {
+                    *stop = Some(stop.map_or(deadline, |before| before.min(deadline)))
+                });
             }
             if changes.changed().await.is_err() {
                 return;
@@ -160,16 +178,29 @@ impl Worker {
     }
 
     async fn watch_for_deadline(&self, stop: &watch::Sender<Option<Instant>>) {
-        let Some(seconds) = number(&self.pod, "/spec/activeDeadlineSeconds").and_then(|seconds| u64::try_from(seconds).ok()) else {
+        let Some(seconds) = number(&self.pod, "/spec/activeDeadlineSeconds")
+            .and_then(|seconds| u64::try_from(seconds).ok())
+        else {
             return pending().await;
         };
         pause(Duration::from_secs(seconds)).await;
-        self.fail(stop, "DeadlineExceeded", "Pod was active on the node longer than the specified deadline".to_owned(), self.grace());
+        self.fail(
+            stop,
+            "DeadlineExceeded",
+            "Pod was active on the node longer than the specified deadline".to_owned(),
+            self.grace(),
+        );
         pending::<()>().await;
     }
 
     /// Ends the containers of a pod that the kubelet gives up.
-    fn fail(&self, stop: &watch::Sender<Option<Instant>>, reason: &'static str, message: String, grace: Duration) {
+    fn fail(
+        &self,
+        stop: &watch::Sender<Option<Instant>>,
+        reason: &'static str,
+        message: String,
+        grace: Duration,
+    ) {
         self.report().failed.get_or_insert((reason, message));
         stop.send_modify(|stop| *stop = stop.or(Some(Instant::now() + grace)));
     }
@@ -185,7 +216,9 @@ impl Worker {
         let mut initialized = true;
         for spec in list(&self.pod, "/spec/initContainers") {
             if tuning::is_left_out(&self.pod["spec"], spec) {
-                self.report().containers.insert(text(spec, "/name").to_owned(), status::Container::completed());
+                self.report()
+                    .containers
+                    .insert(text(spec, "/name").to_owned(), status::Container::completed());
             } else if status::is_sidecar(spec) {
                 sidecars.push(self.container(spec, Role::Sidecar, sidecars_stop.clone()).boxed());
                 beside(&mut sidecars, self.is_started(text(spec, "/name"), &mut stop)).await;
@@ -200,7 +233,9 @@ impl Worker {
         }
         if initialized {
             self.report().initialized = true;
-            let mains = list(&self.pod, "/spec/containers").iter().map(|spec| self.container(spec, Role::Main, stop.clone()));
+            let mains = list(&self.pod, "/spec/containers")
+                .iter()
+                .map(|spec| self.container(spec, Role::Main, stop.clone()));
             beside(&mut sidecars, join_all(mains)).await;
         }
         let deadline = (*stop.borrow()).unwrap_or_else(|| Instant::now() + self.grace());
@@ -235,14 +270,24 @@ impl Worker {
             let pod = self.live_pod().unwrap_or_else(|| Arc::new(self.pod.clone()));
             let why = match volumes::wanted(&self.cluster.store, &self.cluster.options.name, &pod) {
                 Ok(wanted) => {
-                    let (directory, group) = (self.directory(), security::fs_group(&self.pod).filter(|_| super::has_users()));
-                    let resizable = self.cluster.resizable_volumes.load(std::sync::atomic::Ordering::Relaxed);
-                    match self.runtime.on_disk(move || volumes::make(&wanted, &directory, group, resizable)).await {
+                    let (directory, group) = (
+                        self.directory(),
+                        security::fs_group(&self.pod).filter(|_| super::has_users()),
+                    );
+                    let resizable =
+                        self.cluster.resizable_volumes.load(std::sync::atomic::Ordering::Relaxed);
+                    match self
+                        .runtime
+                        .on_disk(move || volumes::make(&wanted, &directory, group, resizable))
+                        .await
+                    {
                         Ok(volumes) => return self.volumes.set(volumes).is_ok(),
                         Err(error) => format!("MountVolume.SetUp failed: {error}"),
                     }
                 }
-                Err((volume, why)) => format!("MountVolume.SetUp failed for volume {volume:?} : {why}"),
+                Err((volume, why)) => {
+                    format!("MountVolume.SetUp failed for volume {volume:?} : {why}")
+                }
             };
             self.record_event_once(Level::Warning, "FailedMount", &why);
             tokio::select! {
@@ -259,7 +304,11 @@ impl Worker {
                 Err(error) => {
                     let error = anyhow::Error::from(error);
                     tracing::warn!(pod = %self.key, "{error:#}");
-                    self.record_event(Level::Warning, "FailedCreatePodSandBox", &format!("Failed to create pod sandbox: {error:#}"));
+                    self.record_event(
+                        Level::Warning,
+                        "FailedCreatePodSandBox",
+                        &format!("Failed to create pod sandbox: {error:#}"),
+                    );
                 }
             }
             // As the kubelet, which comes back to it at its next look.
@@ -273,8 +322,14 @@ impl Worker {
     /// Puts the pod on the network, and its policies into force before anything of it runs: they know it by its address.
     async fn network(&self) -> Result<(), TargetError> {
         if self.sandbox.get().is_none() {
-            let sandbox =
-                self.runtime.make_sandbox(&self.cluster.network, super::start::hostname(&self.pod), self.wanted_address()).await?;
+            let sandbox = self
+                .runtime
+                .make_sandbox(
+                    &self.cluster.network,
+                    super::start::hostname(&self.pod),
+                    self.wanted_address(),
+                )
+                .await?;
             self.report().address = Some(sandbox.address().to_string());
             self.sandbox.get_or_init(|| sandbox);
             self.publish();
@@ -284,7 +339,12 @@ impl Worker {
 
     /// A Compose container has its fixed address, or after a reboot or the order `Remove` the one that it had.
     fn wanted_address(&self) -> Option<Ipv4Addr> {
-        let own = self.life.as_ref()?.wiring.address.or_else(|| text(&self.pod, "/status/podIP").parse().ok());
+        let own = self
+            .life
+            .as_ref()?
+            .wiring
+            .address
+            .or_else(|| text(&self.pod, "/status/podIP").parse().ok());
         own.or_else(|| self.cluster.removals.take_address(&self.pod))
     }
 
@@ -330,7 +390,9 @@ impl Worker {
     /// `terminationGracePeriodSeconds`.
     pub(super) fn grace(&self) -> Duration {
         Duration::from_secs(
-            number(&self.pod, "/spec/terminationGracePeriodSeconds").and_then(|seconds| u64::try_from(seconds).ok()).unwrap_or(30),
+            number(&self.pod, "/spec/terminationGracePeriodSeconds")
+                .and_then(|seconds| u64::try_from(seconds).ok())
+                .unwrap_or(30),
         )
     }
 
@@ -343,7 +405,11 @@ impl Worker {
     }
 
     /// A look at a container's status.
-    pub(super) fn status_of<T>(&self, name: &str, round: impl FnOnce(&status::Container) -> T) -> Option<T> {
+    pub(super) fn status_of<T>(
+        &self,
+        name: &str,
+        round: impl FnOnce(&status::Container) -> T,
+    ) -> Option<T> {
         self.report().containers.get(name).map(round)
     }
 
@@ -359,7 +425,11 @@ impl Worker {
     }
 
     fn succeeded(&self, name: &str) -> bool {
-        self.status_of(name, |status| matches!(&status.state, status::State::Terminated(ended) if ended.code == 0)).unwrap_or(false)
+        self.status_of(
+            name,
+            |status| matches!(&status.state, status::State::Terminated(ended) if ended.code == 0),
+        )
+        .unwrap_or(false)
     }
 
     async fn is_started(&self, name: &str, stop: &mut Stop) {
@@ -378,7 +448,12 @@ impl Worker {
 
     /// `redis-0_shop(uid)`, as the kubelet names pods in messages.
     pub(super) fn long_name(&self) -> String {
-        format!("{}_{}({})", self.key.name, self.key.namespace, self.uid.as_str().unwrap_or_default())
+        format!(
+            "{}_{}({})",
+            self.key.name,
+            self.key.namespace,
+            self.uid.as_str().unwrap_or_default()
+        )
     }
 
     pub(super) fn record_event(&self, level: Level, reason: &str, words: &str) {
@@ -387,8 +462,19 @@ impl Worker {
 
     /// A warning whose message does not name its container.
     pub(super) fn warn_of_container(&self, spec: &Value, reason: &str, words: &str) {
-        let field = format!("spec.{}{{{}}}", if status::is_sidecar(spec) { "initContainers" } else { "containers" }, text(spec, "/name"));
-        events::record_event_at(&self.cluster.store, (&self.pod, Some(&field)), Level::Warning, reason, words, "kubelet");
+        let field = format!(
+            "spec.{}{{{}}}",
+            if status::is_sidecar(spec) { "initContainers" } else { "containers" },
+            text(spec, "/name")
+        );
+        events::record_event_at(
+            &self.cluster.store,
+            (&self.pod, Some(&field)),
+            Level::Warning,
+            reason,
+            words,
+            "kubelet",
+        );
     }
 
     pub(super) fn record_event_once(&self, level: Level, reason: &str, words: &str) {
@@ -397,7 +483,10 @@ impl Worker {
 }
 
 /// Drives the sidecars while something else is waited for.
-async fn beside<T>(sidecars: &mut FuturesUnordered<BoxFuture<'_, ()>>, other: impl Future<Output = T>) -> T {
+async fn beside<T>(
+    sidecars: &mut FuturesUnordered<BoxFuture<'_, ()>>,
+    other: impl Future<Output = T>,
+) -> T {
     let mut other = std::pin::pin!(other);
     loop {
         tokio::select! {

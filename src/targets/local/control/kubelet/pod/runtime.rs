@@ -46,7 +46,8 @@ struct Parts {
 impl PodRuntime {
     /// For a pod on that node; `before` where it ran there already before the node lost power.
     pub(in super::super) fn new(node: &str, before: Option<&Self>) -> Self {
-        let mut containers = before.map(|before| before.parts().containers.clone()).unwrap_or_default();
+        let mut containers =
+            before.map(|before| before.parts().containers.clone()).unwrap_or_default();
         for instance in containers.values_mut() {
             instance.running = None;
         }
@@ -95,7 +96,10 @@ impl PodRuntime {
             {
                 tracing::warn!(%error, container = name, "not killed");
             }
-            parts.containers.insert(name, Instance { running: started.as_ref().ok().cloned(), restarts, log, previous });
+            parts.containers.insert(
+                name,
+                Instance { running: started.as_ref().ok().cloned(), restarts, log, previous },
+            );
             drop(parts);
             started
         });
@@ -119,7 +123,10 @@ impl PodRuntime {
     }
 
     /// Works on the disk; waited for, even if the caller is cancelled.
-    pub(super) async fn on_disk<T: Send + 'static>(&self, work: impl FnOnce() -> io::Result<T> + Send + 'static) -> io::Result<T> {
+    pub(super) async fn on_disk<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> io::Result<T> + Send + 'static,
+    ) -> io::Result<T> {
         self.starting.spawn_blocking(work).await.map_err(io::Error::other)?
     }
 
@@ -149,7 +156,9 @@ impl PodRuntime {
     pub(in super::super) fn kill(&self) {
         self.power.cancel();
         for instance in self.parts().containers.values() {
-            if let Some(Err(error)) = instance.running.as_ref().map(|running| running.signal(Signal::SIGKILL)) {
+            if let Some(Err(error)) =
+                instance.running.as_ref().map(|running| running.signal(Signal::SIGKILL))
+            {
                 tracing::warn!(%error, "not killed");
             }
         }
@@ -177,7 +186,14 @@ impl PodRuntime {
         self.starting.wait().await;
         let (sandbox, running): (_, Vec<Running>) = {
             let mut parts = self.parts();
-            (parts.sandbox.take(), parts.containers.values_mut().filter_map(|instance| instance.running.take()).collect())
+            (
+                parts.sandbox.take(),
+                parts
+                    .containers
+                    .values_mut()
+                    .filter_map(|instance| instance.running.take())
+                    .collect(),
+            )
         };
         for running in running {
             if let Err(error) = running.remove().await {

@@ -34,19 +34,40 @@ pub(in super::super) fn mount_copies(
 
     let namespace = text(pod, "/metadata/namespace");
     for entry in list(container, "/volumeMounts") {
-        let Some(volume) = list(pod, "/spec/volumes").iter().find(|volume| volume["name"] == entry["name"]) else { continue };
-        let Some(object) = store.get(&key_of("ConfigMap", namespace, text(volume, "/configMap/name"))) else { continue };
-        let Some((path, files)) = object["metadata"]["annotations"][BOUND_PATH].as_str().zip(object["data"].as_object()) else { continue };
-        let Some(mount) = mounts.iter_mut().find(|mount| mount.target == Path::new(text(entry, "/mountPath"))) else { continue };
+        let Some(volume) =
+            list(pod, "/spec/volumes").iter().find(|volume| volume["name"] == entry["name"])
+        else {
+            continue;
+        };
+        let Some(object) =
+            store.get(&key_of("ConfigMap", namespace, text(volume, "/configMap/name")))
+        else {
+            continue;
+        };
+        let Some((path, files)) =
+            object["metadata"]["annotations"][BOUND_PATH].as_str().zip(object["data"].as_object())
+        else {
+            continue;
+        };
+        let Some(mount) =
+            mounts.iter_mut().find(|mount| mount.target == Path::new(text(entry, "/mountPath")))
+        else {
+            continue;
+        };
         let single = entry["subPath"].as_str();
-        if files.keys().any(|name| name.contains('/') || name == "..") || single.is_some_and(|name| !files.contains_key(name)) {
+        if files.keys().any(|name| name.contains('/') || name == "..")
+            || single.is_some_and(|name| !files.contains_key(name))
+        {
             continue;
         }
 
         // An edit gives a new copy. The folder of a single file is never mounted, so no container can put a link in the file's place.
         let mut hasher = DefaultHasher::new();
         (namespace, path, single, object["data"].to_string()).hash(&mut hasher);
-        let mode = volume["configMap"]["defaultMode"].as_u64().and_then(|mode| u32::try_from(mode).ok()).unwrap_or(0o644);
+        let mode = volume["configMap"]["defaultMode"]
+            .as_u64()
+            .and_then(|mode| u32::try_from(mode).ok())
+            .unwrap_or(0o644);
         let folder = copy(cluster, hasher.finish(), files, mode)?;
 
         mount.read_only = entry["readOnly"] == true;
@@ -81,7 +102,9 @@ fn give(folder: &Path, files: &Map<String, Value>, (user, group): (u32, u32)) ->
     if user == 0 || fs::metadata(folder)?.uid() != 0 {
         return Ok(());
     }
-    for file in files.keys().map(|name| folder.join(name)).filter(|file| file.symlink_metadata().is_ok()) {
+    for file in
+        files.keys().map(|name| folder.join(name)).filter(|file| file.symlink_metadata().is_ok())
+    {
         lchown(file, Some(user), Some(group))?;
     }
     lchown(folder, Some(user), Some(group))

@@ -29,12 +29,18 @@ pub(in super::super) struct Content {
 pub(super) fn of(store: &Store, pod: &Value, volume: &Value) -> Result<Vec<Content>, String> {
     let projected = &volume["projected"];
     // A volume of one source is as a projection of it alone.
-    let sources = if projected.is_null() { slice::from_ref(volume) } else { list(projected, "/sources") };
+    let sources =
+        if projected.is_null() { slice::from_ref(volume) } else { list(projected, "/sources") };
     let default = mode(projected, "/defaultMode", 0o644);
     let mut files: Vec<Content> = Vec::new();
     for one in sources {
-        for kind in ["configMap", "secret", "downwardAPI"].into_iter().filter(|kind| has(one, &format!("/{kind}"))) {
-            for file in source(store, pod, kind, &one[kind], mode(&one[kind], "/defaultMode", default))? {
+        for kind in ["configMap", "secret", "downwardAPI"]
+            .into_iter()
+            .filter(|kind| has(one, &format!("/{kind}")))
+        {
+            for file in
+                source(store, pod, kind, &one[kind], mode(&one[kind], "/defaultMode", default))?
+            {
                 files.retain(|other| other.path != file.path);
                 files.push(file);
             }
@@ -47,7 +53,13 @@ fn mode(of: &Value, field: &str, default: u32) -> u32 {
     number(of, field).and_then(|mode| u32::try_from(mode).ok()).unwrap_or(default)
 }
 
-fn source(store: &Store, pod: &Value, kind: &str, source: &Value, default: u32) -> Result<Vec<Content>, String> {
+fn source(
+    store: &Store,
+    pod: &Value,
+    kind: &str,
+    source: &Value,
+    default: u32,
+) -> Result<Vec<Content>, String> {
     if kind == "downwardAPI" {
         return list(source, "/items")
             .iter()
@@ -57,22 +69,41 @@ fn source(store: &Store, pod: &Value, kind: &str, source: &Value, default: u32) 
                 } else {
                     fields::resource(pod, &Value::Null, &item["resourceFieldRef"])?
                 };
-                Ok(Content { path: text(item, "/path").to_owned(), bytes: value.into_bytes(), mode: mode(item, "/mode", default) })
+                Ok(Content {
+                    path: text(item, "/path").to_owned(),
+                    bytes: value.into_bytes(),
+                    mode: mode(item, "/mode", default),
+                })
             })
             .collect();
     }
     let (object_kind, name) = match kind {
-        "secret" => ("Secret", source.get("secretName").or(source.get("name")).and_then(Value::as_str).unwrap_or_default()),
+        "secret" => (
+            "Secret",
+            source
+                .get("secretName")
+                .or(source.get("name"))
+                .and_then(Value::as_str)
+                .unwrap_or_default(),
+        ),
         _ => ("ConfigMap", text(source, "/name")),
     };
     let optional = source["optional"] == true;
     let namespace = text(pod, "/metadata/namespace");
     let Some(object) = store.get(&key_of(object_kind, namespace, name)) else {
-        return if optional { Ok(Vec::new()) } else { Err(format!("{} {name:?} not found", object_kind.to_lowercase())) };
+        return if optional {
+            Ok(Vec::new())
+        } else {
+            Err(format!("{} {name:?} not found", object_kind.to_lowercase()))
+        };
     };
     // Admission takes nothing into a Secret that is no base64.
     let plain = |value: &Value| {
-        if kind == "secret" { bytes(value).unwrap_or_default() } else { value.as_str().unwrap_or_default().as_bytes().to_vec() }
+        if kind == "secret" {
+            bytes(value).unwrap_or_default()
+        } else {
+            value.as_str().unwrap_or_default().as_bytes().to_vec()
+        }
     };
     let find = |key: &str| {
         let data = object["data"].get(key).map(plain);
@@ -80,16 +111,29 @@ fn source(store: &Store, pod: &Value, kind: &str, source: &Value, default: u32) 
     };
     let items = list(source, "/items");
     if items.is_empty() {
-        let keys = ["data", "binaryData"].into_iter().flat_map(|field| object[field].as_object().into_iter().flatten().map(|(key, _)| key));
-        return Ok(keys.filter_map(|key| Some(Content { path: key.clone(), bytes: find(key)?, mode: default })).collect());
+        let keys = ["data", "binaryData"]
+            .into_iter()
+            .flat_map(|field| object[field].as_object().into_iter().flatten().map(|(key, _)| key));
+        return Ok(keys
+            .filter_map(|key| Some(Content { path: key.clone(), bytes: find(key)?, mode: default }))
+            .collect());
     }
     let mut files = Vec::new();
     for item in items {
         let key = text(item, "/key");
         match find(key) {
-            Some(bytes) => files.push(Content { path: text(item, "/path").to_owned(), bytes, mode: mode(item, "/mode", default) }),
+            Some(bytes) => files.push(Content {
+                path: text(item, "/path").to_owned(),
+                bytes,
+                mode: mode(item, "/mode", default),
+            }),
             None if optional => {}
-            None => return Err(format!("references non-existent {} key: {key}", if kind == "secret" { "secret" } else { "config" })),
+            None => {
+                return Err(format!(
+                    "references non-existent {} key: {key}",
+                    if kind == "secret" { "secret" } else { "config" }
+                ));
+            }
         }
     }
     Ok(files)
@@ -97,16 +141,24 @@ fn source(store: &Store, pod: &Value, kind: &str, source: &Value, default: u32) 
 
 /// Writes the files as the kubelet does: a directory of their own behind `..data`, and a link to each. Where they are there already, nothing happens;
 /// else the new ones take the place of the old at once.
-pub(in super::super) fn write(volume: &Path, files: &[Content], group: Option<u32>) -> io::Result<()> {
+pub(in super::super) fn write(
+    volume: &Path,
+    files: &[Content],
+    group: Option<u32>,
+) -> io::Result<()> {
     let data = volume.join("..data");
     let old = fs::read_link(&data).ok();
     if old.is_some()
-        && files.iter().all(|file| fs::read(data.join(&file.path)).is_ok_and(|bytes| bytes == file.bytes))
+        && files
+            .iter()
+            .all(|file| fs::read(data.join(&file.path)).is_ok_and(|bytes| bytes == file.bytes))
         && count(&data)? == files.len()
     {
         return Ok(());
     }
-    let number = old.as_ref().and_then(|old| old.extension()?.to_str()?.parse::<u32>().ok()).unwrap_or(0) + 1;
+    let number =
+        old.as_ref().and_then(|old| old.extension()?.to_str()?.parse::<u32>().ok()).unwrap_or(0)
+            + 1;
     let dated = format!("..2006_01_02_15_04_05.{number:09}");
     let place = volume.join(&dated);
     if place.exists() {
@@ -117,7 +169,10 @@ pub(in super::super) fn write(volume: &Path, files: &[Content], group: Option<u3
     for file in files {
         let relative = Path::new(&file.path);
         if !relative.components().all(|component| matches!(component, Component::Normal(_))) {
-            return Err(io::Error::new(io::ErrorKind::InvalidInput, format!("{:?} is no path of a volume's file", file.path)));
+            return Err(io::Error::new(
+                io::ErrorKind::InvalidInput,
+                format!("{:?} is no path of a volume's file", file.path),
+            ));
         }
         let mut parent = place.clone();
         for component in relative.parent().into_iter().flat_map(Path::components) {
@@ -202,8 +257,12 @@ mod tests {
     fn files_come_from_the_api(#[case] volume: Value, #[case] expected: &[(&str, &str, u32)]) {
         let pod = json!({ "metadata": { "namespace": "n", "name": "p" } });
         let files = of(&store(), &pod, &volume).expect("complete");
-        let files: Vec<_> =
-            files.iter().map(|file| (file.path.as_str(), std::str::from_utf8(&file.bytes).expect("text"), file.mode)).collect();
+        let files: Vec<_> = files
+            .iter()
+            .map(|file| {
+                (file.path.as_str(), std::str::from_utf8(&file.bytes).expect("text"), file.mode)
+            })
+            .collect();
         assert_eq!(files, expected);
     }
 
@@ -222,7 +281,10 @@ mod tests {
         write(directory.path(), &files, None)?;
         write(directory.path(), &files, None)?;
         assert_eq!(fs::read(directory.path().join("a/b"))?, b"x");
-        assert_eq!(fs::metadata(directory.path().join("a/b"))?.permissions().mode() & 0o7777, 0o400);
+        assert_eq!(
+            fs::metadata(directory.path().join("a/b"))?.permissions().mode() & 0o7777,
+            0o400
+        );
         assert!(fs::symlink_metadata(directory.path().join("a"))?.is_symlink());
         Ok(())
     }
@@ -230,12 +292,20 @@ mod tests {
     #[test]
     fn renewed_files_take_the_place_of_the_old_ones() -> io::Result<()> {
         let directory = tempfile::tempdir()?;
-        let file = |path: &str, bytes: &str| Content { path: path.into(), bytes: bytes.into(), mode: 0o644 };
+        let file = |path: &str, bytes: &str| Content {
+            path: path.into(),
+            bytes: bytes.into(),
+            mode: 0o644,
+        };
         write(directory.path(), &[file("a", "1"), file("b", "1")], None)?;
         let mounted = fs::canonicalize(directory.path().join("a"))?;
         write(directory.path(), &[file("a", "2"), file("c", "1")], None)?;
         assert_eq!(fs::read(directory.path().join("a"))?, b"2");
-        assert!(!mounted.exists() && !directory.path().join("b").exists() && directory.path().join("c").exists());
+        assert!(
+            !mounted.exists()
+                && !directory.path().join("b").exists()
+                && directory.path().join("c").exists()
+        );
         assert_eq!(fs::read_dir(directory.path())?.count(), 4);
         Ok(())
     }

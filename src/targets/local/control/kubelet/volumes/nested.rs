@@ -11,11 +11,19 @@ use std::{
 pub(in super::super) fn make_mount_points(pod: &Value, mounts: &[Mount]) -> io::Result<()> {
     let is_of_compose = pod["metadata"]["labels"][compose::SERVICE].is_string();
     for (index, inner) in mounts.iter().enumerate() {
-        let Some(outer) = mounts[..index].iter().rfind(|outer| inner.target.starts_with(&outer.target)) else { continue };
+        let Some(outer) =
+            mounts[..index].iter().rfind(|outer| inner.target.starts_with(&outer.target))
+        else {
+            continue;
+        };
         let is_folder = inner.source.is_dir();
         let is_made = is_of_compose || is_folder && outer.source.join("..data").is_symlink();
         if is_made && outer.read_only && outer.source.is_dir() {
-            make_below(&outer.source, inner.target.strip_prefix(&outer.target).map_err(io::Error::other)?, is_folder)?;
+            make_below(
+                &outer.source,
+                inner.target.strip_prefix(&outer.target).map_err(io::Error::other)?,
+                is_folder,
+            )?;
         }
     }
     Ok(())
@@ -30,7 +38,11 @@ fn make_below(volume: &Path, relative: &Path, is_folder: bool) -> io::Result<()>
         if !matches!(component, Component::Normal(_)) || path.is_symlink() {
             break;
         }
-        let made = if is_folder || path != mount_point { fs::create_dir(&path) } else { fs::File::create_new(&path).map(drop) };
+        let made = if is_folder || path != mount_point {
+            fs::create_dir(&path)
+        } else {
+            fs::File::create_new(&path).map(drop)
+        };
         if let Err(error) = made
             && error.kind() != io::ErrorKind::AlreadyExists
         {
