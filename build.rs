@@ -1,5 +1,5 @@
-//! Puts `features/` and `k8s/` into the program, so that an installed one knows its systems anywhere, with what each phrase of a feature does,
-//! and lets it start quickly.
+//! Puts `features/` and `k8s/` into the program, so that an installed one knows its systems
+//! anywhere, with what each phrase of a feature does, and lets it start quickly.
 
 #[path = "src/cli/init/origin.rs"]
 mod origin;
@@ -11,7 +11,8 @@ use std::{
 };
 
 fn main() -> io::Result<()> {
-    // Every command in a pod starts it anew. Bound to fixed addresses it has none to adjust first: there are a quarter of a million.
+    // Every command in a pod starts it anew. Bound to fixed addresses it has none to adjust first:
+    // there are a quarter of a million.
     if env::var("CARGO_CFG_TARGET_OS").is_ok_and(|os| os == "linux") {
         println!("cargo::rustc-link-arg-bins=-no-pie");
         println!("cargo::rustc-link-arg-tests=-no-pie");
@@ -34,8 +35,8 @@ fn main() -> io::Result<()> {
     fs::write(out.join("explanations.rs"), explanations(&root)?)
 }
 
-/// Records the commit and the repository, to which `init` pins its CI job.
-/// A commit that changes no input keeps the earlier one, because watching `HEAD` would compile the crate again after each.
+/// Records the commit and the repository, to which `init` pins its CI job. A commit that changes no
+/// input keeps the earlier one, because watching `HEAD` would compile the crate again after each.
 fn record_source(root: &Path) {
     // The job is from this page, and runs the script of the pinned commit.
     for name in
@@ -64,7 +65,8 @@ fn git(root: &Path, arguments: &[&str]) -> Option<String> {
     output.status.success().then(|| String::from_utf8_lossy(&output.stdout).trim().to_owned())
 }
 
-/// Tells builds apart by their sources. It is FNV-1a, because the hasher of `std` may differ between two compilers.
+/// Tells builds apart by their sources. It is FNV-1a, because the hasher of `std` may differ
+/// between two compilers.
 fn digest(root: &Path) -> io::Result<String> {
     let mut files = inputs(root, &["src", "features", "k8s", "fixtures/rendered"])?;
     for name in ["build.rs", "Cargo.toml", "Cargo.lock", "ci/kind.yaml", "ci/k3d.yaml"] {
@@ -93,7 +95,8 @@ fn embedded(root: &Path, folders: &[&str], include: &str) -> io::Result<String> 
     for file in inputs(root, folders)? {
         let name =
             file.strip_prefix(root).map_err(io::Error::other)?.to_string_lossy().into_owned();
-        // By the manifest's folder as the compiler sees it: build products may outlive the checkout that they were made in.
+        // By the manifest's folder as the compiler sees it: build products may outlive the checkout
+        // that they were made in.
         table.push_str(&format!(
             "    ({name:?}, {include}!(concat!(env!(\"CARGO_MANIFEST_DIR\"), {:?}))),\n",
             format!("/{name}")
@@ -103,7 +106,8 @@ fn embedded(root: &Path, folders: &[&str], include: &str) -> io::Result<String> 
     Ok(table)
 }
 
-/// The doc comment of each step function, with the file and line of its attribute: by these the register of steps knows it.
+/// The doc comment of each step function, with the file and line of its attribute: by these the
+/// register of steps knows it.
 fn explanations(root: &Path) -> io::Result<String> {
     let mut table = String::from("&[\n");
     for file in inputs(root, &["src/scenario/steps", "src/systems"])? {

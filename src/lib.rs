@@ -1,4 +1,5 @@
-//! Runs your Kubernetes or Compose manifests with real Redis, breaks things on purpose, and checks what survives.
+//! Runs your Kubernetes or Compose manifests with real Redis, breaks things on purpose, and checks
+//! what survives.
 //!
 //! # A fixture
 //!
@@ -18,7 +19,8 @@
 //! }
 //! ```
 //!
-//! The pods run in a child process. Put this into `examples/redis-conformance.rs` of your crate, and `cargo test` builds its program:
+//! The pods run in a child process. Put this into `examples/redis-conformance.rs` of your crate,
+//! and `cargo test` builds its program:
 //!
 //! ```no_run
 //! fn main() -> std::process::ExitCode {
@@ -43,15 +45,18 @@
 //!
 //! * [`cargo_test`] makes each guarantee and each event a test of `cargo test`.
 //! * [`Steps`] adds your own steps in Rust to such a test program.
-//! * [`Deployment`] runs your manifests for a plain test, breaks them on purpose, and gives your code a client of [`redis`] or an address.
+//! * [`Deployment`] runs your manifests for a plain test, breaks them on purpose, and gives your
+//!   code a client of [`redis`] or an address.
 //! * [`DeploymentWorld`] adds the built-in steps to your cucumber-rs suite.
 //! * [`cli::main`] runs the whole program, as part of a program of your own.
-//! * [`manifest::ManifestSet`] reads manifests: the objects that `kubectl apply` would send for a file, a folder or a kustomization, each field
-//!   with its file, line and column.
+//! * [`manifest::ManifestSet`] reads manifests: the objects that `kubectl apply` would send for a
+//!   file, a folder or a kustomization, each field with its file, line and column.
 //!
-//! All other items are internal. These pages do not show them, but their paths keep resolving; `docs/contributing/modules.md` has a map.
+//! All other items are internal. These pages do not show them, but their paths keep resolving;
+//! `docs/contributing/modules.md` has a map.
 
-// Cucumber's macros name `::cucumber::codegen`. These lines lead them to our `codegen`, and to Cucumber for everything else.
+// Cucumber's macros name `::cucumber::codegen`. These lines lead them to our `codegen`, and to
+// Cucumber for everything else.
 extern crate cucumber as cucumber_rs;
 extern crate self as cucumber;
 pub use cli::{
@@ -88,8 +93,8 @@ fn seeded(cases: u32) -> proptest::test_runner::Config {
     Config { cases, rng_seed: RngSeed::Fixed(36), failure_persistence: None, ..Config::default() }
 }
 
-/// Writes an executable script from a child process. A file opened here would be inherited by the forks of other tests, and Linux refuses to
-/// run a file that is open for writing.
+/// Writes an executable script from a child process. A file opened here would be inherited by the
+/// forks of other tests, and Linux refuses to run a file that is open for writing.
 #[cfg(test)]
 fn write_script(path: &std::path::Path, text: &str) {
     let status = std::process::Command::new("sh")

@@ -1,6 +1,7 @@
 //! `cargo_test` as a team uses it. Under any other name, this program is the team's test program.
 //!
-//! The names of its tests, the tag `@variant` and the variable `REDIS_CONFORMANCE_SHARD` are released.
+//! The names of its tests, the tag `@variant` and the variable `REDIS_CONFORMANCE_SHARD` are
+//! released.
 
 #[path = "team/manual.rs"]
 mod manual;

@@ -1,4 +1,5 @@
-//! Records of how a run differs from production, and the one function that holds a verdict against them.
+//! Records of how a run differs from production, and the one function that holds a verdict against
+//! them.
 
 use serde::{Deserialize, Serialize};
 
@@ -26,7 +27,8 @@ pub(crate) enum Kind {
     OwnProgram,
     /// An object that no file holds was made, or one was changed to fit the cluster.
     Invented,
-    /// A check has shown less than its words say. The subject is the phrase for the line of the guarantee.
+    /// A check has shown less than its words say. The subject is the phrase for the line of the
+    /// guarantee.
     Caveat,
     /// A field or a limit is not enforced.
     Ignored,
@@ -112,7 +114,8 @@ impl Assumption {
         Self::new(kind, Effect::Hinders, subject, text)
     }
 
-    /// The same difference in an application. It takes no verdict about Redis away, and a pass that uses applications names it.
+    /// The same difference in an application. It takes no verdict about Redis away, and a pass that
+    /// uses applications names it.
     pub(crate) fn in_application(self) -> Self {
         match (self.effect, self.topic) {
             (Effect::None | Effect::Hinders, _) | (_, Topic::Capacity) => {

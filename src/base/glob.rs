@@ -1,4 +1,5 @@
-//! Matches glob patterns, each in the dialect of the program that reads it. A wildcard also matches a leading dot.
+//! Matches glob patterns, each in the dialect of the program that reads it. A wildcard also matches
+//! a leading dot.
 
 use globset::{GlobBuilder, GlobSet};
 
@@ -15,7 +16,8 @@ impl Glob {
         Self::build(GlobBuilder::new(&parts.join("*")).backslash_escape(false), pattern)
     }
 
-    /// A word of `sh` without its quotes, or an `include` of Redis. `*`, `?` and `[a-z]` match within one name of the path.
+    /// A word of `sh` without its quotes, or an `include` of Redis. `*`, `?` and `[a-z]` match
+    /// within one name of the path.
     pub(crate) fn shell(pattern: &str) -> Self {
         let glob = literal_braces(&single_stars(pattern));
         Self::build(
@@ -27,7 +29,8 @@ impl Glob {
         )
     }
 
-    /// `include` or `exclude` of Argo CD. Wildcards also match `/`, and commas separate alternatives: `*.{yaml,yml}`.
+    /// `include` or `exclude` of Argo CD. Wildcards also match `/`, and commas separate
+    /// alternatives: `*.{yaml,yml}`.
     pub(crate) fn argo(pattern: &str) -> Self {
         let glob = format!("{{{}}}", single_stars(pattern));
         Self::build(GlobBuilder::new(&glob).backslash_escape(true).empty_alternates(true), pattern)

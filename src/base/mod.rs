@@ -1,4 +1,5 @@
-//! What every stage needs: waiting, time, secrets, trust, globs, product names and the checks of the host. It reads no manifest.
+//! What every stage needs: waiting, time, secrets, trust, globs, product names and the checks of
+//! the host. It reads no manifest.
 
 pub(crate) mod assumption;
 pub(crate) mod build;

@@ -1,9 +1,11 @@
-//! The limit of open files: raises it, and says how many scenarios fit and whether it may have caused a failure.
+//! The limit of open files: raises it, and says how many scenarios fit and whether it may have
+//! caused a failure.
 
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use std::fs;
 
-/// Enough for the most `--jobs`. Some programs in pods close every descriptor up to the limit, so more would slow them down.
+/// Enough for the most `--jobs`. Some programs in pods close every descriptor up to the limit, so
+/// more would slow them down.
 const WANTED: u64 = 65_536;
 /// Enough for the 10,000 clients that Redis takes by default.
 pub(crate) const ENOUGH: u64 = 10_240;
@@ -13,7 +15,8 @@ const OF_JOB: u64 = 48;
 /// Redis keeps so many for itself, and lowers `maxclients` to the rest.
 const OF_REDIS: u64 = 32;
 
-pub(crate) const REMEDY: &str = "raise it: `nofile` in /etc/security/limits.conf, `LimitNOFILE` of a service, or `--ulimit nofile=65536` for Docker";
+pub(crate) const REMEDY: &str = "raise it: `nofile` in /etc/security/limits.conf, `LimitNOFILE` \
+                                 of a service, or `--ulimit nofile=65536` for Docker";
 
 /// Raises the soft limit as far as the hard one allows. Child processes inherit it.
 pub(crate) fn raise() {
@@ -31,7 +34,8 @@ pub(crate) fn limit() -> u64 {
     getrlimit(Resource::RLIMIT_NOFILE).map_or(WANTED, |(soft, _)| soft.min(WANTED))
 }
 
-/// How many jobs fit, at least one. They stay below the last doubling of the table of descriptors, which [`as_cause`] takes for a warning.
+/// How many jobs fit, at least one. They stay below the last doubling of the table of descriptors,
+/// which [`as_cause`] takes for a warning.
 pub(crate) fn jobs() -> usize {
     let usable = limit().next_power_of_two() / 2;
     usize::try_from(usable.saturating_sub(OF_RUN) / OF_JOB).unwrap_or(usize::MAX).max(1)
@@ -40,7 +44,8 @@ pub(crate) fn jobs() -> usize {
 /// Says so if the limit may have caused the failure with this message.
 pub(crate) fn as_cause(message: &str) -> Option<String> {
     let limit = limit();
-    // A failed `open` can surface as anything. But the table never shrinks, so none has failed while the table is below the limit.
+    // A failed `open` can surface as anything. But the table never shrinks, so none has failed
+    // while the table is below the limit.
     let may_have_run_out = table_size().is_some_and(|size| size >= limit);
     let is_suspect = may_have_run_out || has_limited_a_pod(message, limit);
     is_suspect

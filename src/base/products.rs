@@ -1,6 +1,7 @@
 //! The names of Redis and of the products that can take its place. No other module lists them.
 
-/// Redis and its forks. They share its settings, and name their programs alike: `valkey-server`, `keydb-cli`.
+/// Redis and its forks. They share its settings, and name their programs alike: `valkey-server`,
+/// `keydb-cli`.
 pub(crate) const FORKS: [&str; 4] = ["redis", "valkey", "keydb", "redict"];
 /// Servers that speak the protocol of Redis and are configured differently.
 const OTHER_SERVERS: [&str; 4] = ["dragonfly", "garnet", "kvrocks", "pikiwidb"];
@@ -48,7 +49,8 @@ fn mentions<'a>(text: &str, mut names: impl Iterator<Item = &'a &'a str>) -> boo
     })
 }
 
-/// Whether a name is that of Redis or of a fork with this suffix, as `valkey-server` is with `-server`.
+/// Whether a name is that of Redis or of a fork with this suffix, as `valkey-server` is with
+/// `-server`.
 pub(crate) fn is_redis_with(name: &str, suffix: &str) -> bool {
     name.strip_suffix(suffix).is_some_and(is_redis)
 }

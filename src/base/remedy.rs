@@ -2,9 +2,11 @@
 
 pub(crate) const KUBECTL: &str =
     "`ci/bootstrap` in a checkout of redis-conformance, or `brew install kubectl`";
-pub(crate) const HELM: &str = "`ci/bootstrap --all` in a checkout of redis-conformance, or `go install helm.sh/helm/v4/cmd/helm@latest`";
+pub(crate) const HELM: &str = "`ci/bootstrap --all` in a checkout of redis-conformance, or `go \
+                               install helm.sh/helm/v4/cmd/helm@latest`";
 pub(crate) const NEW_HELM: &str = "`go install helm.sh/helm/v4/cmd/helm@latest`";
-pub(crate) const KIND: &str = "`ci/bootstrap --all` in a checkout of redis-conformance, or `go install sigs.k8s.io/kind@latest`";
+pub(crate) const KIND: &str = "`ci/bootstrap --all` in a checkout of redis-conformance, or `go \
+                               install sigs.k8s.io/kind@latest`";
 pub(crate) const K3D: &str = "`go install github.com/k3d-io/k3d/v5@latest`";
 
 /// The operating system, where it changes a command.
@@ -28,7 +30,8 @@ impl Os {
     pub(crate) const fn start_docker(self) -> &'static str {
         match self {
             Self::Linux => {
-                "`sudo systemctl start docker`; if permission is denied, run `sudo usermod -aG docker $USER` and log in again"
+                "`sudo systemctl start docker`; if permission is denied, run `sudo usermod -aG \
+                 docker $USER` and log in again"
             }
             Self::MacOs => "`open -a Docker`",
         }

@@ -1,4 +1,5 @@
-//! The folder in which relative paths begin. A path stays as the user wrote it, so it names the same file in two versions of a repository.
+//! The folder in which relative paths begin. A path stays as the user wrote it, so it names the
+//! same file in two versions of a repository.
 
 use std::{
     env, fs, io,

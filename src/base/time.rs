@@ -1,4 +1,5 @@
-//! Writes and reads times of the wall clock, always in UTC; it measures nothing and waits for nothing.
+//! Writes and reads times of the wall clock, always in UTC; it measures nothing and waits for
+//! nothing.
 
 use k8s_openapi::jiff::{SignedDuration, Timestamp, fmt::strtime};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};

@@ -1,4 +1,5 @@
-//! The cryptography that rustls uses. A Cargo feature chooses it, so that a team's crate can keep its own.
+//! The cryptography that rustls uses. A Cargo feature chooses it, so that a team's crate can keep
+//! its own.
 
 use std::sync::Arc;
 use tokio_rustls::rustls::crypto::{self, CryptoProvider};
@@ -7,7 +8,8 @@ pub(crate) fn provider() -> Arc<CryptoProvider> {
     Arc::new(chosen())
 }
 
-/// Call it before a library uses the default provider. If a build has both providers, rustls does not choose one, and panics.
+/// Call it before a library uses the default provider. If a build has both providers, rustls does
+/// not choose one, and panics.
 pub(crate) fn ensure_default_provider() {
     if chosen().install_default().is_err() {
         tracing::trace!("rustls already has a default provider");
@@ -21,6 +23,7 @@ fn chosen() -> CryptoProvider {
     return crypto::aws_lc_rs::default_provider();
     #[cfg(not(any(feature = "aws-lc-rs", feature = "ring")))]
     compile_error!(
-        "enable a feature of redis-conformance: `aws-lc-rs` if your crate has rustls with its default provider, or else `ring`"
+        "enable a feature of redis-conformance: `aws-lc-rs` if your crate has rustls with its \
+         default provider, or else `ring`"
     );
 }

@@ -52,7 +52,8 @@ pub(crate) struct Confinement {
     pub(crate) compose_variables: BTreeSet<String>,
     /// Variables of shell steps and logins.
     pub(crate) variables: BTreeSet<String>,
-    /// What the base's commands on this machine name. A command may change its folder, so each is the end of a path.
+    /// What the base's commands on this machine name. A command may change its folder, so each is
+    /// the end of a path.
     #[serde(skip)]
     pub(crate) named: BTreeSet<PathBuf>,
     /// A changed file that a shell step might run.
@@ -62,8 +63,8 @@ pub(crate) struct Confinement {
     pub(crate) refusals: BTreeSet<String>,
 }
 
-/// What manifests and features may reach, and where their paths begin. Clones share what they record.
-/// It has no default: each reader must be given one.
+/// What manifests and features may reach, and where their paths begin. Clones share what they
+/// record. It has no default: each reader must be given one.
 #[derive(Clone, Debug)]
 pub(crate) struct Trust {
     confinement: Option<Arc<Mutex<Confinement>>>,
@@ -71,7 +72,8 @@ pub(crate) struct Trust {
 }
 
 impl Trust {
-    /// What the caller of this process allows: everything, unless that is a `gate`. Only commands and released functions start from it.
+    /// What the caller of this process allows: everything, unless that is a `gate`. Only commands
+    /// and released functions start from it.
     pub(crate) fn inherited() -> Self {
         Self::of_variable(env::var_os(VARIABLE))
     }

@@ -40,7 +40,8 @@ use std::{
 /// Predict problems from the manifests alone, without starting anything.
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Exits with 1 if there is an error, and with 4 if there is no Redis or one cannot be checked. `accept:` in the config file waives a finding.
+Exits with 1 if there is an error, and with 4 if there is no Redis or one cannot be checked. \
+                        `accept:` in the config file waives a finding.
 
 Examples:
   # Check every Redis below the current folder; `verify` shows whether the risks are real
@@ -49,7 +50,8 @@ Examples:
   # Check one deployment
   redis-conformance check path/to/k8s")]
 pub(super) struct Check {
-    /// Manifests, as for `verify`. Compose files that are given together are merged, and so are manifests that need each other.
+    /// Manifests, as for `verify`. Compose files that are given together are merged, and so are
+    /// manifests that need each other.
     #[arg(value_name = "PATH", default_value = ".")]
     paths: Vec<PathBuf>,
 
@@ -70,7 +72,8 @@ pub(super) struct Check {
     #[arg(long)]
     all_findings: bool,
 
-    /// Also write a report to a file, such as sarif=check.sarif. Formats: text, json, junit, html, github, gitlab, sarif. Can be repeated.
+    /// Also write a report to a file, such as sarif=check.sarif. Formats: text, json, junit, html,
+    /// github, gitlab, sarif. Can be repeated.
     #[arg(long = "report", value_name = "FORMAT=FILE", value_parser = among(PREDICTED_FORMATS, "sarif=check.sarif"))]
     reports: Vec<ReportFile<Predicted>>,
 

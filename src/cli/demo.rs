@@ -41,17 +41,20 @@ const CALM: Duration = Duration::from_secs(2);
 /// Seconds in which a guarantee can be read aloud.
 const READING: u16 = 5;
 
-/// What `--tour` shows: system, guarantee and title. Of each guarantee the first scenario runs, preferably one with the tag.
+/// What `--tour` shows: system, guarantee and title. Of each guarantee the first scenario runs,
+/// preferably one with the tag.
 fn tour() -> impl Iterator<Item = (&'static str, &'static str, &'static str)> {
     BUILT_INS
         .systems()
         .flat_map(|system| system.tour.iter().map(|(id, title)| (system.name, *id, *title)))
 }
 
-/// Show what is guaranteed, what is broken on purpose, and what clients see of it, for people who do not read YAML.
+/// Show what is guaranteed, what is broken on purpose, and what clients see of it, for people who
+/// do not read YAML.
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Shows the scenarios with the tag @demo. If there are none, it shows one scenario for each of the first five guarantees.
+Shows the scenarios with the tag @demo. If there are none, it shows one scenario for each of the \
+                        first five guarantees.
 
 Examples:
   # See in one screen what the program does
@@ -70,15 +73,18 @@ pub(super) struct Demo {
     #[arg(long, conflicts_with_all = ["names", "manifests", "guarantees", "pause"])]
     tour: bool,
 
-    /// Seconds to read each guarantee before it is tested. Press Enter to continue at once. Default: 5 on a terminal, otherwise 0.
+    /// Seconds to read each guarantee before it is tested. Press Enter to continue at once.
+    /// Default: 5 on a terminal, otherwise 0.
     #[arg(long, value_name = "SECONDS")]
     pause: Option<u16>,
 
-    /// Record the terminal. A FILE that ends in .svg becomes a picture; any other can be played with `asciinema play`. Can be repeated.
+    /// Record the terminal. A FILE that ends in .svg becomes a picture; any other can be played
+    /// with `asciinema play`. Can be repeated.
     #[arg(long, value_name = "FILE")]
     record: Vec<PathBuf>,
 
-    /// Also write a report to a file, such as html=report.html. Can be repeated. The evidence folder always gets report.html.
+    /// Also write a report to a file, such as html=report.html. Can be repeated. The evidence
+    /// folder always gets report.html.
     #[arg(long = "report", value_name = "FORMAT=FILE", value_parser = among(FORMATS, "html=report.html"))]
     reports: Vec<ReportFile<Run>>,
 }
@@ -242,7 +248,8 @@ impl Demo {
         }
         let [verify, demo] = [verify, demo].map(|words| continued(&words, width));
         format!(
-            "Test your own manifests, in the root of their repository:\n{verify}\nWatch the failover step by step:\n{demo}"
+            "Test your own manifests, in the root of their repository:\n{verify}\nWatch the \
+             failover step by step:\n{demo}"
         )
     }
 

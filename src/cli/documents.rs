@@ -24,7 +24,8 @@ pub(super) struct DocumentFlags {
 pub(super) type Documents = BTreeMap<String, Vec<Markdown>>;
 
 impl DocumentFlags {
-    /// Reads the documents of the systems among `names`. The flag replaces those of the config file.
+    /// Reads the documents of the systems among `names`. The flag replaces those of the config
+    /// file.
     pub(super) fn read(&self, config: &Config, names: &[String]) -> Result<Documents, Problem> {
         let is_system = |name: &String| {
             config.systems.own.contains_key(name) || config.built_ins.find(name).is_some()

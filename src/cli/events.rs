@@ -22,7 +22,8 @@ fn names_and_groups() -> impl Iterator<Item = PossibleValue> {
     names().chain(groups.map(|(name, help)| PossibleValue::new(name).help(help)))
 }
 
-/// The text of `--event` in `verify --help`. The list that clap makes would also fill five lines of `-h`.
+/// The text of `--event` in `verify --help`. The list that clap makes would also fill five lines of
+/// `-h`.
 pub(super) fn long_help() -> String {
     let mut lines =
         vec![String::from("Try only this event on the Redis of a path. Can be repeated.\n")];

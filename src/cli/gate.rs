@@ -62,15 +62,18 @@ pub(super) struct Gate {
     #[arg(long)]
     fail_fast: bool,
 
-    /// Let the change run its own programs and shell steps, and read this machine's files and variables.
+    /// Let the change run its own programs and shell steps, and read this machine's files and
+    /// variables.
     #[arg(long)]
     trust_change: bool,
 
-    /// Pass this environment variable on to Compose files and shell steps. Those that the base names are passed anyway. Can be repeated.
+    /// Pass this environment variable on to Compose files and shell steps. Those that the base
+    /// names are passed anyway. Can be repeated.
     #[arg(long = "env", value_name = "NAME", value_delimiter = ',')]
     variables: Vec<String>,
 
-    /// Also write a report to a file, such as markdown=comment.md. Formats: text, json, junit, markdown, github, gitlab, sarif. Can be repeated.
+    /// Also write a report to a file, such as markdown=comment.md. Formats: text, json, junit,
+    /// markdown, github, gitlab, sarif. Can be repeated.
     #[arg(long = "report", value_name = "FORMAT=FILE", value_parser = among(CHANGE_FORMATS, "markdown=comment.md"))]
     reports: Vec<ReportFile<Compared>>,
 

@@ -22,7 +22,8 @@ Examples:
   # Create the image for client pods, to push it to your registry
   redis-conformance image redis-conformance-client --output client.tar")]
 pub(super) struct Image {
-    /// Image name as in the manifests, such as redis:7-alpine, or redis-conformance-client for client pods.
+    /// Image name as in the manifests, such as redis:7-alpine, or redis-conformance-client for
+    /// client pods.
     #[arg(value_name = "REFERENCE")]
     reference: String,
 
@@ -30,7 +31,8 @@ pub(super) struct Image {
     #[arg(long, value_name = "FILE")]
     output: PathBuf,
 
-    /// Busybox program that gives the image a shell and basic tools. Use a static build, such as Debian's busybox-static.
+    /// Busybox program that gives the image a shell and basic tools. Use a static build, such as
+    /// Debian's busybox-static.
     #[arg(long, value_name = "BUSYBOX")]
     tools: Option<PathBuf>,
 }
@@ -50,8 +52,8 @@ impl Image {
         let (name, file, megabytes) =
             (&archived.name, self.output.display(), archived.length.div_ceil(1_000_000));
         print(&format!(
-            "{name}{with}: {file}, {megabytes} MB\n\
-             load it: docker load --input {file} · kind load image-archive {file} · k3d image import {file}\n"
+            "{name}{with}: {file}, {megabytes} MB\nload it: docker load --input {file} · kind \
+             load image-archive {file} · k3d image import {file}\n"
         ))?;
         Ok(Exit::Conformant)
     }

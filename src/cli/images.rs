@@ -60,7 +60,8 @@ pub(super) enum Action {
     Ls,
     /// Pull images, or newer versions of them, into the cache.
     Pull {
-        /// Image such as valkey/valkey:8-alpine, or a system or a path to manifests, for all images that a test of them needs.
+        /// Image such as valkey/valkey:8-alpine, or a system or a path to manifests, for all images
+        /// that a test of them needs.
         ///
         /// If a system has the name of an image, name the image with its tag.
         #[arg(value_name = "IMAGE|SYSTEM|PATH", required = true)]

@@ -79,7 +79,8 @@ pub(super) fn run(arguments: &Arguments, what: &What) -> Result<ExitCode, Proble
         Command::Demo(demo) => demo.files(),
         _ => Vec::new(),
     };
-    // Their folders must exist there as well. What is no file, such as `/dev/stdout`, comes with the output.
+    // Their folders must exist there as well. What is no file, such as `/dev/stdout`, comes with
+    // the output.
     files.retain(|path| path.is_file());
     container_command.reads.extend(files.iter().cloned());
     container_command.writes.extend(files);
@@ -116,7 +117,8 @@ fn fetch_evidence(container_command: &mut ContainerCommand, what: &What) -> anyh
     Ok(())
 }
 
-/// Gets the images that the command needs, and shows the progress. The command itself says what is wrong with the manifests.
+/// Gets the images that the command needs, and shows the progress. The command itself says what is
+/// wrong with the manifests.
 fn get_images(config: &Config, what: &Selection, color: ColorWhen) -> Result<Delivery, Problem> {
     docker::check().map_err(anyhow::Error::from)?;
     let runtime = Builder::new_multi_thread()

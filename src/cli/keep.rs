@@ -1,4 +1,5 @@
-//! `--keep`: what did not hold stays up until the user has seen enough; it changes neither outcomes nor the exit code.
+//! `--keep`: what did not hold stays up until the user has seen enough; it changes neither outcomes
+//! nor the exit code.
 
 use super::{output::print_error, session::Session};
 use crate::{
@@ -10,7 +11,8 @@ use crate::{
 use futures::future::join_all;
 use std::{env, path::Path, sync::Arc};
 
-/// Most scenarios that stay up: each is a cluster or namespaces of its own, and a person looks at one after the other.
+/// Most scenarios that stay up: each is a cluster or namespaces of its own, and a person looks at
+/// one after the other.
 pub(super) const MOST: usize = 4;
 
 /// Shows what stays up and how to look at it, waits until the user ends it, and takes it down.

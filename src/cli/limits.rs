@@ -105,7 +105,8 @@ impl LimitFlags {
         }
     }
 
-    /// Applies the limits to a finished run. The config file requires only the events that are `selected`.
+    /// Applies the limits to a finished run. The config file requires only the events that are
+    /// `selected`.
     pub(super) fn enforce(
         &self,
         run: &mut Run,
@@ -120,7 +121,8 @@ impl LimitFlags {
     }
 }
 
-/// Whether the tested manifests, or the file with the workload of this Redis, are at or below `path`.
+/// Whether the tested manifests, or the file with the workload of this Redis, are at or below
+/// `path`.
 fn covers(path: &Path, session: &Session, system: &str, redis: &str) -> bool {
     let is_below = |file: &Path| matches!((file.canonicalize(), path.canonicalize()), (Ok(file), Ok(path)) if file.starts_with(&path));
     session

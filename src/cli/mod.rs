@@ -108,9 +108,8 @@ enum Command {
     Image(image::Image),
     Images(images::Images),
     /// Clean up after a killed run and restart stopped nodes.
-    #[command(
-        after_help = "Other runs clean up after themselves. Exits with 3 if something could not be cleaned up."
-    )]
+    #[command(after_help = "Other runs clean up after themselves. Exits with 3 if something \
+                            could not be cleaned up.")]
     Clean,
     Completions(completions::Completions),
     /// Print the man page.
@@ -120,7 +119,8 @@ enum Command {
 
 /// Runs the command that the arguments of this process name, and gives the exit code.
 ///
-/// Call it first in your own `main`, before any thread exists: the program starts itself again for parts of its work.
+/// Call it first in your own `main`, before any thread exists: the program starts itself again for
+/// parts of its work.
 #[must_use]
 pub fn main() -> ExitCode {
     // Internal subcommands run before any thread starts.
@@ -278,7 +278,8 @@ fn logging() {
     };
     let Ok(filter) = levels.parse::<Targets>() else {
         return print_error(
-            "REDIS_CONFORMANCE_LOG is ignored: expected levels such as `debug` or `warn,redis_conformance=debug`",
+            "REDIS_CONFORMANCE_LOG is ignored: expected levels such as `debug` or \
+             `warn,redis_conformance=debug`",
         );
     };
     // The finest output of this library has whole messages, with the passwords of tenants.

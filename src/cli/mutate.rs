@@ -54,7 +54,8 @@ pub(super) struct Mutate {
     #[arg(long = "mutant", value_name = "NAME", help_heading = headings::SELECTION)]
     mutants: Vec<String>,
 
-    /// Run the scenarios on the unchanged manifests first. Skip this if `verify` has just passed. Your own system always runs them.
+    /// Run the scenarios on the unchanged manifests first. Skip this if `verify` has just passed.
+    /// Your own system always runs them.
     #[arg(long, value_name = "WHEN", value_enum, default_value_t)]
     baseline: Baseline,
 
@@ -254,7 +255,8 @@ impl Mutate {
             .find(|name| Targeted::may_be_called(name) && !known.contains(&name.as_str()))
         {
             Some(name) => Err(Problem::usage(format!(
-                "the selected guarantees have no mutant {name}; a run without --mutant lists theirs"
+                "the selected guarantees have no mutant {name}; a run without --mutant lists \
+                 theirs"
             ))),
             None => Ok(()),
         }
@@ -311,7 +313,8 @@ fn is_exempt(config: &Config, system: &str, guarantee: &str) -> bool {
     config.systems.exemptions.iter().any(|exemption| exemption.covers(system, guarantee))
 }
 
-/// Whether a mutant is worth trying on the manifests of its trial. Those that the user has named get all that can apply.
+/// Whether a mutant is worth trying on the manifests of its trial. Those that the user has named
+/// get all that can apply.
 fn fits_its_manifests(trial: &Trial, session: &Session, is_named: bool) -> bool {
     let case = &trial.baseline[0];
     // No application of the user's starts without --run-applications.

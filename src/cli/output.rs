@@ -8,7 +8,8 @@ use std::io::{self, Write};
 /// Writes to standard output.
 ///
 /// # Errors
-/// When the text is lost for another reason than a reader who has gone away: a report on a full disk must not look whole.
+/// When the text is lost for another reason than a reader who has gone away: a report on a full
+/// disk must not look whole.
 pub(super) fn print(text: &str) -> Result<(), Problem> {
     let mut out = io::stdout().lock();
     match out.write_all(text.as_bytes()).and_then(|()| out.flush()) {

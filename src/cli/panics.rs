@@ -90,7 +90,8 @@ fn report(panic: &PanicHookInfo<'_>) {
         )),
         Err(error) => {
             print_error(&format!(
-                "this is a bug in redis-conformance; please report it with the following text ({error}):\n{text}"
+                "this is a bug in redis-conformance; please report it with the following text \
+                 ({error}):\n{text}"
             ));
         }
     }

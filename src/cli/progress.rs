@@ -21,7 +21,8 @@ use tokio_util::sync::CancellationToken;
 /// Like a signal, it is one for the process.
 static INTERRUPT: LazyLock<CancellationToken> = LazyLock::new(CancellationToken::new);
 
-/// Shows events until the last one, on a thread of its own: a terminal that blocks must not stop the run.
+/// Shows events until the last one, on a thread of its own: a terminal that blocks must not stop
+/// the run.
 pub(super) fn shown(
     runtime: &Runtime,
     events: UnboundedReceiver<Event>,

@@ -75,7 +75,8 @@ impl Session {
         Self::open_for(what, config, show, keep, keeping, |_| None)
     }
 
-    /// The same for a run whose cases are known, which gets no larger cluster than they need. `planned` is called before the target starts.
+    /// The same for a run whose cases are known, which gets no larger cluster than they need.
+    /// `planned` is called before the target starts.
     pub(super) fn open_for(
         what: &What,
         config: &Config,
@@ -138,7 +139,8 @@ impl Session {
         Ok(session)
     }
 
-    /// Ends the run before anything starts if manifests cannot be read: no guarantee can then be tested.
+    /// Ends the run before anything starts if manifests cannot be read: no guarantee can then be
+    /// tested.
     fn read_manifests(&mut self, what: &What, config: &Config) -> Result<(), Problem> {
         let (selection, spare) = (what.selection(), self.folder().join("sources"));
         let subjects = self.wait_for(
@@ -168,7 +170,8 @@ impl Session {
         Ok(())
     }
 
-    /// Gets ready what all cases share; what is there of it when that fails, or is interrupted, is taken back.
+    /// Gets ready what all cases share; what is there of it when that fails, or is interrupted, is
+    /// taken back.
     fn prepare(&mut self, what: &What) -> Result<(), Problem> {
         if self.subjects.all.is_empty() {
             return Ok(());
@@ -199,7 +202,8 @@ impl Session {
         self.wait_for(Demand::of(cases, self.runner.jobs))
     }
 
-    /// Tells the provider if a few nodes are enough from here on. The files do not show what an operator or a step in Rust needs.
+    /// Tells the provider if a few nodes are enough from here on. The files do not show what an
+    /// operator or a step in Rust needs.
     pub(super) fn announce(&self, demand: &Demand) {
         if demand.fits_few_nodes()
             && rust_steps().is_empty()
@@ -214,7 +218,8 @@ impl Session {
         self.try_cases_reporting(purpose, cases, &|_, _| Limits::default(), &mut |_, _| {})
     }
 
-    /// The same, and passes each result to `finished` as it comes. It must not call [`Self::wait_for`].
+    /// The same, and passes each result to `finished` as it comes. It must not call
+    /// [`Self::wait_for`].
     pub(super) fn try_cases_reporting(
         &self,
         purpose: Purpose,
@@ -250,7 +255,8 @@ impl Session {
         results
     }
 
-    /// Lets everything go on for a moment before something is broken, so that viewers see the difference.
+    /// Lets everything go on for a moment before something is broken, so that viewers see the
+    /// difference.
     pub(super) fn take_time(&mut self, calm: Duration) {
         self.runner.calm = calm;
     }
@@ -272,7 +278,8 @@ impl Session {
         Verdict { scenarios, remarks, interrupted: self.interrupted(), ..Verdict::default() }
     }
 
-    /// The verdict for a caller that compares it: the scenarios by guarantee, and each remark with its kind.
+    /// The verdict for a caller that compares it: the scenarios by guarantee, and each remark with
+    /// its kind.
     pub(super) fn results(&self, verdict: &Verdict) -> Results {
         let scenarios = verdict
             .guarantees()
@@ -368,7 +375,8 @@ impl Session {
             .collect()
     }
 
-    /// A remark for each stand-in that ran because a pull failed, also if a step started it beside the manifests.
+    /// A remark for each stand-in that ran because a pull failed, also if a step started it beside
+    /// the manifests.
     pub(super) fn failed_pulls(&self) -> Vec<String> {
         let replacements = self.provider().replacements();
         replacements
@@ -417,8 +425,8 @@ impl Session {
         self.clock.elapsed()
     }
 
-    /// Takes back what all cases shared, and ends what runs in the background: tasks of targets that are down; nothing of the verdict
-    /// depends on them any more.
+    /// Takes back what all cases shared, and ends what runs in the background: tasks of targets
+    /// that are down; nothing of the verdict depends on them any more.
     ///
     /// # Errors
     /// Something stays.

@@ -1,4 +1,5 @@
-//! `--shard K/N`: splits the guarantees and events between several runs. It reads nothing of the machine, so all runs agree.
+//! `--shard K/N`: splits the guarantees and events between several runs. It reads nothing of the
+//! machine, so all runs agree.
 
 use super::Problem;
 use crate::{
@@ -14,9 +15,11 @@ use std::{
     str::FromStr,
 };
 
-/// Only test programs read it. `verify` must not: `gate`, `fix` and other tests start it with their environment.
+/// Only test programs read it. `verify` must not: `gate`, `fix` and other tests start it with their
+/// environment.
 const VARIABLE: &str = "REDIS_CONFORMANCE_SHARD";
-/// What kind runs at once on two cores. It is fixed, because the jobs of a matrix may have different machines.
+/// What kind runs at once on two cores. It is fixed, because the jobs of a matrix may have
+/// different machines.
 const PODS_AT_ONCE: usize = 4;
 
 /// One of several runs. Numbers begin at 1.
@@ -64,7 +67,8 @@ fn unit(case: &Case) -> Unit {
     (case.subject.system.name.clone(), case.test_id().to_owned())
 }
 
-/// The load of the ordinary scenarios, and that of the variants. Each is balanced, because `cargo test` runs only one of the two.
+/// The load of the ordinary scenarios, and that of the variants. Each is balanced, because
+/// `cargo test` runs only one of the two.
 type Load = [u128; 2];
 
 /// Which units one shard has.
@@ -77,7 +81,8 @@ pub(super) struct Split {
 }
 
 impl Split {
-    /// Splits the cases that the files give, before a target or a filter of tests has a say. `None` if there are none.
+    /// Splits the cases that the files give, before a target or a filter of tests has a say. `None`
+    /// if there are none.
     pub(super) async fn of(shard: Shard, cases: &[Case]) -> Option<Self> {
         let (mut loads, mut unread) = (BTreeMap::<Unit, Load>::new(), None);
         for case in cases {
@@ -106,7 +111,8 @@ impl Split {
         Self { shard, numbers: BTreeMap::new(), unread: None }
     }
 
-    /// Removes the cases of the other shards, and returns them. The first shard gets the events that only an operator's objects allow.
+    /// Removes the cases of the other shards, and returns them. The first shard gets the events
+    /// that only an operator's objects allow.
     pub(super) fn take_others(&self, cases: &mut Vec<Case>) -> Vec<Case> {
         cases
             .extract_if(.., |case| {
@@ -132,7 +138,8 @@ impl Split {
     }
 }
 
-/// The expected milliseconds, times the pods that the case takes of a small cluster. Never 0, so that every shard gets a unit if it can.
+/// The expected milliseconds, times the pods that the case takes of a small cluster. Never 0, so
+/// that every shard gets a unit if it can.
 async fn load_of(case: &Case) -> u128 {
     let pods = match case.manner() {
         Manner::Disturbs => PODS_AT_ONCE,
@@ -142,7 +149,8 @@ async fn load_of(case: &Case) -> u128 {
     (expected_time(case).await.as_millis() * pods as u128).max(1)
 }
 
-/// Gives each unit a shard: the longest first, each to the shard that has least of its kind of load.
+/// Gives each unit a shard: the longest first, each to the shard that has least of its kind of
+/// load.
 fn assign<U: Ord>(loads: BTreeMap<U, Load>, count: usize) -> BTreeMap<U, usize> {
     let mut shards: Vec<Load> = vec![[0; 2]; count.min(loads.len())];
     let mut units = Vec::from_iter(loads);

@@ -96,11 +96,13 @@ pub(super) fn built_in() -> Vec<Listed> {
     all
 }
 
-/// The definitions of the systems in the config file. Someone who looks a step up may have a feature that is not finished.
+/// The definitions of the systems in the config file. Someone who looks a step up may have a
+/// feature that is not finished.
 fn own(arguments: &Arguments) -> Vec<Listed> {
     let Ok(config) = arguments.config() else {
         eprintln!(
-            "warning: your own steps are not listed, because the config file has an error; `verify --dry-run` shows it"
+            "warning: your own steps are not listed, because the config file has an error; \
+             `verify --dry-run` shows it"
         );
         return Vec::new();
     };
@@ -244,14 +246,16 @@ fn as_json(steps: &[Listed]) -> Value {
 /// Step definitions without code, from which the language server learns the steps.
 fn as_typescript(steps: &[Listed]) -> String {
     let mut text = String::from(
-        "// Made by `redis-conformance steps --format cucumber`, for editors. Nothing runs it.\n// @ts-nocheck\n\n",
+        "// Made by `redis-conformance steps --format cucumber`, for editors. Nothing runs \
+         it.\n// @ts-nocheck\n\n",
     );
     for (name, pattern) in PATTERNS.iter() {
         let _ = writeln!(text, "defineParameterType({{ name: '{name}', regexp: /{pattern}/ }});");
     }
     for step in steps {
         let _ = writeln!(text, "\n// {}", step.explanation);
-        // Each form appears once, so that it is offered. The expression itself matches all combinations.
+        // Each form appears once, so that it is offered. The expression itself matches all
+        // combinations.
         let choices = GRAMMAR.choices(&step.expression);
         let variations = choices
             .iter()

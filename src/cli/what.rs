@@ -1,4 +1,5 @@
-//! The flags that `verify`, `gate`, `fix`, `demo` and `mutate` share: systems, manifests, guarantees, target, and where evidence goes.
+//! The flags that `verify`, `gate`, `fix`, `demo` and `mutate` share: systems, manifests,
+//! guarantees, target, and where evidence goes.
 
 use super::{charts::ChartFlags, headings, output::print_error, target::Place};
 use crate::{
@@ -27,8 +28,9 @@ pub(super) const EVIDENCE: &str = ".redis-conformance/evidence";
 pub(super) struct What {
     /// A path with manifests, or the name of a system.
     ///
-    /// A path is a repository, a folder, a file, a kustomization, a Helm chart (also oci://… or REPO/CHART), a Docker Compose file or `-`
-    /// for standard input. A system is mcp, agentsmith, aikernel or one from the config file.
+    /// A path is a repository, a folder, a file, a kustomization, a Helm chart (also oci://… or
+    /// REPO/CHART), a Docker Compose file or `-` for standard input. A system is mcp, agentsmith,
+    /// aikernel or one from the config file.
     #[arg(value_name = "SYSTEM|PATH", value_parser = given::<String>)]
     names: Vec<String>,
 
@@ -64,7 +66,8 @@ pub(super) struct What {
 
     /// Maximum number of Redis and Sentinel pods at once.
     ///
-    /// Default: 10 per core, at most 64; on kind and k3d 2 per core, at most 16; on an existing cluster 1 per core and 1 more, at most 8.
+    /// Default: 10 per core, at most 64; on kind and k3d 2 per core, at most 16; on an existing
+    /// cluster 1 per core and 1 more, at most 8.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=256), help_heading = headings::RUN)]
     jobs: Option<u16>,
 
@@ -104,19 +107,21 @@ pub(super) fn jobs(place: &Place) -> u16 {
     let cores =
         available_parallelism().map_or(1, |cores| u16::try_from(cores.get()).unwrap_or(u16::MAX));
     match place.target.as_str() {
-        // They wait more than they work, and share one disk: the more there are, the likelier a Sentinel waits two seconds for it, and then
-        // takes part in no failover for thirty. With 16 for each core that happened now and then.
+        // They wait more than they work, and share one disk: the more there are, the likelier a
+        // Sentinel waits two seconds for it, and then takes part in no failover for thirty. With 16
+        // for each core that happened now and then.
         "local" | "docker" => cores.saturating_mul(JOBS_PER_CORE).clamp(4, 64),
         // Others work there too.
         "cluster" => cores.saturating_add(1).clamp(2, 8),
-        // Its nodes work on these cores for each pod: two scenarios fill a core, and more of them only wait for each other.
+        // Its nodes work on these cores for each pod: two scenarios fill a core, and more of them
+        // only wait for each other.
         _ => cores.saturating_mul(2).clamp(2, 16),
     }
 }
 
 impl What {
-    /// The same, or where no system was named all that come with the product, one of them for the generic features as well.
-    /// If the config file gives manifests to some of them, only those.
+    /// The same, or where no system was named all that come with the product, one of them for the
+    /// generic features as well. If the config file gives manifests to some of them, only those.
     pub(super) fn or_everything(&self, config: &Config) -> Self {
         if !self.names.is_empty() {
             return self.clone();
@@ -138,7 +143,8 @@ impl What {
         Self { names, ..self.clone() }
     }
 
-    /// The folder of `--evidence`, or another one with a warning if it holds evidence of another user and cannot be written.
+    /// The folder of `--evidence`, or another one with a warning if it holds evidence of another
+    /// user and cannot be written.
     pub(super) fn evidence_root(&self) -> anyhow::Result<PathBuf> {
         let spare = cache().ok().map(|images| images.with_file_name("evidence"));
         let Some(root) = replacement_for(&self.evidence, spare)? else {

@@ -1,4 +1,5 @@
-//! Saves the whole report of a run with a problem, and prints its paths. The verdict is out by then, so a failure is only a warning.
+//! Saves the whole report of a run with a problem, and prints its paths. The verdict is out by
+//! then, so a failure is only a warning.
 
 use super::{output::print_error, what::What};
 use crate::report::{

@@ -1,4 +1,5 @@
-//! What a command still tells the user on a machine that cannot run pods: the predictions of `check`.
+//! What a command still tells the user on a machine that cannot run pods: the predictions of
+//! `check`.
 
 use super::{
     Arguments, Command, Problem, check::predict, list::runtime, output::print_error, target,
@@ -12,7 +13,8 @@ use crate::{
 };
 use std::path::PathBuf;
 
-/// Call it after a command has failed. It prints to standard error, because standard output is for the report of a run.
+/// Call it after a command has failed. It prints to standard error, because standard output is for
+/// the report of a run.
 pub(super) fn explain(arguments: &Arguments) {
     let (what, may_read) = match &arguments.command {
         Command::Verify(verify) if verify.request.is_none() => (verify.what.clone(), true),
@@ -26,7 +28,8 @@ pub(super) fn explain(arguments: &Arguments) {
         return;
     }
     print_error(
-        "\nNothing was tested. `redis-conformance check` needs no pods: it predicts problems from the files.",
+        "\nNothing was tested. `redis-conformance check` needs no pods: it predicts problems from \
+         the files.",
     );
     if may_read && let Err(problem) = print_predictions(arguments, &what) {
         print_error(&problem.describe());

@@ -26,7 +26,9 @@ pub enum VersionError {
     NoRepository(String),
     /// No commit has that name here.
     #[error(
-        "this repository has no commit {0}\nIf it is a shallow clone, get the history first: `git fetch --unshallow origin BRANCH`. In GitHub Actions, give `actions/checkout` the option `fetch-depth: 0`."
+        "this repository has no commit {0}\nIf it is a shallow clone, get the history first: `git \
+         fetch --unshallow origin BRANCH`. In GitHub Actions, give `actions/checkout` the option \
+         `fetch-depth: 0`."
     )]
     Unknown(String),
     /// Git refused something else.
@@ -203,8 +205,11 @@ impl Repository {
                             ..left_out
                         }));
                     } else {
-                        left_out
-                            .push(LeftOut { path: name, why: "is a submodule that is not here: get it by `git submodule update --init`" });
+                        left_out.push(LeftOut {
+                            path: name,
+                            why: "is a submodule that is not here: get it by `git submodule \
+                                  update --init`",
+                        });
                     }
                 }
                 // The files of this machine are no part of the version.
@@ -222,7 +227,8 @@ impl Repository {
     }
 }
 
-/// Whether a link leads out of the folder. One that leads nowhere now may do so where the run happens.
+/// Whether a link leads out of the folder. One that leads nowhere now may do so where the run
+/// happens.
 fn leads_out(link: &Path, folder: &Path) -> io::Result<bool> {
     let target = link.canonicalize().or_else(|_| {
         let beside = link.parent().unwrap_or(folder).canonicalize()?;

@@ -68,7 +68,8 @@ impl Subject {
 }
 
 impl Trial {
-    /// The trials of every mutant that `selected` takes and whose guarantee one of the subjects has.
+    /// The trials of every mutant that `selected` takes and whose guarantee one of the subjects
+    /// has.
     #[must_use]
     pub fn of(subjects: &[Arc<Subject>], selected: impl Fn(&Mutant) -> bool) -> Vec<Self> {
         Self::among(BUILT_INS, subjects, selected)
@@ -76,7 +77,8 @@ impl Trial {
 }
 
 impl Programs {
-    /// Looks for Redis servers and their companions and asks for their versions; blocks for some milliseconds.
+    /// Looks for Redis servers and their companions and asks for their versions; blocks for some
+    /// milliseconds.
     #[must_use]
     pub fn find() -> Self {
         Self::configured(&BTreeMap::new())

@@ -1,4 +1,5 @@
-//! The steps as a collection of Cucumber, whose functions return nothing and fail by a panic. The runner uses none of this.
+//! The steps as a collection of Cucumber, whose functions return nothing and fail by a panic. The
+//! runner uses none of this.
 
 use crate::scenario::steps::{BoundStep, Failure, Function, World};
 use cucumber::{
@@ -12,7 +13,8 @@ tokio::task_local! {
     static LAST_FAILURE: RefCell<Option<Failure>>;
 }
 
-/// Lets [`Failure::take`] find the failures of the functions of [`World::collection`] that this future calls.
+/// Lets [`Failure::take`] find the failures of the functions of [`World::collection`] that this
+/// future calls.
 pub async fn within_scenario<F: Future>(scenario: F) -> F::Output {
     LAST_FAILURE.scope(RefCell::new(None), scenario).await
 }
@@ -32,7 +34,8 @@ impl Failure {
 }
 
 impl World {
-    /// The function of each built-in step, also of those that are written in Gherkin, and of this program's steps in Rust.
+    /// The function of each built-in step, also of those that are written in Gherkin, and of this
+    /// program's steps in Rust.
     #[must_use]
     pub fn collection() -> Collection<Self> {
         let mut all = Collection::new();

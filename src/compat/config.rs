@@ -65,7 +65,8 @@ impl From<Engine> for Config {
 }
 
 impl Config {
-    /// The file that was named, or else the one in the current folder, or else an empty configuration.
+    /// The file that was named, or else the one in the current folder, or else an empty
+    /// configuration.
     ///
     /// # Errors
     /// [`ConfigError`] when it cannot be read, has an unknown key, or names what is not there.

@@ -17,7 +17,8 @@ use crate::{
 use std::path::PathBuf;
 
 impl Runner {
-    /// Runs all cases, and gives their results in the order of the cases. It must be polled on one thread.
+    /// Runs all cases, and gives their results in the order of the cases. It must be polled on one
+    /// thread.
     pub async fn run(&self, cases: &[Case]) -> Vec<ScenarioResult> {
         self.run_reporting(cases, &|_, _| Limits::default(), &mut |_, _| {})
             .await

@@ -1,7 +1,9 @@
-//! Keeps the paths, types and methods of released versions of the library working. Only `src/lib.rs` imports it.
+//! Keeps the paths, types and methods of released versions of the library working. Only
+//! `src/lib.rs` imports it.
 //!
-//! Each module here has a released name. It offers the public items of the module that has moved, and those that have left it.
-//! Four types keep their released shape here, and are converted to the engine's: the config, a scenario's result, changes and events.
+//! Each module here has a released name. It offers the public items of the module that has moved,
+//! and those that have left it. Four types keep their released shape here, and are converted to the
+//! engine's: the config, a scenario's result, changes and events.
 
 mod built_in;
 mod collection;

@@ -1,4 +1,5 @@
-//! Reads `redis-conformance.yaml`: which systems there are, which program stands for an image, how registries are reached; unknown keys are errors.
+//! Reads `redis-conformance.yaml`: which systems there are, which program stands for an image, how
+//! registries are reached; unknown keys are errors.
 
 mod exemptions;
 pub mod login;
@@ -225,7 +226,13 @@ pub enum ConfigError {
     },
     /// It says something that is not known.
     #[error(
-        "{place}: {problem}; a config file has `accept:` (a list of finding, reason, path), `clients:` (a list of logins), `data-budget:` and `data-size:` (sizes), `images:` (image: program), `limits:` (path: require, max-outage, max-loss, operator-failover), `mcp:` (server: path, headers, register, call, environment), `registries:` (offline, mirrors, authorities, cache-limit), `run-applications:` (true or a list of workloads), `systems:` (name: features, manifests, documents, exempt, variants, and the flags of `verify` for manifests) and `uses:` (workload: cache, queue or store)"
+        "{place}: {problem}; a config file has `accept:` (a list of finding, reason, path), \
+         `clients:` (a list of logins), `data-budget:` and `data-size:` (sizes), `images:` \
+         (image: program), `limits:` (path: require, max-outage, max-loss, operator-failover), \
+         `mcp:` (server: path, headers, register, call, environment), `registries:` (offline, \
+         mirrors, authorities, cache-limit), `run-applications:` (true or a list of workloads), \
+         `systems:` (name: features, manifests, documents, exempt, variants, and the flags of \
+         `verify` for manifests) and `uses:` (workload: cache, queue or store)"
     )]
     Invalid {
         /// File, line and column.
@@ -439,8 +446,12 @@ mod tests {
             fs::create_dir(folder.path().join(name)).expect("made");
         }
         let path = folder.path().join(FILE);
-        fs::write(&path, "images:\n  registry.example/app:1: my-app\nsystems:\n  shop:\n    features: features\n    manifests: k8s\n")
-            .expect("written");
+        fs::write(
+            &path,
+            "images:\n  registry.example/app:1: my-app\nsystems:\n  shop:\n    features: \
+             features\n    manifests: k8s\n",
+        )
+        .expect("written");
         let config = Config::read(&path).expect("valid");
         assert_eq!(config.images["registry.example/app:1"], Path::new("my-app"));
         assert_eq!(config.systems.own["shop"].manifests, folder.path().join("k8s"));

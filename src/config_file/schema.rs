@@ -1,4 +1,5 @@
-//! The JSON Schema of the config file. It is made from the types that read the file, and their comments are its descriptions.
+//! The JSON Schema of the config file. It is made from the types that read the file, and their
+//! comments are its descriptions.
 
 use super::Config;
 use schemars::{

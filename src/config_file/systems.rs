@@ -50,7 +50,8 @@ pub(crate) struct Source {
 #[derive(Deserialize, JsonSchema)]
 #[serde(
     untagged,
-    expecting = "expected a text or a list, such as `values: [a.yaml, b.yaml]` or `set: [KEY=VALUE]`"
+    expecting = "expected a text or a list, such as `values: [a.yaml, b.yaml]` or `set: \
+                 [KEY=VALUE]`"
 )]
 #[schemars(inline)]
 enum Texts {
@@ -216,7 +217,8 @@ impl Systems {
         };
         let known = Vec::from_iter(built_ins.names()).join(", ");
         let problem = format!(
-            "missing field `features` in systems.{name}; only the built-in systems ({known}) need none"
+            "missing field `features` in systems.{name}; only the built-in systems ({known}) need \
+             none"
         );
         Err(ConfigError::Invalid { place: place.to_string(), problem })
     }
@@ -348,7 +350,8 @@ pub(crate) fn not_one_project(paths: &[PathBuf], with: &str, root: &Root) -> Opt
         ("plain manifests", paths.iter().find(|path| plain_files(path, root).is_none())?)
     };
     Some(format!(
-        "this list can only have {kind}, and {} is none; name one path, and the others under {with}",
+        "this list can only have {kind}, and {} is none; name one path, and the others under \
+         {with}",
         other.display()
     ))
 }

@@ -1,4 +1,5 @@
-//! Reads manifest sets: objects as `kubectl apply` would send them, each field with its file, line and column.
+//! Reads manifest sets: objects as `kubectl apply` would send them, each field with its file, line
+//! and column.
 
 pub(crate) mod applications;
 pub(crate) mod inventory;
@@ -137,7 +138,8 @@ impl fmt::Display for ObjectKey {
 pub struct Object {
     /// The whole object as JSON; namespaced objects always have `metadata.namespace`.
     pub json: Value,
-    /// JSON pointer (`/spec/template/spec/containers/0/image`) → where the field's key (or the list's entry) stands.
+    /// JSON pointer (`/spec/template/spec/containers/0/image`) → where the field's key (or the
+    /// list's entry) stands.
     pub places: BTreeMap<String, Place>,
     /// Where the object begins.
     pub place: Place,

@@ -9,10 +9,11 @@ use super::{
 use rstest::rstest;
 use std::path::Path;
 
-const REDIS: &str =
-    "{apiVersion: v1, kind: Pod, metadata: {name: db, labels: {app: db}}, spec: {containers: [{name: db, image: 'redis:7'}]}}
+const REDIS: &str = "{apiVersion: v1, kind: Pod, metadata: {name: db, labels: {app: db}}, spec: \
+                     {containers: [{name: db, image: 'redis:7'}]}}
 ---
-{apiVersion: v1, kind: Service, metadata: {name: db}, spec: {selector: {app: db}, ports: [{port: 6379}]}}";
+{apiVersion: v1, kind: Service, metadata: {name: db}, spec: {selector: {app: db}, ports: [{port: \
+                     6379}]}}";
 
 fn beside_redis(object: &str) -> ManifestSet {
     ManifestSet::parse(&format!("{REDIS}\n---\n{object}"), "a.yaml").expect("a set")
@@ -20,7 +21,8 @@ fn beside_redis(object: &str) -> ManifestSet {
 
 fn pod(container: &str) -> String {
     format!(
-        "{{apiVersion: v1, kind: Pod, metadata: {{name: a}}, spec: {{containers: [{{name: a, {container}}}]}}}}"
+        "{{apiVersion: v1, kind: Pod, metadata: {{name: a}}, spec: {{containers: [{{name: a, \
+         {container}}}]}}}}"
     )
 }
 
@@ -44,7 +46,8 @@ fn each_fork_is_known_by_its_programs_and_images(
     let pod =
         format!("{{containers: [{{name: a, image: example/{fork}-tools, command: [join]}}]}}");
     let set = beside_redis(&format!(
-        "{{apiVersion: batch/v1, kind: Job, metadata: {{name: a}}, spec: {{template: {{spec: {pod}}}}}}}"
+        "{{apiVersion: batch/v1, kind: Job, metadata: {{name: a}}, spec: {{template: {{spec: \
+         {pod}}}}}}}"
     ));
     assert_eq!(set.relevant(&Roles::of(&set)).set.of_kind("Job").count(), 1);
 }

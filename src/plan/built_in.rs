@@ -1,4 +1,5 @@
-//! What the engine may know of a built-in system. The command line passes it the list from `src/systems/`.
+//! What the engine may know of a built-in system. The command line passes it the list from
+//! `src/systems/`.
 
 use crate::{
     manifest::{ManifestSet, ObjectKey, Roles},

@@ -1,6 +1,8 @@
-//! Runs an example server: this program, started under another name in the place of an application's image.
+//! Runs an example server: this program, started under another name in the place of an
+//! application's image.
 //!
-//! They are small and correct, so that everyone can try what a document promises of such servers. Their settings make them wrong on purpose.
+//! They are small and correct, so that everyone can try what a document promises of such servers.
+//! Their settings make them wrong on purpose.
 
 use anyhow::Context as _;
 use futures::future::LocalBoxFuture;
@@ -20,7 +22,8 @@ pub(crate) struct ExampleServer {
     pub(crate) program: &'static str,
     /// The image's repository. What a `*` matches is the server's argument.
     pub(crate) repository: &'static str,
-    /// Whether it replaces the image of any registry and tag. Otherwise only `REPOSITORY:1.0` is never pulled.
+    /// Whether it replaces the image of any registry and tag. Otherwise only `REPOSITORY:1.0` is
+    /// never pulled.
     pub(crate) replaces_any_tag: bool,
     pub(crate) serve: fn(Vec<String>) -> LocalBoxFuture<'static, anyhow::Result<()>>,
 }
@@ -59,7 +62,8 @@ pub(crate) fn played(
 /// Runs a server until it ends or is asked to.
 fn play(server: impl Future<Output = anyhow::Result<()>>) -> anyhow::Result<()> {
     Runtime::new()?.block_on(async {
-        // As the first process of a container it gets no default action for SIGTERM: it must ask for one.
+        // As the first process of a container it gets no default action for SIGTERM: it must ask
+        // for one.
         let mut terminate = signal(SignalKind::terminate())?;
         tokio::select! {
             ended = server => ended,
@@ -88,7 +92,8 @@ pub(crate) fn variable(name: &str, default: &str) -> String {
     env::var(name).unwrap_or_else(|_| default.to_owned())
 }
 
-/// An error with its causes. The Redis client gives an I/O error both as its message and as its source; it is named once.
+/// An error with its causes. The Redis client gives an I/O error both as its message and as its
+/// source; it is named once.
 pub(crate) fn causes(error: &anyhow::Error) -> String {
     let mut causes: Vec<String> = error.chain().map(ToString::to_string).collect();
     causes.dedup_by(|cause, before| before.ends_with(cause.as_str()));

@@ -1,4 +1,5 @@
-//! What is to be tested: features with their guarantees, mutants, and what a built-in system consists of. It runs no scenario.
+//! What is to be tested: features with their guarantees, mutants, and what a built-in system
+//! consists of. It runs no scenario.
 
 pub(crate) mod built_in;
 pub(crate) mod example_server;

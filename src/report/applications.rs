@@ -20,7 +20,8 @@ pub(super) fn first_lines(mut lines: Vec<String>, all: bool) -> Vec<String> {
     lines
 }
 
-/// Why writes are lost and how to keep them, where only a hint explains it and nothing says that they may be.
+/// Why writes are lost and how to keep them, where only a hint explains it and nothing says that
+/// they may be.
 fn causes_in_hints(redis: &Survivals<'_>) -> Vec<String> {
     let (mut causes, mut advice) = (BTreeSet::new(), BTreeSet::new());
     for worst in redis
@@ -47,7 +48,8 @@ fn causes_in_hints(redis: &Survivals<'_>) -> Vec<String> {
     causes.into_iter().chain(advice).collect()
 }
 
-/// Connections that fail have findings instead. A job that only forms the Cluster is no application.
+/// Connections that fail have findings instead. A job that only forms the Cluster is no
+/// application.
 pub(super) fn lines(redis: &Survivals<'_>) -> Vec<String> {
     let details = || redis.results.values().map(|result| &result.details);
     let mut by_connection: BTreeMap<usize, Vec<&Attempt>> = BTreeMap::new();

@@ -85,10 +85,9 @@ fn claim(capacity: &Capacity, data: &str) -> String {
             format!("{data} of data and its rewrite take {} of {}", size(peak), size(claim))
         }
         (Some(claim), None) => format!("the claim of {} is TOO SMALL", size(claim)),
-        (None, _) => {
-            "the volume's size was not tested: that needs a claim, and maxmemory or --data-size"
-                .into()
-        }
+        (None, _) => "the volume's size was not tested: that needs a claim, and maxmemory or \
+                      --data-size"
+            .into(),
     }
 }
 

@@ -1,4 +1,5 @@
-//! What did not hold, by its cause: each is reported once, however many guarantees it breaks. It renders nothing.
+//! What did not hold, by its cause: each is reported once, however many guarantees it breaks. It
+//! renders nothing.
 
 use super::{
     mark::Mark,
@@ -25,7 +26,8 @@ pub(super) struct Reason<'g, 'v> {
     pub(super) scenario: &'v ScenarioResult,
 }
 
-/// The guarantees in the order of their ids. Those of a system, and those of a feature, stay together.
+/// The guarantees in the order of their ids. Those of a system, and those of a feature, stay
+/// together.
 pub(super) fn in_order(verdict: &Verdict) -> Vec<Guarantee<'_>> {
     let mut guarantees = verdict.guarantees();
     let systems: Vec<&str> = guarantees.iter().map(|guarantee| guarantee.system).collect();

@@ -1,4 +1,5 @@
-//! What a green verdict does not say by itself: retries, refuted claims of a document, and the use of our example servers. It renders nothing.
+//! What a green verdict does not say by itself: retries, refuted claims of a document, and the use
+//! of our example servers. It renders nothing.
 
 use crate::verdicts::{DEPARTS, Guarantee, Outcome, REFUTED, ScenarioResult, Verdict};
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,4 +1,5 @@
-//! Shows a run to people who do not read YAML: what is guaranteed, what is being broken, what clients see of it, and what came out.
+//! Shows a run to people who do not read YAML: what is guaranteed, what is being broken, what
+//! clients see of it, and what came out.
 
 use super::{
     Event, Screen, Style,
@@ -315,7 +316,8 @@ impl Screen for Narrator {
 }
 
 impl Clients {
-    /// Takes in how many writes were acknowledged and how many failed, and returns what changed for those who write.
+    /// Takes in how many writes were acknowledged and how many failed, and returns what changed for
+    /// those who write.
     fn take(&mut self, (acknowledged, failed): (u64, u64), now: Instant) -> Option<&'static str> {
         let (came, missed) =
             (acknowledged.saturating_sub(self.known.0), failed.saturating_sub(self.known.1));

@@ -125,7 +125,8 @@ fn with_subject(reported: &Reported, names_system: bool) -> String {
     }
 }
 
-/// What stands below the heading. Lines are wrapped only where a width is known, so that logs can be searched.
+/// What stands below the heading. Lines are wrapped only where a width is known, so that logs can
+/// be searched.
 pub(super) fn body(
     fault: &Shared<'_>,
     names_system: bool,

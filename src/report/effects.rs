@@ -172,8 +172,8 @@ mod tests {
             (22, EventKind::Healed, "the partition is healed"),
             (24, EventKind::SwitchMaster, ""),
         ]);
-        let expected = "the Sentinels are cut off, then redis-0 is frozen; \
-                        there is no failover for 19 s, until the partition is healed; it follows 2 s later";
+        let expected = "the Sentinels are cut off, then redis-0 is frozen; there is no failover \
+                        for 19 s, until the partition is healed; it follows 2 s later";
         assert_eq!(summary(&history), expected);
     }
 

@@ -39,7 +39,8 @@ pub enum Event {
         run_id: String,
         /// Why.
         purpose: Purpose,
-        /// The event, or else the guarantee, of each scenario that will be tried; later events name a scenario by its index here.
+        /// The event, or else the guarantee, of each scenario that will be tried; later events name
+        /// a scenario by its index here.
         selected: Vec<String>,
         /// How many scenarios run at once.
         jobs: usize,

@@ -1,4 +1,5 @@
-//! What is wrong, each beside its line of the manifests, in the formats of those who show it there: GitHub, GitLab and readers of SARIF.
+//! What is wrong, each beside its line of the manifests, in the formats of those who show it there:
+//! GitHub, GitLab and readers of SARIF.
 
 use super::{
     Compared, Predicted, Run,
@@ -91,7 +92,8 @@ fn of_rules(
                 is_error,
             )
         };
-        // A warning fails a run only by `--require` or in a gate. That failure is a result of its own.
+        // A warning fails a run only by `--require` or in a gate. That failure is a result of its
+        // own.
         let is_required =
             fails(index) && found.severity == Severity::Warning && found.id != SURVIVAL;
         let identity = format!("{}\n{above}", found.subject);
@@ -211,7 +213,8 @@ fn below(folder: &Path, mut all: Vec<Finding>) -> Vec<Finding> {
     all
 }
 
-/// What a change makes worse, and what is bad without it. Events that one reason treats alike share a finding.
+/// What a change makes worse, and what is bad without it. Events that one reason treats alike share
+/// a finding.
 pub(super) fn of_change(compared: &Compared) -> Vec<Finding> {
     let bad = [Turn::Worse, Turn::Unknown, Turn::Gone, Turn::NewAndBad, Turn::AsBad];
     let (changes, explained): (Vec<&Change>, Vec<&Change>) =
@@ -269,7 +272,8 @@ fn title_of_turn(turn: Turn) -> &'static str {
     }
 }
 
-/// Commands by which a job of GitHub puts notes beside lines; they are obeyed on its standard output.
+/// Commands by which a job of GitHub puts notes beside lines; they are obeyed on its standard
+/// output.
 pub(super) fn github(findings: &[Finding]) -> String {
     let data = |text: &str| text.replace('%', "%25").replace('\r', "%0D").replace('\n', "%0A");
     let property = |text: &str| data(text).replace(':', "%3A").replace(',', "%2C");
@@ -374,8 +378,11 @@ mod tests {
 
     #[test]
     fn each_finding_is_one_command_whatever_its_text_says() {
-        let expected = "::error file=redis.yaml,line=23,title=[2] The data directory is an emptyDir (survival)::StatefulSet shop/redis (pod deleted, node lost): the data directory is an emptyDir
-::error file=a b/redis%2C1.yaml,line=7,title=[1] Not met%3A x (HA-4)::HA-4: lost 9%25,%0A::error::no
+        let expected = "::error file=redis.yaml,line=23,title=[2] The data directory is an \
+                        emptyDir (survival)::StatefulSet shop/redis (pod deleted, node lost): the \
+                        data directory is an emptyDir
+::error file=a b/redis%2C1.yaml,line=7,title=[1] Not met%3A x (HA-4)::HA-4: lost \
+                        9%25,%0A::error::no
 ";
         assert_eq!(github(&of_run(&run())), expected);
     }

@@ -1,4 +1,5 @@
-//! The report for programs: JSON with a schema number that moves when a field changes its meaning or goes.
+//! The report for programs: JSON with a schema number that moves when a field changes its meaning
+//! or goes.
 
 use super::{
     Run,
@@ -87,7 +88,8 @@ fn problem(problem: &Problem<'_, '_>) -> Value {
     entry
 }
 
-/// `version` is the package's alone. The digest is known only of this build, not of a run that a caller of the library made up.
+/// `version` is the package's alone. The digest is known only of this build, not of a run that a
+/// caller of the library made up.
 pub(super) fn tool(version: &str) -> Value {
     if version == build::VERSION {
         return json!({ "name": env!("CARGO_PKG_NAME"), "version": env!("CARGO_PKG_VERSION"), "build": build::DIGEST });

@@ -1,4 +1,5 @@
-//! JUnit XML as Jenkins' schema (junit-10.xsd) and GitLab read it: a suite for each document, a case for each scenario.
+//! JUnit XML as Jenkins' schema (junit-10.xsd) and GitLab read it: a suite for each document, a
+//! case for each scenario.
 
 use super::{
     Compared, Predicted, Run, Style,
@@ -156,7 +157,8 @@ fn lost<'s>(scenario: &'s ScenarioResult, required: &[Event]) -> Option<&'s Surv
     (scenario.outcome == Outcome::Passed && survival.loses()).then_some(survival)
 }
 
-/// `StatefulSet shop/redis pod-deleted: loses; 300 of 300 writes lost; the data directory /data is an emptyDir (redis.yaml:23)`.
+/// `StatefulSet shop/redis pod-deleted: loses; 300 of 300 writes lost; the data directory /data is
+/// an emptyDir (redis.yaml:23)`.
 fn words(survival: &Survival) -> String {
     let writes = format!("{} of {} writes lost", survival.lost, survival.acknowledged);
     let in_flight =
@@ -300,7 +302,10 @@ mod tests {
     fn what_xml_or_the_schema_cannot_hold_is_left_out() {
         let xml = xml(&Report::new("a<b> & \"c\"\u{1b}[0m\0\u{ffff}"));
         assert!(
-            xml.contains("<testsuites name=\"a&lt;b&gt; &amp; &quot;c&quot;\u{fffd}\" tests=\"0\" failures=\"0\" errors=\"0\">"),
+            xml.contains(
+                "<testsuites name=\"a&lt;b&gt; &amp; &quot;c&quot;\u{fffd}\" tests=\"0\" \
+                 failures=\"0\" errors=\"0\">"
+            ),
             "{xml}"
         );
     }

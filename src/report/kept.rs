@@ -45,7 +45,8 @@ pub fn staying_text(staying: &Staying, style: &Style) -> String {
     let mut out = String::new();
     let Staying { scenarios, let_go, most, process } = staying;
     if scenarios.is_empty() {
-        let why = "--keep keeps what did not hold and has begun to run; there is no such scenario, and nothing is left running";
+        let why = "--keep keeps what did not hold and has begun to run; there is no such \
+                   scenario, and nothing is left running";
         let _ = writeln!(out, "\n{}", style.paint(Paint::Quiet, why));
         return out;
     }
@@ -86,13 +87,15 @@ pub fn staying_text(staying: &Staying, style: &Style) -> String {
     if *let_go > 0 {
         let _ = writeln!(
             out,
-            "{let_go} more did not hold and {} taken down: --keep keeps {most} at most, and one repetition of each; --guarantee chooses",
+            "{let_go} more did not hold and {} taken down: --keep keeps {most} at most, and one \
+             repetition of each; --guarantee chooses",
             if *let_go == 1 { "was" } else { "were" }
         );
     }
     let kill = process.map(|process| format!(", or kill -TERM {process}")).unwrap_or_default();
     let ends = format!(
-        "They run on as they would in a cluster, probes included. Ctrl-C ends them{kill}; the exit code stays."
+        "They run on as they would in a cluster, probes included. Ctrl-C ends them{kill}; the \
+         exit code stays."
     );
     let _ = writeln!(out, "{}", style.paint(Paint::Strong, ends));
     out
@@ -132,9 +135,15 @@ mod tests {
             most: 2,
             process: Some(4711),
         };
-        let scenario = "  a scenario: lost 3 of 9\n    all pods       /run/kept-1/bin/kubectl get pods -A\n    a shell in it  not to be had: nsenter is not installed (package util-linux)\n";
+        let scenario = "  a scenario: lost 3 of 9\n    all pods       /run/kept-1/bin/kubectl get \
+                        pods -A\n    a shell in it  not to be had: nsenter is not installed \
+                        (package util-linux)\n";
         let expected = format!(
-            "\n2 scenarios stay up, for you to look at from another terminal\n\n  ✗ MCP-P5{scenario}\n  ✗ MCP-P9{scenario}\n1 more did not hold and was taken down: --keep keeps 2 at most, and one repetition of each; --guarantee chooses\nThey run on as they would in a cluster, probes included. Ctrl-C ends them, or kill -TERM 4711; the exit code stays.\n"
+            "\n2 scenarios stay up, for you to look at from another terminal\n\n  ✗ \
+             MCP-P5{scenario}\n  ✗ MCP-P9{scenario}\n1 more did not hold and was taken down: \
+             --keep keeps 2 at most, and one repetition of each; --guarantee chooses\nThey run on \
+             as they would in a cluster, probes included. Ctrl-C ends them, or kill -TERM 4711; \
+             the exit code stays.\n"
         );
         assert_eq!(staying_text(&staying, &Style::PLAIN), expected);
     }

@@ -1,4 +1,5 @@
-//! The outcome of a guarantee, a scenario or an event as a sign, a word and a colour. The terminal and the page share them.
+//! The outcome of a guarantee, a scenario or an event as a sign, a word and a colour. The terminal
+//! and the page share them.
 
 use super::style::Paint;
 use crate::verdicts::{

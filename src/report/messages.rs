@@ -1,4 +1,5 @@
-//! A run as Cucumber Messages, one JSON object a line, for everything that reads runs of Gherkin: <https://github.com/cucumber/messages>.
+//! A run as Cucumber Messages, one JSON object a line, for everything that reads runs of Gherkin:
+//! <https://github.com/cucumber/messages>.
 
 use super::{Run, Style};
 use crate::verdicts::{Guarantee, Outcome, ScenarioResult};
@@ -79,7 +80,8 @@ pub(super) fn render(run: &Run, _: &Style) -> String {
     messages.iter().map(|message| format!("{message}\n")).collect()
 }
 
-/// The guarantees of a document with their scenarios; numbers stand for the document, the guarantee in it and the scenario of that.
+/// The guarantees of a document with their scenarios; numbers stand for the document, the guarantee
+/// in it and the scenario of that.
 fn rules<'v>(number: usize, document: &[Guarantee<'v>]) -> Vec<Rule<'v>> {
     let rule = |(rule, guarantee): (usize, &Guarantee<'v>)| {
         let id = format!("{number}/{rule}");
@@ -104,7 +106,8 @@ fn pickle(rule: &Rule<'_>, Case { id, scenario, steps }: &Case<'_>) -> Value {
     } })
 }
 
-/// The document as Gherkin's own tree, as far as the run knows it: a row of an outline is a scenario, and steps are those that were begun.
+/// The document as Gherkin's own tree, as far as the run knows it: a row of an outline is a
+/// scenario, and steps are those that were begun.
 fn gherkin(document: &[Guarantee<'_>], rules: &[Rule<'_>]) -> Value {
     let location = |scenario: &ScenarioResult, below: usize| json!({ "line": scenario.place.line.max(1) + below as u64, "column": 1 });
     let rules = document.iter().zip(rules).map(|(guarantee, rule)| {
@@ -176,7 +179,8 @@ fn name(scenario: &ScenarioResult) -> String {
     }
 }
 
-/// The steps that were begun, of which the last one has the outcome; one that says why where none was.
+/// The steps that were begun, of which the last one has the outcome; one that says why where none
+/// was.
 fn steps(scenario: &ScenarioResult) -> Vec<Step<'_>> {
     let (status, message) = match &scenario.outcome {
         Outcome::Passed => ("PASSED", String::new()),

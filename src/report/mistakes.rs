@@ -142,7 +142,8 @@ pub(super) fn red_baseline(baseline: &Verdict, systems: &[String], style: &Style
         );
     }
     let advice = format!(
-        "No mistake was tried. `redis-conformance verify {}` shows why; fix that, or select other guarantees with --guarantee.",
+        "No mistake was tried. `redis-conformance verify {}` shows why; fix that, or select other \
+         guarantees with --guarantee.",
         shell_words(systems.iter().map(String::as_str))
     );
     let _ = writeln!(out, "{}", wrapped(&advice, 0, style.width.unwrap_or(usize::MAX)));

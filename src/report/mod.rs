@@ -82,7 +82,8 @@ pub struct Run {
     /// Events that every Redis must survive.
     #[serde(default)]
     pub required: Vec<Happening>,
-    /// Arguments that decided what was tried, beside the systems: `--manifests DIR`; a repetition needs them.
+    /// Arguments that decided what was tried, beside the systems: `--manifests DIR`; a repetition
+    /// needs them.
     #[serde(default)]
     pub chosen_by: Vec<String>,
     /// Arguments that left out a part of what the systems promise: `--guarantee HA-4`.
@@ -124,9 +125,9 @@ impl Run {
         if self.bug {
             return Ending {
                 exit: Exit::Bug,
-                reason:
-                    "redis-conformance itself went wrong; what it wrote about it is in the evidence"
-                        .into(),
+                reason: "redis-conformance itself went wrong; what it wrote about it is in the \
+                         evidence"
+                    .into(),
             };
         }
         let mut ending =

@@ -15,7 +15,8 @@ use std::{
     fmt::Write as _,
 };
 
-/// How many deployments a short report lists, and up to how many it names the uses and the external addresses.
+/// How many deployments a short report lists, and up to how many it names the uses and the external
+/// addresses.
 const MOST_DEPLOYMENTS: usize = 6;
 const MOST_IN_DETAIL: usize = 3;
 
@@ -121,7 +122,8 @@ fn counts(faults: &[Shared<'_>], system: Option<&str>) -> String {
     )
 }
 
-/// One line for each deployment and for each of its Redis, with what is known and unknown of it. A short report says each thing once.
+/// One line for each deployment and for each of its Redis, with what is known and unknown of it. A
+/// short report says each thing once.
 fn deployments(predicted: &Predicted, faults: &[Shared<'_>], style: &Style) -> String {
     let (mut all, verbose) = (Vec::from_iter(&predicted.deployments), predicted.verbose);
     // Those without a Redis have said it all in a finding.

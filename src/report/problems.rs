@@ -1,4 +1,5 @@
-//! The problems of a run, in the order in which to fix them. Each cause has one number, which all formats share. It renders nothing.
+//! The problems of a run, in the order in which to fix them. Each cause has one number, which all
+//! formats share. It renders nothing.
 
 use super::{
     causes::{Reason, in_order, reason_of, reasons, without_names},
@@ -21,7 +22,8 @@ pub(super) const SHOWN_WHOLE: usize = 5;
 /// How soon a problem must be fixed, the most urgent first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Urgency {
-    /// An error that keeps guarantees from being tried, or that the run got past only with a repaired copy.
+    /// An error that keeps guarantees from being tried, or that the run got past only with a
+    /// repaired copy.
     Blocker,
     Error,
     NoVerdict,
@@ -207,7 +209,8 @@ pub(super) fn numbers(problems: &[Problem<'_, '_>]) -> shared::Numbers {
         .collect()
 }
 
-/// `None` if there is nothing to fix: the target or the manifests lack something, or the run was interrupted.
+/// `None` if there is nothing to fix: the target or the manifests lack something, or the run was
+/// interrupted.
 fn urgency_of_reason(reason: &Reason<'_, '_>, interrupted: bool) -> Option<Urgency> {
     match reason.standing {
         Standing::Violated if reason.blocked.is_empty() => Some(Urgency::Error),
@@ -239,7 +242,8 @@ fn only_repeats_a_failure(verdict: &Verdict, reported: &Reported) -> bool {
     reported.finding.severity == Severity::Error && verdict.scenarios.iter().any(has_its_id)
 }
 
-/// Whether two findings are one cause. Those of steps have the id of their guarantee, so only their texts or their fixes tell.
+/// Whether two findings are one cause. Those of steps have the id of their guarantee, so only their
+/// texts or their fixes tell.
 fn is_same_cause(one: &Finding, other: &Finding) -> bool {
     if one.place != other.place {
         return false;
@@ -362,7 +366,8 @@ fn is_same_crash(one: &ScenarioResult, other: &ScenarioResult) -> bool {
     one.system == other.system && crash_of(one).is_some_and(|crash| Some(crash) == crash_of(other))
 }
 
-/// An error must quote the log too: after a repair, the same container may crash for another reason.
+/// An error must quote the log too: after a repair, the same container may crash for another
+/// reason.
 fn quotes_crash(finding: &Finding, scenario: &ScenarioResult) -> bool {
     let Some((what, log)) = crash_of(scenario) else { return false };
     let text = without_names(&finding.text);
@@ -371,7 +376,8 @@ fn quotes_crash(finding: &Finding, scenario: &ScenarioResult) -> bool {
         && (finding.severity == Severity::Warning || has_log)
 }
 
-/// Whether the finding only shows again why the scenario failed: by its crash, or as a warning of its guarantee about its line.
+/// Whether the finding only shows again why the scenario failed: by its crash, or as a warning of
+/// its guarantee about its line.
 fn is_echo(finding: &Finding, scenario: &ScenarioResult) -> bool {
     let is_its_warning = finding.severity == Severity::Warning && finding.id == scenario.guarantee;
     let is_same_edit = |error: &Finding| {

@@ -1,4 +1,5 @@
-//! Live progress: the running step of each scenario, what it waits for and the time that this wait's limit leaves; lines of the finished where nothing can be drawn over.
+//! Live progress: the running step of each scenario, what it waits for and the time that this
+//! wait's limit leaves; lines of the finished where nothing can be drawn over.
 
 use super::{
     Event, Purpose, Style,
@@ -129,7 +130,8 @@ impl Progress {
         }
     }
 
-    /// The running scenarios, grouped by their step and what it waits for. The one that has run longest comes first.
+    /// The running scenarios, grouped by their step and what it waits for. The one that has run
+    /// longest comes first.
     fn groups(&self) -> Vec<Group<'_>> {
         let mut all: Vec<(&usize, &Running)> = self.running.iter().collect();
         all.sort_by_key(|(_, running)| running.since);
@@ -148,7 +150,8 @@ impl Progress {
         groups
     }
 
-    /// The line of a finished scenario; one that ended for the reason of an earlier guarantee names that.
+    /// The line of a finished scenario; one that ended for the reason of an earlier guarantee names
+    /// that.
     fn finished_line(&self, result: &ScenarioResult, as_first: Option<&str>) -> String {
         let standing = result.outcome.standing();
         let (sign, paint) = match result.outcome {
@@ -227,7 +230,8 @@ impl Screen for Progress {
                 if result.survival.is_none() {
                     *self.finished.entry(standing).or_default() += 1;
                 }
-                // On a terminal the final report shows what held; what did not must not wait for it.
+                // On a terminal the final report shows what held; what did not must not wait for
+                // it.
                 let expected = standing <= Standing::NotProven || self.purpose == Purpose::Mutants;
                 let first = Key::of(&result).map(|key| {
                     self.shown.entry(key).or_insert_with(|| result.guarantee.clone()).clone()
@@ -360,7 +364,8 @@ pub async fn show(
     let mut drawn = 0;
     let mut open = true;
     loop {
-        // Lines that stay are written at once; the picture follows the clock, or sixteen busy scenarios would make it flicker.
+        // Lines that stay are written at once; the picture follows the clock, or sixteen busy
+        // scenarios would make it flicker.
         let (lines, tick) = tokio::select! {
             event = events.recv() => match event {
                 None | Some(Event::RunFinished) => break,
@@ -436,8 +441,10 @@ mod tests {
             frame,
             [
                 "0/2 scenarios · 4.00 s",
-                "  MCP-P5    Then Redis is ready again within 60 seconds · waits for PONG     56 s left",
-                "  MCP-P8    is being set up                                                     4.00 s",
+                "  MCP-P5    Then Redis is ready again within 60 seconds · waits for PONG     56 \
+                 s left",
+                "  MCP-P8    is being set up                                                     \
+                 4.00 s",
             ]
         );
         // The wait is over, the step is not.
@@ -445,7 +452,8 @@ mod tests {
         let frame = progress.frame(now + Duration::from_secs(5));
         assert_eq!(
             frame[1],
-            "  MCP-P5    Then Redis is ready again within 60 seconds                         5.00 s"
+            "  MCP-P5    Then Redis is ready again within 60 seconds                         5.00 \
+             s"
         );
     }
 
@@ -469,9 +477,8 @@ mod tests {
         progress.take(waits(0, "a replica to take over", now + Duration::from_secs(9)), now);
         assert_eq!(
             progress.reminder(now),
-            [
-                "still running after 0 s: failover  under way (waits for a replica to take over, 9 s left)"
-            ]
+            ["still running after 0 s: failover  under way (waits for a replica to take over, 9 \
+              s left)"]
         );
     }
 
@@ -486,9 +493,8 @@ mod tests {
         }
         assert_eq!(
             progress.reminder(now),
-            [
-                "still running after 0 s: MCP-P5 and 1 more  Given Redis runs (waits for PONG, 0 s left)"
-            ]
+            ["still running after 0 s: MCP-P5 and 1 more  Given Redis runs (waits for PONG, 0 s \
+              left)"]
         );
         assert_eq!(progress.frame(now).len(), 2);
 
@@ -557,7 +563,8 @@ mod tests {
         show(receiver, Progress::new(Style::PLAIN, Instant::now()), &mut out).await;
         assert_eq!(
             String::from_utf8_lossy(&out),
-            "run r1: 2 scenarios, 2 at once\n[1/2] ✓ MCP-P5  a scenario 0.12 s\n[2/2] ✗ MCP-P5  a scenario 0.12 s: lost 3 of 9\n"
+            "run r1: 2 scenarios, 2 at once\n[1/2] ✓ MCP-P5  a scenario 0.12 s\n[2/2] ✗ MCP-P5  a \
+             scenario 0.12 s: lost 3 of 9\n"
         );
     }
 

@@ -25,7 +25,8 @@ const SUBSTITUTES: [&str; 12] = [
 ];
 const MOST: usize = 8;
 
-/// Ends the remark on members of a set that have no run of their own. No table shows them, so it is never left out.
+/// Ends the remark on members of a set that have no run of their own. No table shows them, so it is
+/// never left out.
 pub(crate) const NOT_RESTARTED: &str = "the others are never restarted alone";
 
 /// Stands between a container and the reason why it is not started.

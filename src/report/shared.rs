@@ -38,7 +38,8 @@ fn locations<S: serde::Serializer>(all: &[&Reported], serializer: S) -> Result<S
     }))
 }
 
-/// The faults in the order of their first findings. Findings are one fault if only their subjects, locations and assumptions differ.
+/// The faults in the order of their first findings. Findings are one fault if only their subjects,
+/// locations and assumptions differ.
 pub(super) fn group(findings: &[Reported]) -> Vec<Shared<'_>> {
     let (mut groups, mut known) = (Vec::<Shared<'_>>::new(), HashMap::new());
     for (index, reported) in findings.iter().enumerate() {
@@ -77,7 +78,8 @@ pub(super) fn headline(reported: &Reported, number: Option<&usize>) -> String {
     number.map(|number| format!("[{number}] ")).unwrap_or_default() + &title
 }
 
-/// A text names its subject as `Service shop/redis`, as `Service redis`, or as a key of the config file, and its file in a command.
+/// A text names its subject as `Service shop/redis`, as `Service redis`, or as a key of the config
+/// file, and its file in a command.
 fn without_subject(reported: &Reported, text: &str) -> String {
     let subject = reported.subject();
     let (kind, name) = (

@@ -87,7 +87,8 @@ impl Style {
         format!("\x1b[{code}m{text}\x1b[0m")
     }
 
-    /// Breaks a text that starts at column `start` where it is too wide. The lines that this adds are indented by `indent`.
+    /// Breaks a text that starts at column `start` where it is too wide. The lines that this adds
+    /// are indented by `indent`.
     pub(super) fn wrap(&self, text: &str, start: usize, indent: usize) -> String {
         let Some(width) = self.width else { return text.to_owned() };
         let mut out = String::new();
@@ -122,7 +123,8 @@ impl Style {
         format!("{start}{}", self.wrap(&aligned, indent, indent))
     }
 
-    /// Like [`Self::hanging`], as lines. The text is painted line by line, so that each line can be drawn by itself.
+    /// Like [`Self::hanging`], as lines. The text is painted line by line, so that each line can be
+    /// drawn by itself.
     pub(super) fn paragraph(&self, start: &str, paint: Option<Paint>, text: &str) -> Vec<String> {
         let indent = " ".repeat(Self::columns(start));
         let mut lines = Vec::new();
@@ -174,14 +176,16 @@ pub(crate) fn plural(number: usize, word: &str) -> String {
     if number == 1 { format!("1 {word}") } else { format!("{number} {word}s") }
 }
 
-/// Breaks a text that starts at column `indent` between words, so that it fits `width` columns. Control characters are removed.
+/// Breaks a text that starts at column `indent` between words, so that it fits `width` columns.
+/// Control characters are removed.
 pub(super) fn wrapped(text: &str, indent: usize, width: usize) -> String {
     Style { width: Some(width), ..Style::PLAIN }
         .hanging(&" ".repeat(indent), &harmless(text))
         .split_off(indent)
 }
 
-/// The parts of a line between its blanks. Code in backticks is one part if it fits `room` columns, so that it can be copied.
+/// The parts of a line between its blanks. Code in backticks is one part if it fits `room` columns,
+/// so that it can be copied.
 fn unbreakable(line: &str, room: usize) -> Vec<&str> {
     let mut parts = Vec::new();
     let (mut start, mut is_code) = (0, false);
@@ -201,12 +205,14 @@ fn unbreakable(line: &str, room: usize) -> Vec<&str> {
     parts
 }
 
-/// Takes control characters out, so that what a program under test wrote cannot move the reader's cursor.
+/// Takes control characters out, so that what a program under test wrote cannot move the reader's
+/// cursor.
 pub(super) fn harmless(text: &str) -> String {
     text.chars().filter(|letter| !letter.is_control() || matches!(letter, '\n' | '\t')).collect()
 }
 
-/// Breaks up what a GitHub runner would obey in a log: `::command` at the start of a line, and `##[command]` anywhere.
+/// Breaks up what a GitHub runner would obey in a log: `::command` at the start of a line, and
+/// `##[command]` anywhere.
 pub(crate) fn inert(text: &str) -> String {
     let line = |line: &str| {
         if line.trim_start().starts_with("::") {

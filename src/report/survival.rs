@@ -20,7 +20,8 @@ const WIDTH: usize = 80;
 /// A longer event name gets its own line.
 const EVENT: usize = 28;
 
-/// Whether the table and the findings say everything about a guarantee. A broken test needs its evidence too.
+/// Whether the table and the findings say everything about a guarantee. A broken test needs its
+/// evidence too.
 pub(super) fn has_event_table(guarantee: &Guarantee<'_>) -> bool {
     guarantee.scenarios.iter().all(|scenario| scenario.survival.is_some())
         && guarantee.standing != Standing::Broken
@@ -65,7 +66,8 @@ pub(super) struct Row {
     pub details: Vec<String>,
 }
 
-/// The rows of one Redis. If no event got as far as a write, and all for one reason, they share a row.
+/// The rows of one Redis. If no event got as far as a write, and all for one reason, they share a
+/// row.
 pub(super) fn rows(redis: &Survivals<'_>, findings: &[Reported]) -> Vec<Row> {
     let row = |(event, result): (&Event, &Outcome<'_>)| {
         let is_quoted = |reason: &str| {
@@ -184,7 +186,8 @@ pub(super) fn details(survival: &Survival) -> Vec<String> {
             }
         });
     let workers = survival.details.workers.iter().map(ToString::to_string);
-    let forced = "the test force-deleted the pod: a StatefulSet gets no new one until the pod or its node is removed";
+    let forced = "the test force-deleted the pod: a StatefulSet gets no new one until the pod or \
+                  its node is removed";
     let forced = survival.needed_forced_deletion().then(|| forced.to_owned());
     let left_out =
         survival.details.faults_left_out.iter().map(|faults| format!("not tested: {faults}"));
@@ -334,7 +337,8 @@ fn summary(
     format!("{} {}{worst}", harmless(&name(redis)), line.trim_end())
 }
 
-/// The table of each Redis; empty where no survival was tried. Several deployments get one line each, unless `verbose`.
+/// The table of each Redis; empty where no survival was tried. Several deployments get one line
+/// each, unless `verbose`.
 pub(super) fn text(run: &Run, numbers: &Numbers, style: &Style, verbose: bool) -> String {
     let (findings, room, all) =
         (run.verdict.findings(), style.width.unwrap_or(WIDTH), run.verdict.survivals());
@@ -488,7 +492,8 @@ mod tests {
             "    - loses the last 3 writes (12 ms), as asynchronous replication allows\n",
             "redis-0 is frozen: redis-1 took over, down 0.41 s, 3 writes lost",
             "Clients connected through the Sentinels.",
-            "[1] error[split-brain]: Two masters stay\n    StatefulSet shop/redis: Two masters stay.\n",
+            "[1] error[split-brain]: Two masters stay\n    StatefulSet shop/redis: Two masters \
+             stay.\n",
             "23 |         command: [démarrer]\n",
             "    StatefulSet shop/redis: /data is an emptyDir\n      --> redis.yaml:23:9\n",
         ] {

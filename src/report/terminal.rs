@@ -1,4 +1,5 @@
-//! The final report for people: the counts, what to fix first, the guarantees, and the verdict last.
+//! The final report for people: the counts, what to fix first, the guarantees, and the verdict
+//! last.
 
 use super::{
     Extras, Run, Style,
@@ -370,7 +371,8 @@ fn one_line(text: &str) -> String {
     harmless(text).replace('\n', " ")
 }
 
-/// One guarantee in one line: sign, id, promise, the time of its longest scenario, and what there is to say.
+/// One guarantee in one line: sign, id, promise, the time of its longest scenario, and what there
+/// is to say.
 fn line(
     out: &mut String,
     guarantee: &Guarantee<'_>,
@@ -500,7 +502,8 @@ pub(crate) fn shell_words<'a>(arguments: impl Iterator<Item = &'a str>) -> Strin
     quoted.join(" ")
 }
 
-/// What could not be tried, each reason once: what the target cannot do and how to get it, or what the manifests do not contain.
+/// What could not be tried, each reason once: what the target cannot do and how to get it, or what
+/// the manifests do not contain.
 fn untried(out: &mut String, title: &str, reasons: &[&Reason<'_, '_>], style: &Style) {
     if reasons.is_empty() {
         return;
@@ -612,9 +615,9 @@ mod tests {
         let long = "the Service leads to a replica, which refuses writes; ".repeat(3);
         let warning = Finding::warning("A-1", "a recommendation".into(), long.clone(), None);
         let failed = Outcome::Failed { step: "Then it holds".into(), message: long };
-        let promise =
-            "Every client reaches the master through one Service, before a failover and after it"
-                .to_owned();
+        let promise = "Every client reaches the master through one Service, before a failover and \
+                       after it"
+            .to_owned();
         let scenarios = vec![
             ScenarioResult {
                 findings: vec![warning],
@@ -653,7 +656,8 @@ mod tests {
         assert!(positions.is_sorted(), "{report}");
     }
 
-    /// Seven violations at as many lines, eight ticks and a test that failed itself, in the reverse order of their ids.
+    /// Seven violations at as many lines, eight ticks and a test that failed itself, in the reverse
+    /// order of their ids.
     fn long_run() -> Run {
         let mut scenarios = vec![ScenarioResult::sample(
             "A-16",

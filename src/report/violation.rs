@@ -10,7 +10,8 @@ const LONGEST_LINE: usize = 480;
 /// The characters that stay at each end of a longer line.
 const KEPT: usize = 220;
 
-/// The document's section, what was expected and seen, the cause, the lines and the change, as far as they are known.
+/// The document's section, what was expected and seen, the cause, the lines and the change, as far
+/// as they are known.
 pub(super) fn rows(scenario: &ScenarioResult) -> Vec<(&'static str, String)> {
     let (step, reason) = (step_and_message(&scenario.outcome).0, reason_of(scenario));
     let mut rows =

@@ -22,7 +22,8 @@ pub(crate) enum Category {
     Client,
     /// A fault of the Sentinels. `fix` repairs it first.
     Sentinel,
-    /// Something does not start. One subject can have several such findings, which `fix` tells apart by their lines.
+    /// Something does not start. One subject can have several such findings, which `fix` tells
+    /// apart by their lines.
     Start,
     /// It matters for every use, and has no special order.
     General,

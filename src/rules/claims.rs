@@ -1,4 +1,5 @@
-//! Decides whether a claim is meant for the data of a Redis. Any other claim may hold the data of another program.
+//! Decides whether a claim is meant for the data of a Redis. Any other claim may hold the data of
+//! another program.
 
 use crate::{
     base::products,
@@ -33,7 +34,8 @@ fn words(name: &str) -> BTreeSet<&str> {
     name.split(['-', '.', '_', '/']).filter(|word| !NEUTRAL.contains(word)).collect()
 }
 
-/// Whether an object may mount a claim: as a volume, by a claim template, or in any field of a custom kind.
+/// Whether an object may mount a claim: as a volume, by a claim template, or in any field of a
+/// custom kind.
 fn uses(object: &Object, claim: &str) -> bool {
     let is_its_template = |template: &Value| {
         let ordinal =
@@ -60,7 +62,8 @@ impl Facts<'_> {
         self.set.all.objects.iter().filter(is_near).filter(|object| uses(object, claim)).count()
     }
 
-    /// Whether a claim is named after this server's workload, or after the only Redis of the namespace.
+    /// Whether a claim is named after this server's workload, or after the only Redis of the
+    /// namespace.
     fn is_named_for(&self, server: &Server, claim: &str) -> bool {
         let key = &server.id.workload;
         let (servers, owner): (BTreeSet<_>, BTreeSet<_>) =
@@ -86,7 +89,8 @@ impl Facts<'_> {
         }
     }
 
-    /// The one claim that nothing uses, that is named for this server, and whose labels name no other application.
+    /// The one claim that nothing uses, that is named for this server, and whose labels name no
+    /// other application.
     pub(super) fn meant_claim(&self, server: &Server) -> Option<&Object> {
         let own = self.workload(server)?.labels();
         let is_of_another = |claim: &Object| {
@@ -107,7 +111,8 @@ impl Facts<'_> {
         self.set.get(&meant.next().filter(|_| meant.next().is_none())?.key())
     }
 
-    /// The name and the line of a claim of its pod that no container mounts, and that is named for no other purpose.
+    /// The name and the line of a claim of its pod that no container mounts, and that is named for
+    /// no other purpose.
     pub(super) fn unmounted_claim(&self, server: &Server) -> Option<(&str, Place)> {
         let workload = self.workload(server)?;
         let (name, pointer, _) = workload.unmounted().into_iter().find(|(name, _, volume)| {
@@ -154,7 +159,8 @@ impl Facts<'_> {
         })
     }
 
-    /// Whether a mount of the Redis container is a writable claim that serves no other purpose and no other workload.
+    /// Whether a mount of the Redis container is a writable claim that serves no other purpose and
+    /// no other workload.
     pub(super) fn is_mount_for_data(&self, mount: &Value) -> bool {
         let (server, name) = (&self.redis.server, text(mount, "/name"));
         let Some(workload) = self.workload(server).filter(|_| mount["readOnly"] != true) else {
@@ -185,10 +191,12 @@ mod tests {
     };
     use rstest::rstest;
 
-    const POD: &str = "apiVersion: v1\nkind: Pod\nmetadata: {name: jobs}\nspec:\n  containers:\n  - name: redis\n    image: redis:7\n";
+    const POD: &str = "apiVersion: v1\nkind: Pod\nmetadata: {name: jobs}\nspec:\n  containers:\n  \
+                       - name: redis\n    image: redis:7\n";
     const WORKFLOW: &str =
         "---\n{apiVersion: example.org/v1, kind: Backup, metadata: {name: b}, spec: {to: CLAIM}}";
-    const MOUNT: &str = "    volumeMounts: [{name: a, mountPath: /mnt}]\n  volumes: [{name: a, persistentVolumeClaim: {claimName: CLAIM}}]\n";
+    const MOUNT: &str = "    volumeMounts: [{name: a, mountPath: /mnt}]\n  volumes: [{name: a, \
+                         persistentVolumeClaim: {claimName: CLAIM}}]\n";
 
     #[rstest]
     #[case("jobs-pvc", "", "jobs-pvc")]
@@ -207,8 +215,11 @@ mod tests {
         #[case] more: &str,
         #[case] expected: &str,
     ) {
-        let yaml =
-            format!("apiVersion: v1\nkind: PersistentVolumeClaim\nmetadata: {{name: CLAIM}}\n---\n{POD}{more}\n").replace("CLAIM", claim);
+        let yaml = format!(
+            "apiVersion: v1\nkind: PersistentVolumeClaim\nmetadata: {{name: \
+             CLAIM}}\n---\n{POD}{more}\n"
+        )
+        .replace("CLAIM", claim);
         let parse = |yaml: &str| ManifestSet::parse(yaml, "a.yaml").expect("a set");
         let finding = Finding {
             id: "data-on-no-volume".into(),

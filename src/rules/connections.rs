@@ -1,4 +1,5 @@
-//! The rules about the connections of applications. The manifests predict each fault, and a run tries it.
+//! The rules about the connections of applications. The manifests predict each fault, and a run
+//! tries it.
 
 use crate::{
     manifest::{
@@ -18,8 +19,8 @@ const SWITCHED_OFF: Rule = Rule {
     id: "client-switched-off",
     title: "An application has its use of Redis switched off",
     category: Category::Client,
-    explanation: "An application has the address of a Redis and a switch that keeps it from connecting. No other client in the \
-        manifests reaches that Redis.",
+    explanation: "An application has the address of a Redis and a switch that keeps it from \
+                  connecting. No other client in the manifests reaches that Redis.",
     fix: "Turn the switch on, or remove the Redis if nothing else uses it.",
     example: Some([
         "application: {REDIS_HOST: redis, REDIS_ENABLED: 'false'}",
@@ -31,7 +32,8 @@ const URL_INVALID: Rule = Rule {
     id: "client-url-invalid",
     title: "An application has an invalid Redis URL",
     category: Category::Client,
-    explanation: "Most client libraries refuse such a URL, or take a part of the password for the host.",
+    explanation: "Most client libraries refuse such a URL, or take a part of the password for the \
+                  host.",
     fix: "Write `redis://user:password@host:port/database`, with the password percent-encoded.",
     example: Some([
         "application: {REDIS_URL: 'redis://redis:tcp'}",
@@ -43,8 +45,9 @@ pub(super) const HOST_NOT_FOUND: Rule = Rule {
     id: "client-host-not-found",
     title: "An application's address leads to no Redis",
     category: Category::Client,
-    explanation: "The host of an application leads to no Redis. It is a warning if other applications reach the Redis of these \
-        manifests, because the Service may be deployed from elsewhere.",
+    explanation: "The host of an application leads to no Redis. It is a warning if other \
+                  applications reach the Redis of these manifests, because the Service may be \
+                  deployed from elsewhere.",
     fix: "Give the application the name of a Service that selects Redis.",
     example: Some([
         "application: {REDIS_HOST: redis-master}",
@@ -56,8 +59,8 @@ const WRONG_PORT: Rule = Rule {
     id: "client-wrong-port",
     title: "An application connects to the wrong port",
     category: Category::Client,
-    explanation: "An application connects to the port of the Service. In Docker Compose it connects to the port of the container, not \
-        to the published one.",
+    explanation: "An application connects to the port of the Service. In Docker Compose it \
+                  connects to the port of the container, not to the published one.",
     fix: "Give the application a port that leads to Redis.",
     example: Some([
         "application: {REDIS_URL: 'redis://redis:6380'}",
@@ -81,10 +84,12 @@ const BLOCKED: Rule = Rule {
     id: "client-blocked",
     title: "The network keeps an application from Redis",
     category: Category::Client,
-    explanation: "A NetworkPolicy drops what it does not admit. In Docker Compose, services reach each other only on a common network.",
+    explanation: "A NetworkPolicy drops what it does not admit. In Docker Compose, services reach \
+                  each other only on a common network.",
     fix: "Admit the application in the policy, or put both services on one network.",
     example: Some([
-        "application: {REDIS_HOST: redis}\npolicy: {ingress: [{from: [{podSelector: {matchLabels: {tier: backend}}}]}]}",
+        "application: {REDIS_HOST: redis}\npolicy: {ingress: [{from: [{podSelector: {matchLabels: \
+         {tier: backend}}}]}]}",
         "application: {REDIS_HOST: redis}\npolicy: {ingress: [{from: [{podSelector: {}}]}]}",
     ]),
     ..Rule::UNKNOWN
@@ -105,7 +110,8 @@ const WRONG_DATABASE: Rule = Rule {
     id: "client-wrong-database",
     title: "An application selects a database that does not exist",
     category: Category::Client,
-    explanation: "Redis has the databases 0 to 15, unless `databases` sets another number. A Redis Cluster has only database 0.",
+    explanation: "Redis has the databases 0 to 15, unless `databases` sets another number. A \
+                  Redis Cluster has only database 0.",
     fix: "Give the application a database that Redis has, or raise `databases`.",
     example: Some([
         "application: {REDIS_URL: 'redis://redis/16'}",
@@ -116,13 +122,16 @@ const WRONG_DATABASE: Rule = Rule {
 const ACL_USER_LOST: Rule = Rule {
     id: "acl-user-lost",
     title: "An ACL user exists only in the running process",
-    explanation: "`ACL SETUSER` changes only the running process. Neither the append-only file nor a snapshot holds users, and \
-        replicas do not get them.",
-    fix: "Define the user where each Redis reads it at its start: a line `user NAME …` with the rules of its `ACL SETUSER`. Put it \
-        into the ACL file if Redis has one, and otherwise into the config file. Keep that file in a Secret.",
+    explanation: "`ACL SETUSER` changes only the running process. Neither the append-only file \
+                  nor a snapshot holds users, and replicas do not get them.",
+    fix: "Define the user where each Redis reads it at its start: a line `user NAME …` with the \
+          rules of its `ACL SETUSER`. Put it into the ACL file if Redis has one, and otherwise \
+          into the config file. Keep that file in a Secret.",
     example: Some([
-        "application: {REDIS_URL: 'redis://shop:example@redis'}\njob: redis-cli -h redis ACL SETUSER shop on",
-        "application: {REDIS_URL: 'redis://shop:example@redis'}\njob: redis-cli -h redis ACL SETUSER shop on\nredis.conf: user shop on >example ~* +@all",
+        "application: {REDIS_URL: 'redis://shop:example@redis'}\njob: redis-cli -h redis ACL \
+         SETUSER shop on",
+        "application: {REDIS_URL: 'redis://shop:example@redis'}\njob: redis-cli -h redis ACL \
+         SETUSER shop on\nredis.conf: user shop on >example ~* +@all",
     ]),
     ..Rule::UNKNOWN
 };
@@ -130,12 +139,15 @@ const REACHES_REPLICA: Rule = Rule {
     id: "client-reaches-replica",
     title: "An application can reach a replica, which refuses writes",
     category: Category::Client,
-    explanation: "A replica answers writes with `READONLY`. After a failover the old master is a replica, so its name is no address \
-        for writing.",
-    fix: "Let the application find the master through the Sentinels, or through a proxy that follows it.",
+    explanation: "A replica answers writes with `READONLY`. After a failover the old master is a \
+                  replica, so its name is no address for writing.",
+    fix: "Let the application find the master through the Sentinels, or through a proxy that \
+          follows it.",
     example: Some([
-        "application: {REDIS_HOST: redis-0.redis}\nservice: {clusterIP: None}\nsentinel.conf: sentinel monitor m 10.0.0.1 6379 2",
-        "application: {REDIS_SENTINELS: 'redis-0.redis:26379'}\nservice: {clusterIP: None}\nsentinel.conf: sentinel monitor m 10.0.0.1 6379 2",
+        "application: {REDIS_HOST: redis-0.redis}\nservice: {clusterIP: None}\nsentinel.conf: \
+         sentinel monitor m 10.0.0.1 6379 2",
+        "application: {REDIS_SENTINELS: 'redis-0.redis:26379'}\nservice: {clusterIP: \
+         None}\nsentinel.conf: sentinel monitor m 10.0.0.1 6379 2",
     ]),
     ..Rule::UNKNOWN
 };
@@ -212,7 +224,8 @@ pub(super) fn drafts(facts: &Facts<'_>, observation: Option<&Observation>) -> Ve
     current.filter_map(advised).chain(undecided).collect()
 }
 
-/// Whether its port may only seem wrong, because the API server cannot read the Service of Redis. That is an error of its own.
+/// Whether its port may only seem wrong, because the API server cannot read the Service of Redis.
+/// That is an error of its own.
 fn has_unreadable_port(facts: &Facts<'_>, connection: &Connection) -> bool {
     let (Some(fault), Some(dial)) = (&connection.fault, &connection.dial) else { return false };
     let is_about_port_of_redis =
@@ -224,8 +237,8 @@ fn has_unreadable_port(facts: &Facts<'_>, connection: &Connection) -> bool {
 /// A run says nothing about such a connection: its client passes the policies.
 fn left_to_plugin(connection: &Connection, observation: Option<&Observation>) -> Option<Draft> {
     let policy = connection.plugin_policy.as_ref()?;
-    let remedy = "Check that the policy admits the application. If it does, let a rule name its pods by their labels. \
-            `verify --with FILE` can supply such a copy.";
+    let remedy = "Check that the policy admits the application. If it does, let a rule name its \
+                  pods by their labels. `verify --with FILE` can supply such a copy.";
     let source = Source::left_to_plugin(&policy.title, remedy);
     let why = format!(
         "{}: the files do not show that {} admits it",
@@ -286,7 +299,8 @@ fn is_added_label(facts: &Facts<'_>, place: &Place) -> bool {
         && fields.any(|(pointer, own)| own == place && pointer.contains("/matchLabels/"))
 }
 
-/// The host by which this client reaches the only Redis of a namespace. A Service of several pods may lead to replicas.
+/// The host by which this client reaches the only Redis of a namespace. A Service of several pods
+/// may lead to replicas.
 fn only_host(facts: &Facts<'_>, connection: &Connection) -> Option<String> {
     let (server, namespace) = (&facts.redis.server, &facts.redis.server.id.workload.namespace);
     if facts.pods() != 1

@@ -56,7 +56,8 @@ fn cannot_reach_the_monitored(replica: &Context<'_>) -> bool {
         && last_error(replica).is_some_and(|line| !Logged::LoginRefused.is_in(line))
 }
 
-/// Whether several Sentinels knew a replica but no other Sentinel before the event, and needed no other vote to fail over.
+/// Whether several Sentinels knew a replica but no other Sentinel before the event, and needed no
+/// other vote to fail over.
 fn sentinels_act_alone(root: &Context<'_>) -> bool {
     let alone = root.view().monitors().filter(|(_, monitor)| {
         monitor.quorum == 1
@@ -68,7 +69,8 @@ fn sentinels_act_alone(root: &Context<'_>) -> bool {
         && alone.map(|(member, _)| &member.pod).collect::<BTreeSet<_>>().len() > 1
 }
 
-/// Whether failovers that contradict each other explain the symptom, of which this rule confirms a cause if it is taken alone.
+/// Whether failovers that contradict each other explain the symptom, of which this rule confirms a
+/// cause if it is taken alone.
 fn is_of_rival_failovers(effect: &Context<'_>, rule: Option<&Rule>) -> bool {
     let roles = [
         Kind::NoMaster,
@@ -93,7 +95,8 @@ fn is_of_rival_failovers(effect: &Context<'_>, rule: Option<&Rule>) -> bool {
         && rule.is_none_or(|rule| has_wrong_roles && causes::OF_ROLES.contains(&rule.id))
 }
 
-/// Whether `root`, which sorts earlier, explains `effect`. `rule` confirms a cause of `effect` alone.
+/// Whether `root`, which sorts earlier, explains `effect`. `rule` confirms a cause of `effect`
+/// alone.
 pub(super) fn follows(effect: &Context<'_>, root: &Context<'_>, rule: Option<&Rule>) -> bool {
     let Some(cause) = root.problem() else {
         return root.is_not_promoted() && effect.is(&[Kind::NoMaster]);

@@ -91,7 +91,8 @@ impl<'a> Context<'a> {
         }
     }
 
-    /// The shard that lost writes, unless only processes from before the event were master: then the disk played no part.
+    /// The shard that lost writes, unless only processes from before the event were master: then
+    /// the disk played no part.
     pub(super) fn restarted_shard(&self) -> Option<&'a Shard> {
         let is_old = |member: &Member| {
             member.run_id.is_some()

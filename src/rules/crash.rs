@@ -1,4 +1,5 @@
-//! Diagnoses a container that does not start, from the kubelet's error and its log. Steps and findings both report this diagnosis.
+//! Diagnoses a container that does not start, from the kubelet's error and its log. Steps and
+//! findings both report this diagnosis.
 
 use super::{
     logs::message,
@@ -121,7 +122,8 @@ pub(crate) fn is_sidecar(roles: &Roles, workload: &Object, name: &str) -> bool {
     !is_server && containers.any(|container| container.name() == name && !container.init)
 }
 
-/// Why the kubelet's error says nothing about production: it names a key that an operator adds to a Secret of the files.
+/// Why the kubelet's error says nothing about production: it names a key that an operator adds to a
+/// Secret of the files.
 pub(crate) fn key_of_an_operator(
     written: &ManifestSet,
     workload: &Object,
@@ -148,7 +150,8 @@ pub(crate) fn key_of_an_operator(
     None
 }
 
-/// The lines that show why a program exited: from the error on, if Redis names one, or else the last ones.
+/// The lines that show why a program exited: from the error on, if Redis names one, or else the
+/// last ones.
 pub(crate) fn end_of(log: &str) -> Vec<String> {
     let mut lines: Vec<&str> = log.lines().map(message).filter(|line| !line.is_empty()).collect();
     // A Go program, such as the exporter, prints its whole help after the wrong flag.
@@ -201,7 +204,8 @@ fn quoted(words: &str) -> Option<&str> {
     rest.split_once('"').map(|(name, _)| name)
 }
 
-/// Whether the server refuses a config line that stands in the files as it is. A line that a script made may differ next time.
+/// Whether the server refuses a config line that stands in the files as it is. A line that a script
+/// made may differ next time.
 pub(crate) fn refuses_a_line_of(set: &ManifestSet, cause: &Cause) -> bool {
     // A name may resolve a moment later.
     if cause.last_words.iter().any(|line| Logged::UnresolvedMaster.is_in(line)) {
@@ -283,7 +287,8 @@ spec:
     ) {
         let folder = tempfile::tempdir().expect("a folder");
         let file = folder.path().join("compose.yaml");
-        let compose = "services:\n  redis:\n    image: redis:7\n    user: '999'\n    volumes: ['data:/data']\nvolumes:\n  data:\n";
+        let compose = "services:\n  redis:\n    image: redis:7\n    user: '999'\n    volumes: \
+                       ['data:/data']\nvolumes:\n  data:\n";
         std::fs::write(&file, compose).expect("written");
         let set = ManifestSet::load(&file).await.expect("a set");
         let roles = Roles::of(&set);
@@ -307,7 +312,8 @@ spec:
 
     #[test]
     fn the_error_is_quoted_and_no_time() {
-        let log = "7:X 21 Dec 2026 07:36:00.123 # Sentinel started\n\n*** FATAL CONFIG FILE ERROR (Redis 7.2.4) ***\nReading the configuration file, at line 4\n";
+        let log = "7:X 21 Dec 2026 07:36:00.123 # Sentinel started\n\n*** FATAL CONFIG FILE ERROR \
+                   (Redis 7.2.4) ***\nReading the configuration file, at line 4\n";
         assert_eq!(
             end_of(log),
             [
@@ -348,7 +354,8 @@ spec:
     #[case::a_name_that_is_not_there_yet(&[">>> 'sentinel monitor m redis-0 6379'", "Can't resolve instance hostname."], false)]
     #[case::no_config_line(&["Connection refused"], false)]
     fn only_a_refused_line_of_the_files_is_certain(#[case] log: &[&str], #[case] is_certain: bool) {
-        let map = "{apiVersion: v1, kind: ConfigMap, metadata: {name: c}, data: {s.conf: \"port 1\\nsentinel monitor m redis-0 6379\\n\"}}";
+        let map = "{apiVersion: v1, kind: ConfigMap, metadata: {name: c}, data: {s.conf: \"port \
+                   1\\nsentinel monitor m redis-0 6379\\n\"}}";
         let set = ManifestSet::parse(map, "c.yaml").expect("manifests");
         let cause = Cause {
             last_words: log.iter().map(|line| (*line).to_owned()).collect(),

@@ -11,11 +11,13 @@ use crate::{
 use std::path::{Path, PathBuf};
 
 /// Programs and words of the shell that change the content of no file, except by a redirection.
-const HARMLESS: &str = ": [ [[ awk base64 basename bc break case cat cd chgrp chmod chown continue cut date declare df dig dirname done \
-    du echo envsubst esac exit export expr false fi for free function getent grep head hostname id jq kill local \
-    logger ls md5sum mkdir mktemp nc nproc nslookup pgrep ping printenv printf ps pwd read readlink readonly \
-    realpath return seq set sha1sum sha256sum shift shopt sleep stat sync sysctl tail test touch tr true type ulimit \
-    umask uname uniq unset wait wc which whoami";
+const HARMLESS: &str = ": [ [[ awk base64 basename bc break case cat cd chgrp chmod chown \
+                        continue cut date declare df dig dirname done du echo envsubst esac exit \
+                        export expr false fi for free function getent grep head hostname id jq \
+                        kill local logger ls md5sum mkdir mktemp nc nproc nslookup pgrep ping \
+                        printenv printf ps pwd read readlink readonly realpath return seq set \
+                        sha1sum sha256sum shift shopt sleep stat sync sysctl tail test touch tr \
+                        true type ulimit umask uname uniq unset wait wc which whoami";
 /// What makes `redis-cli` leave the data as it is.
 const QUESTIONS: &[&str] = &[
     "ping",
@@ -57,7 +59,8 @@ pub(super) fn append_only(server: &Server) -> Vec<String> {
 }
 
 impl DataFiles {
-    /// These files in a directory of the server; `None` if the container of the script does not mount them.
+    /// These files in a directory of the server; `None` if the container of the script does not
+    /// mount them.
     pub(super) fn named(
         facts: &Facts<'_>,
         server: &Server,

@@ -5,7 +5,8 @@ use crate::{
     rules::{Facts, explanation::Explanation},
 };
 
-/// Early versions ignore the file, or read a bare password from it. This one is known to need the map.
+/// Early versions ignore the file, or read a bare password from it. This one is known to need the
+/// map.
 const JSON_SINCE: [u32; 2] = [1, 20];
 
 pub(super) fn bare_password_file(facts: &Facts<'_>) -> Option<Explanation> {
@@ -38,7 +39,8 @@ fn explain(facts: &Facts<'_>, id: &ContainerId) -> Option<Explanation> {
     }
 
     let why = format!(
-        "the exporter {} would not start: its password file {path} is no JSON map of addresses to passwords",
+        "the exporter {} would not start: its password file {path} is no JSON map of addresses to \
+         passwords",
         id.name
     );
     let explanation = facts
@@ -60,7 +62,8 @@ fn needs_json(id: &ContainerId) -> bool {
         && (version.is_empty() || version[..] >= JSON_SINCE[..])
 }
 
-/// The file that the exporter reads. It reads none if it has a password, which a script or `envFrom` may give it.
+/// The file that the exporter reads. It reads none if it has a password, which a script or
+/// `envFrom` may give it.
 fn password_file(facts: &Facts<'_>, container: &Container<'_>) -> Option<String> {
     let environment = facts.set.environment(container);
     let variable = |name: &str| environment.iter().find(|variable| variable.name == name);

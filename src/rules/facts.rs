@@ -147,14 +147,16 @@ impl<'a> Facts<'a> {
         self.scripts(server).iter().flat_map(Script::at_start).any(is_wanted)
     }
 
-    /// Whether a command or a mounted file has one of these settings. It is then unknown whether the server lacks it.
+    /// Whether a command or a mounted file has one of these settings. It is then unknown whether
+    /// the server lacks it.
     pub(super) fn may_set(&self, server: &Server, settings: &[&str]) -> bool {
         self.scripts(server)
             .iter()
             .any(|script| settings.iter().any(|setting| !script.lines_with(setting).is_empty()))
     }
 
-    /// The first line of [`Self::lines`] with one of these lower-case texts. It only chooses the line to show, and decides nothing.
+    /// The first line of [`Self::lines`] with one of these lower-case texts. It only chooses the
+    /// line to show, and decides nothing.
     pub(super) fn mention(&self, server: &Server, texts: &[&str]) -> Option<Place> {
         self.lines(server)
             .into_iter()
@@ -162,8 +164,9 @@ impl<'a> Facts<'a> {
             .map(|(_, place)| place)
     }
 
-    /// The commands, hooks and mounted files of the server and of its init containers, without comments. They may hold secrets.
-    /// They are the text that a repair edits. A rule decides from [`Self::scripts`].
+    /// The commands, hooks and mounted files of the server and of its init containers, without
+    /// comments. They may hold secrets. They are the text that a repair edits. A rule decides from
+    /// [`Self::scripts`].
     pub(crate) fn lines(&self, server: &Server) -> Vec<(String, Place)> {
         let containers =
             self.workload(server).into_iter().flat_map(|workload| workload.containers());

@@ -15,7 +15,8 @@ pub(crate) fn explain(id: &str) -> Option<String> {
     let mut text = format!("## {id}\n\n{}\n", rule.explanation);
     if let Some([example, near_miss]) = rule.example {
         text += &format!(
-            "\n`check` reports:\n\n```yaml\n{example}\n```\n\nIt does not report:\n\n```yaml\n{near_miss}\n```\n"
+            "\n`check` reports:\n\n```yaml\n{example}\n```\n\nIt does not \
+             report:\n\n```yaml\n{near_miss}\n```\n"
         );
     }
     if !rule.fix.is_empty() {

@@ -77,21 +77,26 @@ struct Rule {
     confirm: fn(&Context<'_>) -> Option<Explanation>,
     /// Warnings that an observation shows without a symptom.
     inspect: fn(&Facts<'_>, &Observation) -> Vec<Explanation>,
-    /// Explains a failed hook, a kill, a restart or a warning event that neither the fault nor a symptom explains.
+    /// Explains a failed hook, a kill, a restart or a warning event that neither the fault nor a
+    /// symptom explains.
     explain_sign: fn(&Facts<'_>, &Sign<'_>) -> Option<Explanation>,
     /// A risk that only `check` reports. `verify` learns by running whether it is real.
     check: fn(&Facts<'_>) -> Option<Explanation>,
     /// The same for something that the manifests declare at one end only.
     explain_end: fn(&Facts<'_>, &LooseEnd<'_>) -> Option<Explanation>,
-    /// The part of `check` that timing or the scheduler decides, with its event. A run of that event cannot refute it.
+    /// The part of `check` that timing or the scheduler decides, with its event. A run of that
+    /// event cannot refute it.
     race: fn(&Facts<'_>) -> Option<Explanation>,
-    /// The events at which only a run can show that Redis keeps its data, if this cause is predicted.
+    /// The events at which only a run can show that Redis keeps its data, if this cause is
+    /// predicted.
     doubts: &'static [Event],
-    /// Changes of a healthy set under which `predict` or `check` fires, and under which it nearly does. See `checks/tests/mod.rs`.
+    /// Changes of a healthy set under which `predict` or `check` fires, and under which it nearly
+    /// does. See `checks/tests/mod.rs`.
     example: Option<[&'static str; 2]>,
     /// The edits that `fix` tries. Advice takes its cautions and its Helm values from them.
     repair: Option<Repair>,
-    /// Edits that follow its advice where `fix` knows none. They are only tried in memory, so they may invent a value.
+    /// Edits that follow its advice where `fix` knows none. They are only tried in memory, so they
+    /// may invent a value.
     sketch: Option<Repair>,
 }
 
@@ -103,7 +108,8 @@ impl Rule {
         id: rule_ids::CAUSE_UNKNOWN,
         title: "Something went wrong, and no rule knows why",
         category: Category::General,
-        explanation: "Something went wrong and no rule found its evidence. The finding lists what was seen.",
+        explanation: "Something went wrong and no rule found its evidence. The finding lists what \
+                      was seen.",
         fix: "",
         predict: |_| Vec::new(),
         confirm: |_| None,
@@ -142,7 +148,8 @@ pub(crate) struct Diagnosis {
 }
 
 impl Diagnosis {
-    /// Adds the risks of a Redis that has no run of its own, unless their cause is reported already.
+    /// Adds the risks of a Redis that has no run of its own, unless their cause is reported
+    /// already.
     pub(crate) fn add_predictions(&mut self, facts: &Facts<'_>, observation: &Observation) {
         let mut drafts = Vec::new();
         add_risks(facts, observation, &mut drafts);
@@ -251,7 +258,8 @@ fn explain_signs(
     }
 }
 
-/// What the tags of its images show about a Redis that could not be tested. `old` is the one that an upgrade replaces.
+/// What the tags of its images show about a Redis that could not be tested. `old` is the one that
+/// an upgrade replaces.
 pub(crate) fn of_tags(facts: &Facts<'_>, old: Option<&Redis>) -> Vec<Finding> {
     let drafts = causes::of_tags(facts, old)
         .map(|(rule, explanation)| Draft::new(rule, explanation.predicted()));
@@ -286,7 +294,8 @@ fn add_risks(facts: &Facts<'_>, observation: &Observation, drafts: &mut Vec<Draf
                 _ => !observation.is_upgrade() || rule.category == Category::OpenLogin,
             };
             if !is_known && is_due {
-                // It fails the event that shows it, and not this one. A missing login depends on no event.
+                // It fails the event that shows it, and not this one. A missing login depends on no
+                // event.
                 let impact = if rule.category == Category::OpenLogin {
                     risk.impact
                 } else {
@@ -310,7 +319,8 @@ fn irrefutable(rule: &Rule, facts: &Facts<'_>, observation: &Observation) -> Vec
     predictions
 }
 
-/// The last step of `check` and `verify`: weighs the drafts by the use of Redis, and adds those of its connections.
+/// The last step of `check` and `verify`: weighs the drafts by the use of Redis, and adds those of
+/// its connections.
 fn conclude(
     facts: &Facts<'_>,
     drafts: Vec<Draft>,

@@ -16,11 +16,13 @@ use crate::{
 pub(super) const RULE: Rule = Rule {
     id: WORKLOAD_NOT_RESTARTED,
     title: "The change does not restart a workload that it affects",
-    explanation: "A container reads its variables once, at its start. A changed Secret or ConfigMap restarts no pod, so a new \
-        setting has no effect, and Redis and its clients can end up with different passwords. \
-        A chart makes a new random password at each upgrade, unless it looks the old one up.",
-    fix: "Restart Redis and its clients together: put a checksum of the Secret or ConfigMap into the annotations of each pod template. \
-        If a chart generates the password, set a fixed one or keep it with `lookup`.",
+    explanation: "A container reads its variables once, at its start. A changed Secret or \
+                  ConfigMap restarts no pod, so a new setting has no effect, and Redis and its \
+                  clients can end up with different passwords. A chart makes a new random \
+                  password at each upgrade, unless it looks the old one up.",
+    fix: "Restart Redis and its clients together: put a checksum of the Secret or ConfigMap into \
+          the annotations of each pod template. If a chart generates the password, set a fixed \
+          one or keep it with `lookup`.",
     ..Rule::UNKNOWN
 };
 
@@ -39,8 +41,12 @@ pub(super) fn drafts(facts: &Facts<'_>, observation: &Observation) -> Vec<Draft>
     let clients = clients
         .filter_map(|(connection, attempt)| of_connection(facts, upgrade, connection, attempt));
     let servers = upgrade.with_old_password.iter().filter_map(|workload| {
-        let server = facts.roles.servers().find(|server| server.id.workload.to_string() == *workload)?;
-        let why = format!("{workload} is not restarted and would keep the old password, while the rest of this Redis gets the new one");
+        let server =
+            facts.roles.servers().find(|server| server.id.workload.to_string() == *workload)?;
+        let why = format!(
+            "{workload} is not restarted and would keep the old password, while the rest of this \
+             Redis gets the new one"
+        );
         Some(Explanation::new(server, why).predicted().fails(Source::Written))
     });
     clients
@@ -70,7 +76,8 @@ fn of_connection(
                 "the upgrade"
             };
             let why = format!(
-                "{client} is not restarted and keeps the old {kept}, so it cannot use {redis} after {when}"
+                "{client} is not restarted and keeps the old {kept}, so it cannot use {redis} \
+                 after {when}"
             );
             Explanation { subject: connection.workload.to_string(), why, ..Explanation::default() }
                 .at(connection.place.clone())
@@ -78,7 +85,8 @@ fn of_connection(
         Outdated::Redis => {
             let kept = if is_login { "password" } else { "settings" };
             let why = format!(
-                "{redis} is not restarted and keeps the old {kept}, so the new pods of {client} cannot use it"
+                "{redis} is not restarted and keeps the old {kept}, so the new pods of {client} \
+                 cannot use it"
             );
             Explanation::new(&facts.redis.server, why)
         }

@@ -211,7 +211,8 @@ async fn a_handover_that_fails_gets_its_own_advice(
     assert!(found.iter().all(|finding| finding.id != "split-brain-writes"), "{found:#?}");
 }
 
-/// Every error of `check` is one of `verify`. Every cause in the files that keeps Redis from starting is an error of `check`.
+/// Every error of `check` is one of `verify`. Every cause in the files that keeps Redis from
+/// starting is an error of `check`.
 #[tokio::test]
 async fn check_and_verify_agree_on_what_the_files_decide() {
     let (cases, mut decided) =
@@ -266,7 +267,8 @@ async fn check_and_verify_agree_on_what_the_files_decide() {
     assert!(decided >= 5, "only {decided} errors of verify are predicted under their id");
 }
 
-/// A run that tried nothing agrees with "unknown" only. Events such as a failover are not in the line.
+/// A run that tried nothing agrees with "unknown" only. Events such as a failover are not in the
+/// line.
 #[tokio::test]
 async fn the_line_of_check_agrees_with_each_run_or_says_unknown() {
     let mut agreed = Vec::new();

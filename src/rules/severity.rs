@@ -1,4 +1,5 @@
-//! Derives the severity of a finding from its impact and its weakest fact. No rule chooses a severity.
+//! Derives the severity of a finding from its impact and its weakest fact. No rule chooses a
+//! severity.
 
 use crate::{manifest::Source, survival::Severity};
 

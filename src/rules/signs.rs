@@ -1,4 +1,5 @@
-//! Lists what a run saw besides its symptoms: warning events, failed hooks, kills after the grace period and restarts.
+//! Lists what a run saw besides its symptoms: warning events, failed hooks, kills after the grace
+//! period and restarts.
 //!
 //! Each sign belongs to the fault, to a symptom, or gets a finding of its own.
 
@@ -15,7 +16,8 @@ use crate::{
 };
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Events of a pod that starts, stops or loses its node. If their cause lasts, the pod is not ready, which is a symptom.
+/// Events of a pod that starts, stops or loses its node. If their cause lasts, the pod is not
+/// ready, which is a symptom.
 const PASSING: &[&str] = &[
     "Failed",
     "FailedAttachVolume",
@@ -209,7 +211,8 @@ impl<'o> Sign<'o> {
         pods.filter(|pod| self.member.is_some_and(|member| member.pod == **pod)).count() as u64
     }
 
-    /// How many faults hit its pod, and not an earlier one of that name. Each may restart its containers once.
+    /// How many faults hit its pod, and not an earlier one of that name. Each may restart its
+    /// containers once.
     fn hits(&self) -> u64 {
         let ends_one_container = self.observation.faults.len() == 1
             && self
@@ -231,7 +234,8 @@ impl<'o> Sign<'o> {
             .count() as u64
     }
 
-    /// Whether its container restarted after it had been up, more often than faults explain. Otherwise only its starts failed.
+    /// Whether its container restarted after it had been up, more often than faults explain.
+    /// Otherwise only its starts failed.
     pub(super) fn had_been_up(&self, restarted: &Restarted) -> bool {
         let up = members(self.observation)
             .filter(|seen| seen.ready && seen.answers())
@@ -304,7 +308,8 @@ impl<'o> Sign<'o> {
         })
     }
 
-    /// The line of a field of its container, such as `/lifecycle`, or of the nearest field above it.
+    /// The line of a field of its container, such as `/lifecycle`, or of the nearest field above
+    /// it.
     pub(super) fn field(&self, facts: &Facts<'_>, pointer: &str) -> Option<Place> {
         self.spec(facts).map(|container| {
             container.workload.object.place_of(&format!("{}{pointer}", container.pointer))

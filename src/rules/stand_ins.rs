@@ -1,4 +1,5 @@
-//! Finds in logs what the stand-in for an image lacks, and makes the record of it. `base::assumption` decides what follows.
+//! Finds in logs what the stand-in for an image lacks, and makes the record of it.
+//! `base::assumption` decides what follows.
 
 use crate::{
     base::assumption::{Assumption, Kind},
@@ -81,14 +82,17 @@ impl<'a> StandIn<'a> {
         let errors = ["ModuleNotFoundError", "Error: Cannot find module", "MODULE_NOT_FOUND"];
         let line = log.iter().find(|line| errors.iter().any(|error| line.contains(error)))?;
         if line.contains("'/usr/local/bin/") {
-            let remedy = "In a script, `$0` is a link in /usr/local/bin. Its own folder is `$(dirname \"$(readlink -f \"$0\")\")`.";
+            let remedy = "In a script, `$0` is a link in /usr/local/bin. Its own folder is \
+                          `$(dirname \"$(readlink -f \"$0\")\")`.";
             return Some(Lack { remedy: remedy.to_owned(), ..self.lack("a file", line) });
         }
-        let remedy = "Put the libraries into the folder of the program, and start it from its virtual environment if it has one.";
+        let remedy = "Put the libraries into the folder of the program, and start it from its \
+                      virtual environment if it has one.";
         Some(Lack { remedy: remedy.to_owned(), ..self.lack("a library", line) })
     }
 
-    /// The stand-in for PostgreSQL has another version and fewer extensions, so none of its crashes says anything about the image.
+    /// The stand-in for PostgreSQL has another version and fewer extensions, so none of its crashes
+    /// says anything about the image.
     fn of_database(self, log: &[String]) -> Option<Lack> {
         Programs::is_postgres(self.image)
             .then(|| self.lack("something that it needs to start", &log.join(" / ")))
@@ -101,24 +105,34 @@ impl<'a> StandIn<'a> {
         })
     }
 
-    /// A command that a probe or a hook does not find. A script at another path must come from the manifests.
+    /// A command that a probe or a hook does not find. A script at another path must come from the
+    /// manifests.
     pub(super) fn lacks_tool<'l>(self, output: impl IntoIterator<Item = &'l str>) -> Option<Lack> {
         output.into_iter().find_map(|line| {
             if self.lacks_shell_feature(line) {
                 return Some(self.lack("a shell feature", line));
             }
-            let tool = not_found(line).filter(|tool| !tool.contains('/') || tool.contains("bin/"))?;
-            let is_main_program = line.contains(": executable file not found") && ImageRef::parse(self.image).family().is_none();
+            let tool =
+                not_found(line).filter(|tool| !tool.contains('/') || tool.contains("bin/"))?;
+            let is_main_program = line.contains(": executable file not found")
+                && ImageRef::parse(self.image).family().is_none();
             let otherwise = if is_main_program {
-                format!("name a program called {tool} under `images:` in the config file. It sees only its own folder")
+                format!(
+                    "name a program called {tool} under `images:` in the config file. It sees \
+                     only its own folder"
+                )
             } else {
                 format!("install {tool} on this machine")
             };
-            Some(Lack { remedy: format!("Run with access to the registry, or {otherwise}."), ..self.lack(tool, line) })
+            Some(Lack {
+                remedy: format!("Run with access to the registry, or {otherwise}."),
+                ..self.lack(tool, line)
+            })
         })
     }
 
-    /// Whether dash, the `sh` of this machine, refuses what the `sh` of the image may take. Dash has `pipefail` since Debian 13.
+    /// Whether dash, the `sh` of this machine, refuses what the `sh` of the image may take. Dash
+    /// has `pipefail` since Debian 13.
     fn lacks_shell_feature(self, line: &str) -> bool {
         let is_of = |systems: &[&str]| systems.iter().any(|name| self.image.contains(name));
         line.contains(": Bad substitution") && is_of(&["alpine", "busybox"])
@@ -146,7 +160,9 @@ impl<'a> StandIn<'a> {
     }
 
     fn lack(self, what: &str, line: &str) -> Lack {
-        let remedy = "Run with access to the registry, or name a program under `images:` in the config file.".to_owned();
+        let remedy = "Run with access to the registry, or name a program under `images:` in the \
+                      config file."
+            .to_owned();
         let record = Assumption::hindering(
             Kind::StandIn,
             self.image,
@@ -172,7 +188,8 @@ pub(super) fn source(context: &Context<'_>) -> Source {
     lack.map(Source::from).or_else(|| plugin_policy(context)).unwrap_or(Source::Observed)
 }
 
-/// The server refuses other hosts, and that of the image may not: before Redis 7 a `bind` admits them, and a vendor has its own default.
+/// The server refuses other hosts, and that of the image may not: before Redis 7 a `bind` admits
+/// them, and a vendor has its own default.
 fn protected_mode(context: &Context<'_>) -> Option<Lack> {
     let problem = context.problem_of(&[ProblemKind::Protected])?;
     let server = context.server();
@@ -306,7 +323,8 @@ mod tests {
         let error = format!("Error: Cannot find module '{module}'");
         let trace = "    at Module._load (node:internal/modules/cjs/loader:1038:27)\n".repeat(20);
         let log = format!(
-            "{error}\n{trace}  code: 'MODULE_NOT_FOUND',\n  requireStack: []\n}}\n\nNode.js v20.20.2\n"
+            "{error}\n{trace}  code: 'MODULE_NOT_FOUND',\n  requireStack: []\n}}\n\nNode.js \
+             v20.20.2\n"
         );
         let stand_in = StandIn { image: "shop:1", is_other_version: false };
         let lack = stand_in.lacks_to_start("", &crate::rules::crash::end_of(&log)).expect("a lack");

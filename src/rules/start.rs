@@ -18,7 +18,8 @@ pub(super) const RULE: Rule = Rule {
     id: rule_ids::MANIFESTS_DO_NOT_START,
     title: "The files cannot be deployed as they are",
     category: Category::Start,
-    explanation: "Nothing could run: the YAML is invalid, or the API server refuses an object. The finding quotes the error.",
+    explanation: "Nothing could run: the YAML is invalid, or the API server refuses an object. \
+                  The finding quotes the error.",
     check,
     example: Some([
         "container: {ports: [{name: redis-server-port, containerPort: 6379}]}",
@@ -41,7 +42,8 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
     if let Some(container) =
         Workload::of(workload).and_then(|workload| workload.containers().find(is_padded))
     {
-        let why = "the API server refuses its pods: the image must not have leading or trailing whitespace";
+        let why = "the API server refuses its pods: the image must not have leading or trailing \
+                   whitespace";
         return Some(
             facts
                 .warn(why)
@@ -76,7 +78,8 @@ fn services<'s>(set: &'s Index<'s>, object: &'s Object) -> Vec<&'s Object> {
     set.selectors("Service", &workload).filter(|service| leads_to(service, &workload)).collect()
 }
 
-/// The error for a refused object, if it is a Service of this workload that any cluster would refuse.
+/// The error for a refused object, if it is a Service of this workload that any cluster would
+/// refuse.
 pub(crate) fn refused_service(
     set: &Index<'_>,
     workload: &ObjectKey,

@@ -6,11 +6,14 @@ use crate::{
     verdicts::finding::Finding,
 };
 
-/// What the script does. Asking alone is not enough: until a failover ends, the Sentinels name the master that is gone.
-pub(crate) const ADVICE: &str = "At each start, ask the Sentinels for the master. Follow it once it answers: until their failover ends \
-    they name the old address, so ask again. `redis-conformance fix` tries such a script.";
+/// What the script does. Asking alone is not enough: until a failover ends, the Sentinels name the
+/// master that is gone.
+pub(crate) const ADVICE: &str = "At each start, ask the Sentinels for the master. Follow it once \
+                                 it answers: until their failover ends they name the old address, \
+                                 so ask again. `redis-conformance fix` tries such a script.";
 
-/// The epoch is read before the address, and so are the replicas: a failover that ends between two questions then costs one more round.
+/// The epoch is read before the address, and so are the replicas: a failover that ends between two
+/// questions then costs one more round.
 const ASK: &str = r#"# Follow the master of the latest failover. A Sentinel that has just started may name an earlier one.
 ask_sentinel() { timeout 1 redis-cli -h $sentinel -p @PORT@ sentinel "$@" 2>/dev/null || true; }
 current= latest=0 successors= failover=
@@ -27,7 +30,8 @@ for attempt in $(seq @SECONDS@); do
     [ -z "$named" ] || current=$named latest=$epoch
   done"#;
 
-/// A round without answers changes nothing. The time is the Sentinels', so it goes on if a probe restarts the container.
+/// A round without answers changes nothing. The time is the Sentinels', so it goes on if a probe
+/// restarts the container.
 const WAIT: &str = r#"  # That master is down. Let the Sentinels promote a replica that is up and has been in sync: it may have newer data.
   [ -z "$replicas" ] || successors=$(echo "$replicas" | sed -n '/^flags$/{n;h;}; /^master-link-down-time$/{n;H;}; /^slave-priority$/{n;/^0$/d;g;/-/d;/down/d;/disconnected/d;p;}')
   [ -n "$successors" ] && [ $silent_ms -lt @SECONDS@000 ] || break
@@ -87,7 +91,8 @@ fn filled_in(template: &str, facts: &Facts<'_>, sentinel: &Sentinel) -> Option<S
     let hosts = pods
         .map(|pods| pods.join(" "))
         .or_else(|| Some(server.services.first()?.key.name.clone()))?;
-    // Sentinels repeat a failed election after twice the failover timeout. Only a Redis without its data waits for that.
+    // Sentinels repeat a failed election after twice the failover timeout. Only a Redis without its
+    // data waits for that.
     let retry_ms = if keeps_data(facts) { 0 } else { monitor.failover_timeout.saturating_mul(2) };
     let longest_ms = retry_ms.saturating_add(monitor.down_after).saturating_add(TILT_MS);
     let text = template
@@ -106,9 +111,11 @@ fn keeps_data(facts: &Facts<'_>) -> bool {
 fn choose_role(facts: &Facts<'_>) -> Vec<String> {
     let port = facts.redis.server.port;
     let keeps_data = keeps_data(facts);
-    // A promoted replica that restarts without its data must not stay master: it would wipe the others.
+    // A promoted replica that restarts without its data must not stay master: it would wipe the
+    // others.
     let own_role = if keeps_data || !facts.redis.replicates { "--replicaof no one" } else { "" };
-    // A master with its data resumes at once, unless the Sentinels may be about to replace it, or would not see it return.
+    // A master with its data resumes at once, unless the Sentinels may be about to replace it, or
+    // would not see it return.
     let resume = if keeps_data && is_reachable_before_ready(facts) {
         "; [ -n \"$failover\" ] || break"
     } else {

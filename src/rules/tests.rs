@@ -29,14 +29,17 @@ fn each_rule_has_a_title_of_its_own() {
 fn the_page_of_rules_is_current() {
     let ids = manual::ids();
     assert!(ids.windows(2).all(|pair| pair[0] != pair[1]));
-    let mut page = "<!-- Generated from src/rules; run UPDATE=1 cargo test --lib rules to update it. -->\n# Rules\n\n\
-        Each finding has one of these ids. It is `observed` if the run proves it, and `predicted` if it is a risk. \
-        `redis-conformance explain ID` prints one section of this page.\n\n\
-        An example shows what differs from a StatefulSet of one Redis with `appendonly yes`, a claim of 1Gi at `/data` and a Service. \
-        With `sentinel.conf` there are three pods, each with a Sentinel that runs from a copy of that file. `null` removes a field.\n\n\
-        These ids have no rule: `not-tested` (a Redis could not be tested), `survival` (a cause from an older report), and for \
-        `--max-outage`, `--max-loss` and `--require`: `outage-too-long`, `loss-too-large`, `limit-not-measured`, \
-        `required-event-failed` and `required-event-not-tried`.\n"
+    let mut page = "<!-- Generated from src/rules; run UPDATE=1 cargo test --lib rules to update \
+                    it. -->\n# Rules\n\nEach finding has one of these ids. It is `observed` if \
+                    the run proves it, and `predicted` if it is a risk. `redis-conformance \
+                    explain ID` prints one section of this page.\n\nAn example shows what differs \
+                    from a StatefulSet of one Redis with `appendonly yes`, a claim of 1Gi at \
+                    `/data` and a Service. With `sentinel.conf` there are three pods, each with a \
+                    Sentinel that runs from a copy of that file. `null` removes a field.\n\nThese \
+                    ids have no rule: `not-tested` (a Redis could not be tested), `survival` (a \
+                    cause from an older report), and for `--max-outage`, `--max-loss` and \
+                    `--require`: `outage-too-long`, `loss-too-large`, `limit-not-measured`, \
+                    `required-event-failed` and `required-event-not-tried`.\n"
         .to_owned();
     page.extend(ids.into_iter().filter_map(explain).map(|section| format!("\n{section}")));
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/reference/rules.md");
@@ -65,7 +68,8 @@ spec:
       volumes: [{name: conf, configMap: {name: conf}}]
       containers:
       - {name: redis, image: redis, volumeMounts: [{name: conf, mountPath: /conf}], FIELDS}
-      - {name: sentinel, image: redis, volumeMounts: [{name: conf, mountPath: /conf}], args: [redis-sentinel, /conf/sentinel.conf]}
+      - {name: sentinel, image: redis, volumeMounts: [{name: conf, mountPath: /conf}], args: \
+                         [redis-sentinel, /conf/sentinel.conf]}
 ";
 const PASSWORD: &str = "args: [--requirepass, example]";
 
@@ -73,7 +77,8 @@ fn findings(fields: &str, changes: &Value, kinds: &[SymptomKind]) -> Vec<Finding
     diagnosis(fields, changes, kinds).findings
 }
 
-/// Diagnoses a rollout that replaces pod `a` by `b`. `changes` maps pointers into the observation to values. The last symptom is an error.
+/// Diagnoses a rollout that replaces pod `a` by `b`. `changes` maps pointers into the observation
+/// to values. The last symptom is an error.
 fn diagnosis(fields: &str, changes: &Value, kinds: &[SymptomKind]) -> Diagnosis {
     let set = ManifestSet::parse(&MANIFESTS.replace("FIELDS", fields), "r.yaml").unwrap();
     let roles = Roles::of(&set);
@@ -392,11 +397,22 @@ fn the_tags_warn_only_of_files_that_would_be_refused(
     #[case] claim: &str,
     #[case] warns: bool,
 ) {
-    let [old, new] = [("redis:8", old, "data"), ("valkey/valkey:9", new, claim)].map(|(image, args, claim)| {
-        let container = format!("{{name: redis, image: '{image}', args: [{args}], volumeMounts: [{{name: data, mountPath: /data}}]}}");
-        let spec = format!("{{containers: [{container}], volumes: [{{name: data, persistentVolumeClaim: {{claimName: {claim}}}}}]}}");
-        ManifestSet::parse(&format!("{{apiVersion: v1, kind: Pod, metadata: {{name: redis}}, spec: {spec}}}"), "r.yaml").unwrap()
-    });
+    let [old, new] =
+        [("redis:8", old, "data"), ("valkey/valkey:9", new, claim)].map(|(image, args, claim)| {
+            let container = format!(
+                "{{name: redis, image: '{image}', args: [{args}], volumeMounts: [{{name: data, \
+                 mountPath: /data}}]}}"
+            );
+            let spec = format!(
+                "{{containers: [{container}], volumes: [{{name: data, persistentVolumeClaim: \
+                 {{claimName: {claim}}}}}]}}"
+            );
+            ManifestSet::parse(
+                &format!("{{apiVersion: v1, kind: Pod, metadata: {{name: redis}}, spec: {spec}}}"),
+                "r.yaml",
+            )
+            .unwrap()
+        });
     let roles = Roles::of(&new);
     let index = Index::of(&new);
     let usage = Usage::default();
@@ -451,7 +467,8 @@ spec:
   template:
     spec:
       containers:
-      - {name: sentinel, image: redis, command: [sh, -c, 'echo sentinel monitor m redis-0.redis 6379 2 > /s.conf; redis-sentinel /s.conf']}
+      - {name: sentinel, image: redis, command: [sh, -c, 'echo sentinel monitor m redis-0.redis \
+                6379 2 > /s.conf; redis-sentinel /s.conf']}
       - name: redis
         image: redis
         command:

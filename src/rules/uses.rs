@@ -1,4 +1,5 @@
-//! Weighs findings by what a Redis is used for: a cache may lose its data, a queue and a store may not.
+//! Weighs findings by what a Redis is used for: a cache may lose its data, a queue and a store may
+//! not.
 
 use crate::{
     manifest::{
@@ -32,7 +33,8 @@ use std::{cmp::Reverse, collections::BTreeMap};
 /// The longest time between snapshots, in seconds, that counts as a chosen limit for the loss.
 const FREQUENT_SNAPSHOTS: u64 = 60;
 
-/// Sorts findings by how much they matter: by severity, then an open port, failing clients and lost data before the rest.
+/// Sorts findings by how much they matter: by severity, then an open port, failing clients and lost
+/// data before the rest.
 pub(crate) fn priority(finding: &Finding) -> impl Ord + use<> {
     let category = category(&finding.id);
     let topics = [
@@ -58,12 +60,14 @@ fn saves_often(redis: &Redis) -> bool {
         && redis.server.config.saves().iter().any(is_frequent)
 }
 
-/// The use that the config file states. It names a Redis in every file, and is not meant for those for development.
+/// The use that the config file states. It names a Redis in every file, and is not meant for those
+/// for development.
 fn stated(usage: &Usage) -> Option<Use> {
     usage.kind().filter(|_| usage.is_stated() && usage.development.is_none())
 }
 
-/// The impact of a symptom. A loss is a failure at an event that the stated use must survive, and at a restore.
+/// The impact of a symptom. A loss is a failure at an event that the stated use must survive, and
+/// at a restore.
 pub(super) fn impact(context: &Context<'_>) -> Impact {
     let impact = Impact::from(context.symptom.severity);
     let is_loss =
@@ -187,7 +191,8 @@ fn spare_restore(usage: &Usage, finding: &mut Finding) {
         usage.restore.as_ref().filter(|restore| !restore.converts).zip(finding.fix.as_mut())
     {
         fix.text = format!(
-            "Save more often, such as with `save 60 1`. Keep `appendonly` off: with it, Redis would ignore the backup of {}.",
+            "Save more often, such as with `save 60 1`. Keep `appendonly` off: with it, Redis \
+             would ignore the backup of {}.",
             restore.by
         );
         fix.safe_for_existing_data = true;
@@ -202,12 +207,14 @@ fn ask_for_use(facts: &Facts<'_>, draft: &mut Draft) {
     );
     if let Some(fix) = draft.finding.fix.as_mut().filter(|_| depends) {
         fix.text.push_str(&format!(
-            " For advice that suits this Redis, state its use in redis-conformance.yaml: `uses: {{{name}: cache}}`, `queue` or `store`."
+            " For advice that suits this Redis, state its use in redis-conformance.yaml: `uses: \
+             {{{name}: cache}}`, `queue` or `store`."
         ));
     }
 }
 
-/// A Redis of unknown use gets one finding for its losses: that of the volume, without which the append-only file keeps little.
+/// A Redis of unknown use gets one finding for its losses: that of the volume, without which the
+/// append-only file keeps little.
 pub(crate) fn fold_losses(verdict: &mut Verdict) {
     let mut by_redis = BTreeMap::<_, Vec<&mut Finding>>::new();
     for scenario in &mut verdict.scenarios {

@@ -15,22 +15,28 @@ use crate::{
 const STUCK: Rule = Rule {
     id: "worker-never-listens-again",
     title: "A worker does not listen again after a fault",
-    explanation: "A workload was blocked or subscribed before a fault, and is not so again although Redis is healthy. It takes no jobs or messages until it is restarted.",
-    fix: "Update its queue library, and let it reconnect and subscribe without a limit. Or let it exit when it loses Redis.",
+    explanation: "A workload was blocked or subscribed before a fault, and is not so again \
+                  although Redis is healthy. It takes no jobs or messages until it is restarted.",
+    fix: "Update its queue library, and let it reconnect and subscribe without a limit. Or let it \
+          exit when it loses Redis.",
     ..Rule::UNKNOWN
 };
 const HALF_OPEN: Rule = Rule {
     id: "worker-waits-on-dead-connection",
     title: "A worker keeps waiting on a dead connection",
-    explanation: "A lost node closes no connection. A worker without a read timeout or a short TCP keepalive keeps waiting for the old Redis.",
-    fix: "Give its client a TCP keepalive of a few seconds (Celery: `socket_keepalive` and its options), or a read timeout above its blocking time (ioredis: `socketTimeout`).",
+    explanation: "A lost node closes no connection. A worker without a read timeout or a short \
+                  TCP keepalive keeps waiting for the old Redis.",
+    fix: "Give its client a TCP keepalive of a few seconds (Celery: `socket_keepalive` and its \
+          options), or a read timeout above its blocking time (ioredis: `socketTimeout`).",
     ..Rule::UNKNOWN
 };
 const UNTESTED: Rule = Rule {
     id: rule_ids::WORKER_NOT_TESTED,
     title: "A worker could not be tested",
-    explanation: "Only a worker that runs, is idle, and blocks or subscribes can be tested. Redis must show its connections in `CLIENT LIST`.",
-    fix: "Remove that cause, or name the other workers: `--run-applications=NAME`. A feature can test this one with a real job.",
+    explanation: "Only a worker that runs, is idle, and blocks or subscribes can be tested. Redis \
+                  must show its connections in `CLIENT LIST`.",
+    fix: "Remove that cause, or name the other workers: `--run-applications=NAME`. A feature can \
+          test this one with a real job.",
     ..Rule::UNKNOWN
 };
 pub(super) const RULES: &[Rule] = &[STUCK, HALF_OPEN, UNTESTED];
@@ -54,7 +60,8 @@ pub(crate) fn of_worker(
         ),
         Listens::Exits { exit_code } => {
             let why = format!(
-                "{key} never listens again: it exits with code {exit_code} when it loses Redis, and nothing restarts it"
+                "{key} never listens again: it exits with code {exit_code} when it loses Redis, \
+                 and nothing restarts it"
             );
             let fix = if facts.is_compose(&facts.redis.server) {
                 "Set `restart: unless-stopped`."
@@ -98,7 +105,8 @@ fn stuck(listening: &Listening, listener: &Listener) -> Explanation {
     let (key, before, after) =
         (listener.key(), usual_level(&listener.before), usual_level(&listener.after));
     let why = format!(
-        "{key} never listens again. It had {before} before the fault. {} s after Redis recovered it has {after}",
+        "{key} never listens again. It had {before} before the fault. {} s after Redis recovered \
+         it has {after}",
         end.at_ms / 1000
     );
     let since = match &listener.trouble {
@@ -115,9 +123,10 @@ fn stuck(listening: &Listening, listener: &Listener) -> Explanation {
     let fix = if counts.contains_key("NOGROUP") {
         Some("Create the group again at NOGROUP: `XGROUP CREATE … MKSTREAM`.")
     } else {
-        counts
-            .contains_key("READONLY")
-            .then_some("Let it look up the master again at READONLY and at each reconnect, as Sentinel clients do.")
+        counts.contains_key("READONLY").then_some(
+            "Let it look up the master again at READONLY and at each reconnect, as Sentinel \
+             clients do.",
+        )
     };
     let astray = listener.wrong_database.map(|database| {
         format!("it asks for jobs in database {database}, which it did not use before")

@@ -12,7 +12,8 @@ use std::{
 };
 
 impl Config {
-    /// They may not exist. Only a system of the config file has any, and a run reports its broken features.
+    /// They may not exist. Only a system of the config file has any, and a run reports its broken
+    /// features.
     pub(crate) fn named_files(&self, system: &str) -> Vec<PathBuf> {
         self.named_paths(system, of_step)
     }

@@ -29,7 +29,8 @@ pub(crate) enum Applications<'a> {
 }
 
 impl Asked<'_> {
-    /// The first reason why something was not measured. `cases` are those of all shards: one is enough to try a thing.
+    /// The first reason why something was not measured. `cases` are those of all shards: one is
+    /// enough to try a thing.
     pub(crate) async fn why_unmeasured(
         &self,
         subjects: &Subjects,

@@ -1,4 +1,5 @@
-//! What the events at a limit measure: `power-cut`, `memory-full`, `disk-full` and `restart-at-capacity`.
+//! What the events at a limit measure: `power-cut`, `memory-full`, `disk-full` and
+//! `restart-at-capacity`.
 
 use serde::{Deserialize, Serialize};
 
@@ -101,7 +102,8 @@ impl Capacity {
         self.probes.iter().find(|probe| probe.kind == kind)
     }
 
-    /// The probe that may restart a Redis that is loading. A startup probe that has not passed keeps the liveness probe off.
+    /// The probe that may restart a Redis that is loading. A startup probe that has not passed
+    /// keeps the liveness probe off.
     pub(crate) fn probe_against_loading(&self) -> Option<&Probe> {
         ["startup", "liveness"]
             .into_iter()

@@ -1,4 +1,5 @@
-//! Decides from successive views how long a deployment may still take to become healthy, and names what is awaited.
+//! Decides from successive views how long a deployment may still take to become healthy, and names
+//! what is awaited.
 
 use super::view::{Member, Problem, ProblemKind, State, Topology, View};
 use std::{
@@ -39,7 +40,8 @@ impl Timeouts {
 
     /// How long the name of a pod that has come up may still fail to resolve.
     pub(super) fn dns(&self) -> u64 {
-        // CoreDNS caches a missing name for 30 s. Only a target with that much slack has such a cache.
+        // CoreDNS caches a missing name for 30 s. Only a target with that much slack has such a
+        // cache.
         if self.slack >= 30_000 { 30_000 } else { 1000 }
     }
 
@@ -102,7 +104,8 @@ pub(super) struct Progress {
     milestones: BTreeSet<(String, String, bool, bool)>,
     /// When a pod last got further than before.
     pub(super) advanced_ms: u64,
-    /// The restarts of each container when another one last came up. A crash before that may have been for want of it.
+    /// The restarts of each container when another one last came up. A crash before that may have
+    /// been for want of it.
     restarts: BTreeMap<(String, String), u64>,
     came_up_ms: Option<u64>,
     /// How long the name of a pod that has come up may still fail to resolve.
@@ -207,7 +210,8 @@ impl Progress {
             }
     }
 
-    /// Whether all servers run, and the master takes no writes while it refuses the login of each replica.
+    /// Whether all servers run, and the master takes no writes while it refuses the login of each
+    /// replica.
     fn stays_read_only(&self, view: &View) -> bool {
         let are_all_refused = !self.refused.is_empty()
             && view.replicas().all(|(replica, _)| self.refused.contains(&replica.pod));

@@ -327,7 +327,11 @@ impl Deployment {
                     && info.text().is_none()
                     && redis.follows.is_none() =>
             {
-                return Err(Error::Untested("a replica answers neither INFO nor ROLE: allow one of them to test replication".into()));
+                return Err(Error::Untested(
+                    "a replica answers neither INFO nor ROLE: allow one of them to test \
+                     replication"
+                        .into(),
+                ));
             }
             Answer::Refused(why) | Answer::Unknown(why)
                 if redis.follows.is_none() && !why.starts_with("MOVED") =>
@@ -385,7 +389,8 @@ fn has_ended(status: &PodStatus) -> bool {
     matches!(status.phase.as_deref(), Some("Failed" | "Succeeded"))
 }
 
-/// What keeps this container, or an init container before it, from running. The pod's other containers do not count.
+/// What keeps this container, or an init container before it, from running. The pod's other
+/// containers do not count.
 pub(crate) fn obstacle(pod: &Value, container: &str) -> Option<Obstacle> {
     let mut needed =
         ContainerStatus::awaited_by(pod, container).chain([ContainerStatus::of(pod, container)]);

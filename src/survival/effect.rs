@@ -1,4 +1,5 @@
-//! Reads from a series of polls what an action did to Redis, and when Redis was healthy again. It polls nothing itself.
+//! Reads from a series of polls what an action did to Redis, and when Redis was healthy again. It
+//! polls nothing itself.
 
 use super::view::{Member, View};
 use std::{
@@ -99,7 +100,8 @@ pub(crate) struct Recovery {
 }
 
 impl Recovery {
-    /// `was_interrupted` says that a process has ended since the last poll, even if a new one has taken its place.
+    /// `was_interrupted` says that a process has ended since the last poll, even if a new one has
+    /// taken its place.
     pub(super) fn record(&mut self, at: Instant, holds: bool, was_interrupted: bool) {
         let gap = self.polled_at.replace(at).map(|previous| at.saturating_duration_since(previous));
         if !holds || was_interrupted || self.held_since.is_none() {

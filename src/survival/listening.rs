@@ -1,4 +1,5 @@
-//! What Redis showed of each application before and after a fault. It is plain data, and a part of the observation.
+//! What Redis showed of each application before and after a fault. It is plain data, and a part of
+//! the observation.
 
 use crate::manifest::{ObjectKey, compose::Restart};
 use serde::{Deserialize, Serialize};
@@ -98,7 +99,8 @@ pub(crate) struct Sample {
     #[serde(flatten)]
     pub(crate) level: Level,
     pub(crate) connections: usize,
-    /// Seconds since a connection that is not blocked asked for a job, if that was its last command.
+    /// Seconds since a connection that is not blocked asked for a job, if that was its last
+    /// command.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) popped_s: Option<u64>,
     pub(crate) restarts: u64,

@@ -1,4 +1,5 @@
-//! The survival engine: finds a deployment's topology, injects an event while clients write, records what happens, and checks the record.
+//! The survival engine: finds a deployment's topology, injects an event while clients write,
+//! records what happens, and checks the record.
 
 pub(crate) mod capacity;
 pub(crate) mod check;

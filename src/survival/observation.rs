@@ -1,4 +1,5 @@
-//! Everything that one run recorded. It is plain data, so a saved observation can be checked again without a cluster.
+//! Everything that one run recorded. It is plain data, so a saved observation can be checked again
+//! without a cluster.
 
 use super::{
     Capacity, Event,
@@ -37,7 +38,8 @@ impl TryFrom<u64> for Schema {
     fn try_from(found: u64) -> Result<Self, String> {
         if found > Self::CURRENT {
             return Err(format!(
-                "this version reads observations up to schema {}: update redis-conformance to read schema {found}",
+                "this version reads observations up to schema {}: update redis-conformance to \
+                 read schema {found}",
                 Self::CURRENT
             ));
         }
@@ -95,7 +97,8 @@ pub(crate) struct Observation {
     /// Kubernetes events of type `Warning`, and `Killing` events.
     pub(crate) warnings: Vec<Warning>,
     pub(crate) crashes: Vec<Crash>,
-    /// Sentinels, replicas and proxies that did not run: workload, container and the image that is not available.
+    /// Sentinels, replicas and proxies that did not run: workload, container and the image that is
+    /// not available.
     pub(crate) left_out: Vec<(String, String, String)>,
     /// Why the rollout did not finish.
     pub(crate) stuck_rollout: Option<String>,
@@ -187,14 +190,16 @@ impl From<String> for ClientRoute {
     }
 }
 
-/// What only the event `upgrade` records. The observation's `before` and `shards` are of the old manifests, its `after` of the new.
+/// What only the event `upgrade` records. The observation's `before` and `shards` are of the old
+/// manifests, its `after` of the new.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Upgrade {
     pub(crate) refused: Vec<Refused>,
     /// The workloads that the change itself did not restart.
     pub(crate) restarted: Vec<String>,
-    /// Those of them that keep the old password, while another workload of the deployment gets the new one.
+    /// Those of them that keep the old password, while another workload of the deployment gets the
+    /// new one.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) with_old_password: Vec<String>,
     /// The old and the new image of Redis.
@@ -204,7 +209,8 @@ pub(crate) struct Upgrade {
     /// The settings and storage of each new master.
     pub(crate) shards: Vec<Shard>,
     pub(crate) rollback: Option<Rollback>,
-    /// Why a deployment tool deletes the old claim. The run keeps it, so a rollback would prove nothing.
+    /// Why a deployment tool deletes the old claim. The run keeps it, so a rollback would prove
+    /// nothing.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) claim_deletion: Option<String>,
     /// Those that the old manifests did not have.
@@ -218,7 +224,8 @@ pub(crate) struct Upgrade {
 pub(crate) struct Refused {
     /// `StatefulSet shop/redis`.
     pub(crate) object: String,
-    /// The field that may not change: `spec.serviceName`. `None` if the object is refused for more than that.
+    /// The field that may not change: `spec.serviceName`. `None` if the object is refused for more
+    /// than that.
     pub(crate) field: Option<String>,
     pub(crate) place: Place,
     pub(crate) reason: String,
@@ -303,13 +310,15 @@ pub(crate) struct Shard {
     /// The master's pod before the event.
     pub(crate) pod: String,
     pub(crate) persistence: Persistence,
-    /// `CONFIG GET *` before the event, without credentials. If `CONFIG` is not available, a few settings of the manifests.
+    /// `CONFIG GET *` before the event, without credentials. If `CONFIG` is not available, a few
+    /// settings of the manifests.
     pub(crate) config: BTreeMap<String, String>,
     /// `config_file` of `INFO`: empty if Redis read no file, `None` if `INFO` is not available.
     pub(crate) config_file: Option<String>,
     /// `Redis 7.0.15`, `Valkey 8.1.0`.
     pub(crate) version: Option<String>,
-    /// The files below the data directory, as relative paths. `None` if the container cannot list them.
+    /// The files below the data directory, as relative paths. `None` if the container cannot list
+    /// them.
     pub(crate) files_before: Option<Vec<String>>,
     pub(crate) files_after: Option<Vec<String>>,
     /// Writes acknowledged before the event.
@@ -325,7 +334,8 @@ impl Shard {
         format!("{}/{}", self.persistence.directory, self.data_files()[0])
     }
 
-    /// The names of the snapshot, of the folder of append-only files, and of the append-only file before Redis 7.
+    /// The names of the snapshot, of the folder of append-only files, and of the append-only file
+    /// before Redis 7.
     pub(super) fn data_files(&self) -> [&str; 3] {
         [
             ("dbfilename", "dump.rdb"),
@@ -374,7 +384,8 @@ pub(crate) enum WriteOutcome {
     Failed(String),
 }
 
-/// Writes over new connections to a Service of a replicated Redis, while the deployment was healthy.
+/// Writes over new connections to a Service of a replicated Redis, while the deployment was
+/// healthy.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct ServiceSample {
@@ -466,7 +477,8 @@ impl Log {
     }
 }
 
-/// A workload that failed when it started together with Redis, and worked when it started afterwards.
+/// A workload that failed when it started together with Redis, and worked when it started
+/// afterwards.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct EarlyStart {
     pub(crate) workload: String,
@@ -518,7 +530,8 @@ impl Observation {
             .or_else(|| self.views.iter().find(|view| view.at_ms == fault.at_ms))
     }
 
-    /// After several events, a loss is judged by one that the manifests do not promise to survive, if there is one.
+    /// After several events, a loss is judged by one that the manifests do not promise to survive,
+    /// if there is one.
     pub(super) fn set_event(&mut self, event: Event) {
         let is_unpromised = |earlier: &Event| {
             self.shards.iter().any(|shard| shard.persistence.promise(*earlier).is_none())

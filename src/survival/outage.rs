@@ -1,11 +1,13 @@
-//! The one calculation of how long clients could not write. The table, the chart, the steps and JSON all show its result.
+//! The one calculation of how long clients could not write. The table, the chart, the steps and
+//! JSON all show its result.
 
 use super::observation::{Observation, WriteOutcome, Writes};
 use std::ops::Range;
 
 /// A write that takes this long has waited. Clients write at least every 20 ms.
 pub(super) const WAIT_MS: u64 = 50;
-/// A busy machine causes shorter waits at any time. Their sum would grow with the length of the run, so only the longest can count.
+/// A busy machine causes shorter waits at any time. Their sum would grow with the length of the
+/// run, so only the longest can count.
 const HICCUP_MS: u64 = 500;
 
 /// The time in which one fault kept clients from writing.
@@ -20,7 +22,8 @@ pub(crate) struct Outage {
 }
 
 impl Observation {
-    /// The worst shard's outage, from the interruptions that ended in this window. `None` if a shard acknowledged no client's write.
+    /// The worst shard's outage, from the interruptions that ended in this window. `None` if a
+    /// shard acknowledged no client's write.
     pub(crate) fn outage(&self, window: &Range<u64>) -> Option<Outage> {
         let all: Option<Vec<_>> = self
             .shards
@@ -52,7 +55,8 @@ fn of_shard(all: &[Writes], window: &Range<u64>, skipped_until_ms: Option<u64>) 
     Some(Outage { from_ms, down_ms, is_open })
 }
 
-/// The times between two acknowledgements: those in which writes failed or another Redis took over, and those in which they only waited.
+/// The times between two acknowledgements: those in which writes failed or another Redis took over,
+/// and those in which they only waited.
 fn interruptions(all: &[Writes]) -> (Vec<Range<u64>>, Vec<Range<u64>>) {
     let (mut gaps, mut waits, mut previous, mut failed) =
         (Vec::new(), Vec::new(), None::<&Writes>, false);

@@ -1,4 +1,5 @@
-//! How a running Redis stores its data, and which events the manifests thereby promise that it survives.
+//! How a running Redis stores its data, and which events the manifests thereby promise that it
+//! survives.
 
 use super::{Event, events::Destroys};
 use crate::manifest::compose::{CONTAINER_LAYER, MISPLACED_VOLUME};
@@ -32,7 +33,8 @@ pub(crate) struct Persistence {
     pub(crate) volume: Option<String>,
     /// What outlives the pod and holds the directory: `claim data-redis-0`, `hostPath /srv/redis`.
     pub(crate) source: Option<String>,
-    /// The `PersistentVolume` of the manifests that its claim has bound, if that is a hostPath without node affinity.
+    /// The `PersistentVolume` of the manifests that its claim has bound, if that is a hostPath
+    /// without node affinity.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) host_volume: Option<String>,
     /// The directory's path within its volume.

@@ -79,8 +79,9 @@ pub(super) fn cluster_nodes(text: &str) -> Vec<ClusterNode> {
 
 /// Whether a Sentinel reaches this replica or peer.
 ///
-/// Sentinels learn of each other through the master, and flag a new peer only after `down-after-milliseconds`. Until its first
-/// reply, the unanswered ping and the "last reply" both date from its discovery.
+/// Sentinels learn of each other through the master, and flag a new peer only after
+/// `down-after-milliseconds`. Until its first reply, the unanswered ping and the "last reply" both
+/// date from its discovery.
 fn is_reachable(entry: &BTreeMap<String, String>) -> bool {
     const SAME_MOMENT_MS: u64 = 10;
     let age = |name: &str| entry.get(name).and_then(|ms| ms.parse::<u64>().ok()).unwrap_or(0);

@@ -50,7 +50,8 @@ pub struct InFlight {
     pub lost: usize,
     /// The longest stretch of lost writes, in milliseconds.
     pub lost_ms: u64,
-    /// What allows this loss: `asynchronous replication`. `None` if nothing is lost or the loss exceeds what the settings allow.
+    /// What allows this loss: `asynchronous replication`. `None` if nothing is lost or the loss
+    /// exceeds what the settings allow.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub allowed_by: Option<String>,
 }
@@ -66,7 +67,8 @@ pub struct Failover {
     pub old_master: String,
     /// The pod that took over, if one did.
     pub new_master: Option<String>,
-    /// How long clients could not write, in milliseconds. `None` if they did not recover, or only with the old master.
+    /// How long clients could not write, in milliseconds. `None` if they did not recover, or only
+    /// with the old master.
     pub down_ms: Option<u64>,
     /// Acknowledged writes that this fault lost.
     pub lost: usize,
@@ -126,7 +128,8 @@ pub(crate) enum SymptomKind {
     Lost {
         shard: usize,
     },
-    /// Only writes made during the event are missing. `two_masters`: another Redis accepted writes at the same time.
+    /// Only writes made during the event are missing. `two_masters`: another Redis accepted writes
+    /// at the same time.
     LostInFlight {
         shard: usize,
         two_masters: bool,
@@ -135,7 +138,8 @@ pub(crate) enum SymptomKind {
     NotPromoted {
         fault: usize,
     },
-    /// A replica was promoted, but the Sentinel of `pod` counts so many dead Sentinels that it could not have won the vote.
+    /// A replica was promoted, but the Sentinel of `pod` counts so many dead Sentinels that it
+    /// could not have won the vote.
     NoMajority {
         fault: usize,
         pod: String,

@@ -15,12 +15,14 @@ pub(crate) struct Expected {
     pub(crate) masters: Option<usize>,
     /// The readiness probe passes on masters only, which keeps replicas out of the Service.
     pub(crate) unready_replicas: bool,
-    /// The workloads that the manifests attach to a replica, each with the workload of that replica.
+    /// The workloads that the manifests attach to a replica, each with the workload of that
+    /// replica.
     pub(crate) chained: Vec<(String, String)>,
 }
 
 impl Expected {
-    /// Whether the manifests put another replica between the two. Sentinels discover only the master's own replicas.
+    /// Whether the manifests put another replica between the two. Sentinels discover only the
+    /// master's own replicas.
     fn is_chained(&self, replica: &Member, master: &Member) -> bool {
         self.chained.iter().any(|(workload, followed)| {
             *workload == replica.workload && *followed != master.workload
@@ -48,7 +50,8 @@ impl Problem {
 }
 
 impl Redis {
-    /// Whether it is linked to this master. The link to a master that vanished counts as up until `repl-timeout`.
+    /// Whether it is linked to this master. The link to a master that vanished counts as up until
+    /// `repl-timeout`.
     pub(crate) fn is_synced_with(&self, master: &Self) -> bool {
         self.link_up && self.replication_id == master.replication_id
     }
@@ -68,7 +71,8 @@ impl Monitor {
     }
 }
 
-/// The time that this many elections may take. A Sentinel tries again after twice `failover-timeout`.
+/// The time that this many elections may take. A Sentinel tries again after twice
+/// `failover-timeout`.
 pub(crate) fn election_ms(down_after_ms: u64, failover_timeout_ms: u64, attempts: u64) -> u64 {
     down_after_ms + 2 * failover_timeout_ms * (attempts - 1)
 }
@@ -103,7 +107,8 @@ impl View {
         })
     }
 
-    /// The master that counts if there are several: the one that most Sentinels name, then the one that most replicas follow.
+    /// The master that counts if there are several: the one that most Sentinels name, then the one
+    /// that most replicas follow.
     pub(crate) fn master(&self, slot: Option<u16>) -> Option<&Member> {
         let masters = self.masters().filter(|(_, redis)| slot.is_none_or(|slot| redis.owns(slot)));
         let rank = |(member, redis): &(&Member, &Redis)| {
@@ -118,7 +123,8 @@ impl View {
         masters.max_by_key(rank).map(|(member, _)| member)
     }
 
-    /// The masters that have taken over from the pod `old`: most of the Sentinels that answer name them, if there are Sentinels.
+    /// The masters that have taken over from the pod `old`: most of the Sentinels that answer name
+    /// them, if there are Sentinels.
     pub(crate) fn successors<'v>(&'v self, old: &'v str) -> impl Iterator<Item = &'v Member> {
         let is_elected = |member: &Member| {
             self.topology() != Topology::Sentinel
@@ -159,7 +165,8 @@ impl View {
         })
     }
 
-    /// What is wrong, the most basic first. A healthy deployment has all pods ready, one writable master per shard, and all replicas in sync.
+    /// What is wrong, the most basic first. A healthy deployment has all pods ready, one writable
+    /// master per shard, and all replicas in sync.
     pub(crate) fn problems(&self, expected: &Expected) -> Vec<Problem> {
         let mut problems = self.pod_problems(expected);
         if self.redis().next().is_some() {
@@ -265,7 +272,8 @@ impl View {
         for (other, its_own) in
             self.redis().filter_map(|(other, redis)| Some((other, redis.myself()?)))
         {
-            // Masters vote only for a node that they already know as a replica, and that knows the epoch and slots of its master.
+            // Masters vote only for a node that they already know as a replica, and that knows the
+            // epoch and slots of its master.
             let text = match redis.cluster.iter().find(|node| node.id == its_own.id) {
                 // A replica that keeps trying to sync gossips late. Its sync is the problem.
                 Some(node)

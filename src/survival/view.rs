@@ -42,9 +42,11 @@ pub(crate) struct Member {
     /// It counts as ready although its healthcheck fails, because Docker still leads clients to it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_unhealthy: bool,
-    /// Another container of the pod that cannot start. One that crashes comes before one without an image.
+    /// Another container of the pod that cannot start. One that crashes comes before one without an
+    /// image.
     pub(crate) blocked_sidecar: Option<String>,
-    /// Whether an operator's Service for the master selects the pod; `None` if clients use no such Service.
+    /// Whether an operator's Service for the master selects the pod; `None` if clients use no such
+    /// Service.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) is_selected: Option<bool>,
     pub(crate) terminating: bool,
@@ -108,7 +110,8 @@ pub(crate) struct Redis {
     pub(crate) offset: u64,
     /// Keys in database 0.
     pub(crate) keys: u64,
-    /// A master's answer to a write, if it is an error: `NOREPLICAS …`, `MISCONF …`, `CLUSTERDOWN …`.
+    /// A master's answer to a write, if it is an error: `NOREPLICAS …`, `MISCONF …`,
+    /// `CLUSTERDOWN …`.
     pub(crate) refuses: Option<String>,
     /// `CLUSTER NODES`; empty outside cluster mode.
     pub(crate) cluster: Vec<ClusterNode>,
@@ -248,7 +251,8 @@ impl View {
 }
 
 impl Member {
-    /// A sidecar that crash-loops runs for a moment after each restart, and is not seen as blocked then.
+    /// A sidecar that crash-loops runs for a moment after each restart, and is not seen as blocked
+    /// then.
     pub(crate) fn is_unready_after_restart(&self) -> bool {
         !self.ready && !self.restarted.is_empty()
     }

@@ -1,8 +1,10 @@
-//! The one table of what Redis, Valkey and Sentinel log. Rules use it only for what `INFO` and the roles do not show.
+//! The one table of what Redis, Valkey and Sentinel log. Rules use it only for what `INFO` and the
+//! roles do not show.
 
 use super::observation::Log;
 
-/// A row is a meaning, its wordings in all versions, and the situations of `ci/record-logs` in which every version logs one of them.
+/// A row is a meaning, its wordings in all versions, and the situations of `ci/record-logs` in
+/// which every version logs one of them.
 macro_rules! wordings {
     ($($meaning:ident: $texts:expr, $situations:expr;)+) => {
         /// What a log line means.
@@ -94,7 +96,8 @@ impl Log {
         self.find(meaning).is_some()
     }
 
-    /// Whether the master has refused this replica at its latest attempt, which takes about ten lines.
+    /// Whether the master has refused this replica at its latest attempt, which takes about ten
+    /// lines.
     pub(super) fn ends_with_refused_login(&self) -> bool {
         let mut latest = self
             .lines

@@ -1,4 +1,5 @@
-//! The register of built-in systems. Each folder holds the steps, example servers and mutants of one; the engine imports none.
+//! The register of built-in systems. Each folder holds the steps, example servers and mutants of
+//! one; the engine imports none.
 
 pub(crate) mod agentsmith;
 pub(crate) mod aikernel;

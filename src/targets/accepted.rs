@@ -29,8 +29,8 @@ pub(crate) async fn apply_accepted(
     }
 }
 
-/// The patch that removes a live workload's `rollingUpdate` where `kubectl apply` would. Server-side apply leaves that default in place, and
-/// then refuses the new strategy.
+/// The patch that removes a live workload's `rollingUpdate` where `kubectl apply` would.
+/// Server-side apply leaves that default in place, and then refuses the new strategy.
 pub(crate) fn strategy_patch(live: &Value, new: &Value) -> Option<Value> {
     let field = if new["kind"] == "Deployment" { "strategy" } else { "updateStrategy" };
     let (old, new) = (&live["spec"][field], &new["spec"][field]);

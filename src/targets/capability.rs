@@ -21,7 +21,8 @@ pub enum Capability {
     NetworkPolicies,
     /// A pod that a PodDisruptionBudget keeps is not evicted.
     DisruptionBudgets,
-    /// Packets from one pod to another can be dropped, while both run and their nodes still reach them.
+    /// Packets from one pod to another can be dropped, while both run and their nodes still reach
+    /// them.
     Partition,
     /// A storage class that can expand its volumes, with a resizer.
     VolumeExpansion,

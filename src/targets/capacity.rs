@@ -46,9 +46,9 @@ pub(super) fn no_volume_size() -> TargetError {
 }
 
 pub(super) fn no_room() -> TargetError {
-    let reason =
-        "filling Redis could fill a node that others use; use --target local, docker or kind"
-            .into();
+    let reason = "filling Redis could fill a node that others use; use --target local, docker or \
+                  kind"
+        .into();
     Unsupported { capability: Capability::Field("fill".into()), reason }.into()
 }
 

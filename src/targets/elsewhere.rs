@@ -1,4 +1,5 @@
-//! In the place of the local target on other systems than Linux, which have no namespaces: there every run goes to Docker.
+//! In the place of the local target on other systems than Linux, which have no namespaces: there
+//! every run goes to Docker.
 
 /// What there is of clusters of this machine.
 pub mod control {
@@ -50,7 +51,8 @@ pub mod node {
     /// There can be no node.
     #[derive(Debug, thiserror::Error)]
     #[error(
-        "pods run on Linux only; add --target docker, which needs Docker on this machine or on the one that DOCKER_HOST names"
+        "pods run on Linux only; add --target docker, which needs Docker on this machine or on \
+         the one that DOCKER_HOST names"
     )]
     pub struct EnterError;
 
@@ -92,7 +94,8 @@ pub mod node {
         }
     }
 
-    /// Fails if there is no such process. Its start is not known here, so a later one with its id counts as the same.
+    /// Fails if there is no such process. Its start is not known here, so a later one with its id
+    /// counts as the same.
     #[cfg(feature = "kube")]
     pub(in crate::targets) fn start_of_process(pid: u32) -> io::Result<u64> {
         nix::sys::signal::kill(nix::unistd::Pid::from_raw(pid.cast_signed()), None)?;

@@ -1,4 +1,5 @@
-//! Takes an exporter without an image out of its pod. It would keep the pod from being ready, and Redis does not need it.
+//! Takes an exporter without an image out of its pod. It would keep the pod from being ready, and
+//! Redis does not need it.
 
 use super::Applied;
 use crate::manifest::{ManifestSet, Object, Roles, Workload};
@@ -9,7 +10,8 @@ use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 const ANNOTATION: &str = "redis-conformance.io/missing-exporters";
 
 impl Applied {
-    /// Removes them from `outgoing`, the JSON of `object`. They stay in `without_program`, so steps about them are not tested.
+    /// Removes them from `outgoing`, the JSON of `object`. They stay in `without_program`, so steps
+    /// about them are not tested.
     pub(super) fn remove_missing_exporters(&self, object: &Object, outgoing: &mut Value) {
         let Some(workload) = Workload::of(object) else { return };
         let is_missing = |name: &str| self.left_out(&object.key(), name).is_some();
@@ -73,12 +75,14 @@ mod tests {
     #[rstest::rstest]
     #[case("containers: [{name: r, image: redis}, {name: side, image: redis_exporter}]", false)]
     #[case(
-        "containers: [{name: r, image: redis}], initContainers: [{name: side, image: redis_exporter, restartPolicy: Always}]",
+        "containers: [{name: r, image: redis}], initContainers: [{name: side, image: \
+         redis_exporter, restartPolicy: Always}]",
         false
     )]
     #[case("containers: [{name: r, image: redis}, {name: side, image: labels-the-master}]", true)]
     #[case(
-        "containers: [{name: r, image: redis}, {name: side, image: redis_exporter, imagePullPolicy: Often}]",
+        "containers: [{name: r, image: redis}, {name: side, image: redis_exporter, \
+         imagePullPolicy: Often}]",
         true
     )]
     #[case("containers: [{name: side, image: redis_exporter}]", true)]
@@ -93,7 +97,8 @@ mod tests {
     fn a_new_version_of_it_still_changes_the_pod() {
         let with = |tag| {
             outgoing(&format!(
-                "containers: [{{name: r, image: redis}}, {{name: side, image: 'redis_exporter:{tag}'}}]"
+                "containers: [{{name: r, image: redis}}, {{name: side, image: \
+                 'redis_exporter:{tag}'}}]"
             ))
         };
         assert_eq!(with(1), with(1));

@@ -69,7 +69,8 @@ impl fmt::Display for Loss {
 /// What is lost between addresses, by sender and receiver.
 pub(super) type Ways = BTreeMap<(IpAddr, IpAddr), Loss>;
 
-/// The links that lose packets, as their pods were at that moment: one whose pod has gone can still be healed.
+/// The links that lose packets, as their pods were at that moment: one whose pod has gone can still
+/// be healed.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Cuts(BTreeMap<Link, Cut>);
 
@@ -130,7 +131,8 @@ impl Cuts {
     }
 }
 
-/// The addresses that a pod has for itself. One that has ended still lists those that another may have by now.
+/// The addresses that a pod has for itself. One that has ended still lists those that another may
+/// have by now.
 fn addresses(key: &ObjectKey, pod: &Value) -> Result<Vec<IpAddr>, TargetError> {
     if pod["spec"]["hostNetwork"] == true {
         let reason = format!("{key} has the address of its node, from which probes come");
@@ -151,8 +153,9 @@ fn has_ended(pod: &Value) -> bool {
     matches!(json::text(pod, "/status/phase"), "Succeeded" | "Failed")
 }
 
-/// A table of nftables that drops what is lost on these ways and nothing else; it takes the place of the one before. Forwarded packets bear the
-/// pods' own addresses, whatever Service they were sent to, and what the node itself sends is not forwarded.
+/// A table of nftables that drops what is lost on these ways and nothing else; it takes the place
+/// of the one before. Forwarded packets bear the pods' own addresses, whatever Service they were
+/// sent to, and what the node itself sends is not forwarded.
 pub(super) fn rules(table: &str, ways: &Ways) -> String {
     let mut rules = no_rules(table);
     let _ = writeln!(

@@ -1,4 +1,5 @@
-//! What a scenario may do to the place where it runs; the same on every target, so that a tag that is missing shows on each.
+//! What a scenario may do to the place where it runs; the same on every target, so that a tag that
+//! is missing shows on each.
 
 use super::TargetError;
 
@@ -21,10 +22,12 @@ impl Manner {
     pub fn may(self, verb: &str, needed: Self) -> Result<(), TargetError> {
         let remedy = match (self, needed) {
             (Self::Looks, Self::Changes | Self::Disturbs) => {
-                "scenarios tagged @shared look at one deployment together and change nothing of it; take the tag away"
+                "scenarios tagged @shared look at one deployment together and change nothing of \
+                 it; take the tag away"
             }
             (Self::Changes, Self::Disturbs) => {
-                "it disturbs everything on the cluster; tag the scenario @disruptive, and it runs alone"
+                "it disturbs everything on the cluster; tag the scenario @disruptive, and it runs \
+                 alone"
             }
             _ => return Ok(()),
         };

@@ -1,4 +1,5 @@
-//! Where manifests run: one trait whose verbs are the specification's; nobody outside asks which target it is.
+//! Where manifests run: one trait whose verbs are the specification's; nobody outside asks which
+//! target it is.
 
 mod accepted;
 mod capability;
@@ -65,7 +66,8 @@ use tokio::{
     sync::watch,
 };
 
-/// The workers of a cluster whose scenarios are all small: one for each of three Redis that must not share one.
+/// The workers of a cluster whose scenarios are all small: one for each of three Redis that must
+/// not share one.
 pub(crate) const FEW_WORKERS: usize = 3;
 
 /// The annotation of the storage class that claims get which name none.
@@ -200,8 +202,8 @@ pub enum Order {
     Start,
     /// The same, without the files that it has written outside its volumes.
     Recreate,
-    /// Its pod is about to be deleted, as by `docker compose down`. The next pod of its service gets its address, and no service
-    /// starts until all such pods are gone.
+    /// Its pod is about to be deleted, as by `docker compose down`. The next pod of its service
+    /// gets its address, and no service starts until all such pods are gone.
     Remove,
 }
 
@@ -228,11 +230,13 @@ pub struct Applied {
     pub without_program: Vec<WithoutProgram>,
     /// Containers for whose image a fixture of ours stands.
     pub fixtures: Vec<Fixture>,
-    /// Images that came from a registry, with all that is in them; of others only the main program is known.
+    /// Images that came from a registry, with all that is in them; of others only the main program
+    /// is known.
     pub pulled: BTreeSet<String>,
     /// Images for which a program of this machine runs.
     pub stand_ins: BTreeSet<String>,
-    /// Objects and fields that this target does not carry out though it accepts them (a ServiceMonitor without its CRD); one sentence each.
+    /// Objects and fields that this target does not carry out though it accepts them (a
+    /// ServiceMonitor without its CRD); one sentence each.
     pub remarks: Vec<String>,
     /// How what runs differs from what the objects ask for.
     pub assumed: Vec<Assumption>,
@@ -253,7 +257,8 @@ impl Applied {
             .map(|record| &record.text)
     }
 
-    /// Whether the stand-in may be newer than the image. A tag such as `7` means the latest 7.x, unless a digest pins it.
+    /// Whether the stand-in may be newer than the image. A tag such as `7` means the latest 7.x,
+    /// unless a digest pins it.
     pub(crate) fn may_run_later_version(&self, image: &str) -> bool {
         self.other_version(image).is_some() || self.stand_ins.contains(image) && image.contains('@')
     }
@@ -289,16 +294,19 @@ pub struct WithoutProgram {
     pub reason: Option<String>,
 }
 
-/// One place where a manifest set runs: a cluster of its own, or namespaces of its own on a shared one.
+/// One place where a manifest set runs: a cluster of its own, or namespaces of its own on a shared
+/// one.
 ///
-/// Objects go in and come out as the API server's JSON, status included, so that steps read the same fields everywhere.
+/// Objects go in and come out as the API server's JSON, status included, so that steps read the
+/// same fields everywhere.
 #[async_trait]
 pub trait Target: Send + Sync {
     /// For the report only.
     fn name(&self) -> &'static str;
 
-    /// Whether the target can do this here and now; found by trying, not by the target's name. [`TargetError::Unsupported`] where it cannot,
-    /// anything else where that could not be found out.
+    /// Whether the target can do this here and now; found by trying, not by the target's name.
+    /// [`TargetError::Unsupported`] where it cannot, anything else where that could not be found
+    /// out.
     async fn capability(&self, capability: Capability) -> Result<(), TargetError>;
 
     /// Server-side apply of all objects; controllers then do their part in the background.
@@ -307,18 +315,21 @@ pub trait Target: Send + Sync {
     /// The live object, status included.
     async fn get(&self, key: &ObjectKey) -> Result<Option<Value>, TargetError>;
 
-    /// All live objects of a kind (`Pod`, `Event`, `EndpointSlice` …), in one namespace or in all. Of nodes those that are for what is tested,
-    /// and not those for a control plane or for clients alone.
+    /// All live objects of a kind (`Pod`, `Event`, `EndpointSlice` …), in one namespace or in all.
+    /// Of nodes those that are for what is tested, and not those for a control plane or for clients
+    /// alone.
     async fn list(&self, kind: &str, namespace: Option<&str>) -> Result<Vec<Value>, TargetError>;
 
     /// A counter that moves with every change of any live object: waits wake by it.
     fn changes(&self) -> watch::Receiver<u64>;
 
-    /// Deletes an object as `kubectl delete` does; `grace` replaces the object's own grace period (0 is `--force`). Returns once the deletion is accepted.
-    /// A pod's frozen containers are killed at once if it is deleted by force, so that clients see a crash and not a hang.
+    /// Deletes an object as `kubectl delete` does; `grace` replaces the object's own grace period
+    /// (0 is `--force`). Returns once the deletion is accepted. A pod's frozen containers are
+    /// killed at once if it is deleted by force, so that clients see a crash and not a hang.
     async fn delete(&self, key: &ObjectKey, grace: Option<Duration>) -> Result<(), TargetError>;
 
-    /// Asks once for a pod's eviction; [`TargetError::Kept`] while a budget keeps it. Returns once the eviction is accepted.
+    /// Asks once for a pod's eviction; [`TargetError::Kept`] while a budget keeps it. Returns once
+    /// the eviction is accepted.
     async fn evict(&self, pod: &ObjectKey) -> Result<(), TargetError>;
 
     /// A JSON merge patch, refused as an API server would refuse it.
@@ -339,11 +350,13 @@ pub trait Target: Send + Sync {
         command: &[&str],
     ) -> Result<Attached, TargetError>;
 
-    /// What the container wrote to standard output and error, of the running or of the previous instance.
+    /// What the container wrote to standard output and error, of the running or of the previous
+    /// instance.
     async fn logs(&self, container: &ContainerRef, previous: bool) -> Result<Vec<u8>, TargetError>;
 
-    /// The log of the running instance from its start, as `kubectl logs -f` streams it. It ends with the instance's last line, even if
-    /// the pod is deleted meanwhile. [`TargetError::Missing`] if the container is not running.
+    /// The log of the running instance from its start, as `kubectl logs -f` streams it. It ends
+    /// with the instance's last line, even if the pod is deleted meanwhile.
+    /// [`TargetError::Missing`] if the container is not running.
     async fn follow_logs(
         &self,
         container: &ContainerRef,
@@ -358,7 +371,8 @@ pub trait Target: Send + Sync {
     /// Sends the signal to the container's main process from its node.
     async fn kill(&self, container: &ContainerRef, how: Kill) -> Result<(), TargetError>;
 
-    /// Decides whether a container starts again, in place of its restart policy. It sends no signal.
+    /// Decides whether a container starts again, in place of its restart policy. It sends no
+    /// signal.
     async fn order(&self, _container: &ContainerRef, _order: Order) -> Result<(), TargetError> {
         let reason =
             "a kubelet restarts every container that ends; use the target local or docker".into();
@@ -375,8 +389,9 @@ pub trait Target: Send + Sync {
     /// Lets a frozen container run on.
     async fn thaw(&self, container: &ContainerRef) -> Result<(), TargetError>;
 
-    /// Drops packets of these links without a word, of connections that stand as of new ones. A link is between the addresses that its pods
-    /// have now; what comes from their nodes, probes among it, still arrives.
+    /// Drops packets of these links without a word, of connections that stand as of new ones. A
+    /// link is between the addresses that its pods have now; what comes from their nodes, probes
+    /// among it, still arrives.
     async fn cut(&self, links: &[Link], _lost: Loss) -> Result<(), TargetError> {
         Err(no_partition(links).into())
     }
@@ -399,10 +414,12 @@ pub trait Target: Send + Sync {
     /// Stops everything at once, keeps only volumes, and starts again.
     async fn restart_everything(&self) -> Result<(), TargetError>;
 
-    /// A client pod in the namespace, ready, whose container has this program at `/usr/local/bin/redis-conformance`; made at the first call.
+    /// A client pod in the namespace, ready, whose container has this program at
+    /// `/usr/local/bin/redis-conformance`; made at the first call.
     async fn client(&self, namespace: &str) -> Result<ContainerRef, TargetError>;
 
-    /// Another client pod, with this name and only these labels, so that network policies take it for an application. The caller deletes it.
+    /// Another client pod, with this name and only these labels, so that network policies take it
+    /// for an application. The caller deletes it.
     async fn client_with_labels(
         &self,
         container: &ContainerRef,
@@ -415,7 +432,8 @@ pub trait Target: Send + Sync {
         .into())
     }
 
-    /// The name under which a client pod here reaches what the manifests call by that host: namespaces may have other names.
+    /// The name under which a client pod here reaches what the manifests call by that host:
+    /// namespaces may have other names.
     fn host(&self, name: &str) -> String {
         name.to_owned()
     }
@@ -428,7 +446,8 @@ pub trait Target: Send + Sync {
         None
     }
 
-    /// From now on the directories of new volumes belong to root and only root may write, as on a fresh block device.
+    /// From now on the directories of new volumes belong to root and only root may write, as on a
+    /// fresh block device.
     async fn new_volumes_belong_to_root(&self) -> Result<(), TargetError> {
         Err(Unsupported {
             capability: Capability::RootOwnedVolumes,
@@ -437,12 +456,14 @@ pub trait Target: Send + Sync {
         .into())
     }
 
-    /// What a container tried and this machine refused, although a cluster would allow it. The scenario then proves nothing.
+    /// What a container tried and this machine refused, although a cluster would allow it. The
+    /// scenario then proves nothing.
     async fn limit_hit(&self) -> Option<Unsupported> {
         None
     }
 
-    /// Whether network policies may learn of a pod some seconds after its start, as those of k3s do.
+    /// Whether network policies may learn of a pod some seconds after its start, as those of k3s
+    /// do.
     fn has_late_policies(&self) -> bool {
         false
     }
@@ -452,17 +473,20 @@ pub trait Target: Send + Sync {
         None
     }
 
-    /// The bytes of memory and of disk that are free for data. Unsupported where the nodes are not on this machine.
+    /// The bytes of memory and of disk that are free for data. Unsupported where the nodes are not
+    /// on this machine.
     async fn room(&self) -> Result<u64, TargetError> {
         Err(capacity::no_room())
     }
 
-    /// Fails unless a container that exceeds its memory limit is killed, even if only polling can show that.
+    /// Fails unless a container that exceeds its memory limit is killed, even if only polling can
+    /// show that.
     async fn enforce_memory_limits(&self) -> Result<(), TargetError> {
         self.capability(Capability::MemoryLimit).await
     }
 
-    /// From now on each new volume is a file system of its own. Its files count as memory, so memory limits are lifted.
+    /// From now on each new volume is a file system of its own. Its files count as memory, so
+    /// memory limits are lifted.
     async fn make_volumes_resizable(&self) -> Result<(), TargetError> {
         Err(capacity::no_volume_size())
     }
@@ -476,7 +500,8 @@ pub trait Target: Send + Sync {
         Err(capacity::no_volume_size())
     }
 
-    /// Watches the volume that holds this directory. When the pod's processes have ended, what they did not sync is dropped.
+    /// Watches the volume that holds this directory. When the pod's processes have ended, what they
+    /// did not sync is dropped.
     async fn watch_disk(
         &self,
         _container: &ContainerRef,
@@ -489,7 +514,8 @@ pub trait Target: Send + Sync {
         .into())
     }
 
-    /// The command line with which a person opens a shell in the running container, from a terminal outside of this program.
+    /// The command line with which a person opens a shell in the running container, from a terminal
+    /// outside of this program.
     async fn shell(&self, container: &ContainerRef) -> Result<String, TargetError> {
         let reason = format!("no terminal reaches {container} from outside");
         Err(Unsupported { capability: Capability::Shell, reason }.into())

@@ -30,7 +30,8 @@ impl Obstacle {
     }
 }
 
-/// What a kubelet or container runtime says of a container that it will try again: it was late itself.
+/// What a kubelet or container runtime says of a container that it will try again: it was late
+/// itself.
 const PASSES: &[&str] = &[
     "timed out waiting for the condition",
     "have not yet been read at least once",
@@ -38,12 +39,14 @@ const PASSES: &[&str] = &[
     "is reserved for",
 ];
 
-/// What a container runtime says of a program that is not there or may not run: the next start ends in the same way.
+/// What a container runtime says of a program that is not there or may not run: the next start ends
+/// in the same way.
 const NOT_RUNNABLE: &[&str] =
     &["executable file not found", "no such file or directory", "permission denied"];
 
-/// A reason that no waiting fixes: a container has been started again `restarts` times and ends again, its program cannot run, or what it asks
-/// for is not there. Only of the container `main` its image counts.
+/// A reason that no waiting fixes: a container has been started again `restarts` times and ends
+/// again, its program cannot run, or what it asks for is not there. Only of the container `main`
+/// its image counts.
 #[must_use]
 pub fn permanent_obstacle(pod: &Value, main: &str, restarts: u64) -> Option<Obstacle> {
     ContainerStatus::all(pod).find_map(|status| status.obstacle(status.name == main, restarts))
@@ -86,7 +89,8 @@ impl ContainerStatus<'_> {
         }
     }
 
-    /// The obstacle of a container that must keep running, if it has exited and its restart policy leaves it stopped.
+    /// The obstacle of a container that must keep running, if it has exited and its restart policy
+    /// leaves it stopped.
     pub(crate) fn stays_stopped(&self) -> Option<Obstacle> {
         let exit = self.exit().filter(|_| self.is_left_stopped())?;
         let words =

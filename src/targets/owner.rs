@@ -3,8 +3,8 @@
 use crate::manifest::ObjectKey;
 use serde_json::Value;
 
-/// Whether the live pod was made for the workload, by its owner: a neighbour may have the same labels, or a name that begins alike. A pod
-/// that names no owner is known by its name.
+/// Whether the live pod was made for the workload, by its owner: a neighbour may have the same
+/// labels, or a name that begins alike. A pod that names no owner is known by its name.
 pub(crate) fn is_of(pod: &Value, workload: &ObjectKey) -> bool {
     let hashed = |name: &str| {
         name.strip_prefix(&format!("{}-", workload.name))

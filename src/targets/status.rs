@@ -1,13 +1,16 @@
-//! Reads the statuses of a pod's containers. Kubernetes reports a native sidecar among the init containers.
+//! Reads the statuses of a pod's containers. Kubernetes reports a native sidecar among the init
+//! containers.
 
 use crate::manifest::json::{list, text};
 use serde::Serialize;
 use serde_json::Value;
 use std::fmt;
 
-/// The message of an exit after which the restart policy of a Compose service leaves the container stopped.
+/// The message of an exit after which the restart policy of a Compose service leaves the container
+/// stopped.
 pub(crate) const LEFT_STOPPED: &str = "its restart policy leaves it stopped";
-/// The message of a failure after which Docker would leave the container stopped, and the run starts it again.
+/// The message of a failure after which Docker would leave the container stopped, and the run
+/// starts it again.
 pub(crate) const RETRIED: &str = "it is retried against its restart policy";
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
@@ -96,7 +99,8 @@ impl<'p> ContainerStatus<'p> {
         Self::all(pod).find(|status| status.kind == ContainerKind::Main).unwrap_or_default()
     }
 
-    /// Those that keep this container from starting: earlier init containers and sidecars that have not done their part.
+    /// Those that keep this container from starting: earlier init containers and sidecars that have
+    /// not done their part.
     pub(crate) fn awaited_by(pod: &'p Value, container: &str) -> impl Iterator<Item = Self> {
         let own = Self::of(pod, container);
         let has_run = own.restarts > 0 || !matches!(own.state, ContainerState::Waiting { .. });
@@ -142,7 +146,8 @@ impl<'p> ContainerStatus<'p> {
         )
     }
 
-    /// Whether that is for want of a network, or because the registry limits pulls. The kubelet passes on its runtime's error as text.
+    /// Whether that is for want of a network, or because the registry limits pulls. The kubelet
+    /// passes on its runtime's error as text.
     pub(crate) fn lacks_registry(&self) -> bool {
         const ERRORS: [&str; 6] = [
             "failed to do request",

@@ -1,4 +1,5 @@
-//! What a verdict says beside a violation: the section that makes the promise, the lines to edit, and build errors that a copy got past.
+//! What a verdict says beside a violation: the section that makes the promise, the lines to edit,
+//! and build errors that a copy got past.
 
 use super::{
     Reported, ScenarioResult, Verdict,
@@ -47,7 +48,8 @@ impl Fix {
 }
 
 impl ScenarioResult {
-    /// The errors that rules found. Without any, a violation has one error with the id of its guarantee.
+    /// The errors that rules found. Without any, a violation has one error with the id of its
+    /// guarantee.
     pub(crate) fn causes(&self) -> impl Iterator<Item = &Finding> {
         self.errors().filter(|error| error.id != self.guarantee)
     }
@@ -83,7 +85,8 @@ impl Verdict {
         self.build_errors().into_iter().chain(self.other_errors().cloned()).collect()
     }
 
-    /// Gives each citation its lines in the documents, and warns of the sections that are not found.
+    /// Gives each citation its lines in the documents, and warns of the sections that are not
+    /// found.
     pub(crate) fn cite(&mut self, coverage: &Coverage) {
         for scenario in
             self.scenarios.iter_mut().filter(|scenario| scenario.system == coverage.system)

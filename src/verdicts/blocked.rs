@@ -1,4 +1,5 @@
-//! Guarantees that could not be tried because of another fault. They fail the run as violated ones do, and reports name them apart.
+//! Guarantees that could not be tried because of another fault. They fail the run as violated ones
+//! do, and reports name them apart.
 
 use super::{
     Cause, Guarantee, Outcome, ScenarioResult, Verdict,
@@ -70,7 +71,8 @@ impl Verdict {
         self.guarantees().iter().filter(|guarantee| guarantee.is_blocked()).count()
     }
 
-    /// A scenario that passed only without a crashing container, if no scenario failed by that crash. The run fails all the same.
+    /// A scenario that passed only without a crashing container, if no scenario failed by that
+    /// crash. The run fails all the same.
     pub(crate) fn bypassed_fault(&self) -> Option<(&ScenarioResult, &Cause)> {
         let caused = || {
             self.scenarios.iter().filter_map(|scenario| Some((scenario, scenario.cause.as_ref()?)))

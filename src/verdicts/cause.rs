@@ -1,4 +1,5 @@
-//! Why a scenario did not hold, as data: guarantees with the same cause fail for the same reason, and a report shows it once.
+//! Why a scenario did not hold, as data: guarantees with the same cause fail for the same reason,
+//! and a report shows it once.
 
 use super::{Outcome, ScenarioResult, Standing};
 use crate::manifest::Place;
@@ -63,8 +64,8 @@ impl Key {
     }
 }
 
-/// A text without what differs from one try to the next: pods, times, addresses and ports have digits. Lines of the manifests have some as
-/// well, and are compared by themselves.
+/// A text without what differs from one try to the next: pods, times, addresses and ports have
+/// digits. Lines of the manifests have some as well, and are compared by themselves.
 pub(crate) fn without_names(text: &str) -> String {
     let word = |word: &str| {
         if word.contains(|letter: char| letter.is_ascii_digit()) {

@@ -1,4 +1,5 @@
-//! Why an event that kept its writes does not prove that they survive. Such a result meets no requirement about data.
+//! Why an event that kept its writes does not prove that they survive. Such a result meets no
+//! requirement about data.
 
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -10,7 +11,8 @@ pub(crate) enum Doubt {
     Race,
     /// The scenario ran again, and an earlier attempt may have lost writes.
     UnreadAttempt,
-    /// The scenario ran again, and an earlier attempt lost writes before it reached a check that may forbid that.
+    /// The scenario ran again, and an earlier attempt lost writes before it reached a check that
+    /// may forbid that.
     UnjudgedLoss,
 }
 

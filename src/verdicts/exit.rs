@@ -9,7 +9,8 @@ use super::{
 use serde::Serialize;
 use std::{collections::BTreeSet, fmt, process::ExitCode};
 
-/// Keeps a value and the doc comment beside each variant, so that help, docs, features and reports say the same.
+/// Keeps a value and the doc comment beside each variant, so that help, docs, features and reports
+/// say the same.
 macro_rules! documented {
     ($(#[$attribute:meta])* $of:ident, $value:ident: $type:ty { $($(#[doc = $doc:literal])+ $name:ident = $literal:literal,)+ }) => {
         $(#[$attribute])*
@@ -47,7 +48,8 @@ documented! {
     Exit, code: u8 {
         /// Every guarantee that could be tested holds.
         Conformant = 0,
-        /// A guarantee is violated or blocked, an exporter crashes, or the manifests have an error or cannot be applied.
+        /// A guarantee is violated or blocked, an exporter crashes, or the manifests have an error
+        /// or cannot be applied.
         Violated = 1,
         /// The command line or the config file is wrong.
         Usage = 2,
@@ -55,7 +57,8 @@ documented! {
         Unusable = 3,
         /// Not tested: a guarantee, a Redis or a limit could not be tested, or no Redis was found.
         Undecided = 4,
-        /// A mutant survived: no scenario noticed the broken manifests, or nothing turns a guarantee red.
+        /// A mutant survived: no scenario noticed the broken manifests, or nothing turns a
+        /// guarantee red.
         Survived = 5,
         /// A bug in redis-conformance. Please report it.
         Bug = 70,
@@ -111,9 +114,11 @@ impl Ending {
 }
 
 impl Verdict {
-    /// The exit code that this verdict makes, and why; `strict` makes what is not proven here undecided.
+    /// The exit code that this verdict makes, and why; `strict` makes what is not proven here
+    /// undecided.
     ///
-    /// Precedence: interrupted, violated, broken, undecided. A bug of ours (70) is no verdict: it is caught above.
+    /// Precedence: interrupted, violated, broken, undecided. A bug of ours (70) is no verdict: it
+    /// is caught above.
     #[must_use]
     pub fn exit(&self, strict: bool) -> Ending {
         let counts = self.counts();
@@ -346,18 +351,31 @@ impl Verdict {
             .map(|(_, survival)| survival)
             .filter(|survival| survival.loses_earlier_writes());
         let lost = match losing.clone().map(|survival| survival.event).min() {
-            Some(_) if losing.clone().all(|survival| survival.details.for_development) => {
-                Some("writes are lost, which passes because Redis is for development or tests".to_owned())
-            }
-            Some(_) if losing.clone().all(|survival| survival.details.may_lose_data && survival.details.purpose.is_some()) => {
+            Some(_) if losing.clone().all(|survival| survival.details.for_development) => Some(
+                "writes are lost, which passes because Redis is for development or tests"
+                    .to_owned(),
+            ),
+            Some(_)
+                if losing.clone().all(|survival| {
+                    survival.details.may_lose_data && survival.details.purpose.is_some()
+                }) =>
+            {
                 Some("writes are lost, which passes because Redis is used as a cache".to_owned())
             }
             Some(event) => Some(format!(
-                "writes are lost, which passes because the manifests do not promise to keep them at these events (to fail on it, add --require {event})"
+                "writes are lost, which passes because the manifests do not promise to keep them \
+                 at these events (to fail on it, add --require {event})"
             )),
             None => self
-                .naming("the last writes are lost at", |_, survival| survival.lost_in_flight().is_some())
-                .map(|lost| format!("{lost}, which passes because the settings allow it (--max-loss sets a limit)")),
+                .naming("the last writes are lost at", |_, survival| {
+                    survival.lost_in_flight().is_some()
+                })
+                .map(|lost| {
+                    format!(
+                        "{lost}, which passes because the settings allow it (--max-loss sets a \
+                         limit)"
+                    )
+                }),
         };
         let is_clean = [&lost, &down, &unproven].iter().all(|reason| reason.is_none());
         let kept = (is_clean && self.events().next().is_some())
@@ -386,7 +404,8 @@ impl Verdict {
         )
     }
 
-    /// The exit code that these events ask for: a loss fails, and so does an event that was not tried.
+    /// The exit code that these events ask for: a loss fails, and so does an event that was not
+    /// tried.
     #[must_use]
     pub(crate) fn exit_with(&self, strict: bool, required: &[survival::Event]) -> Ending {
         use survival::Fate;
@@ -453,12 +472,14 @@ fn has_stand_in_that_does_not_start(scenario: &super::ScenarioResult) -> bool {
 }
 
 impl Mutation {
-    /// Whether the unchanged manifests passed. A baseline without scenarios was left out on purpose.
+    /// Whether the unchanged manifests passed. A baseline without scenarios was left out on
+    /// purpose.
     pub(crate) fn has_green_baseline(&self) -> bool {
         self.baseline.scenarios.is_empty() || self.baseline.exit(false).exit == Exit::Conformant
     }
 
-    /// The exit code: the baseline's own where that is not conformant, 5 where a mutant survived or was stillborn, 4 where one got no verdict.
+    /// The exit code: the baseline's own where that is not conformant, 5 where a mutant survived or
+    /// was stillborn, 4 where one got no verdict.
     #[must_use]
     pub fn exit(&self) -> Ending {
         if self.interrupted {

@@ -21,7 +21,8 @@ pub struct Finding {
     pub severity: Severity,
     /// Whether a run proved it.
     pub basis: Basis,
-    /// The title of its rule, or that which its step states. [`Finding::title`] has one for every finding.
+    /// The title of its rule, or that which its step states. [`Finding::title`] has one for every
+    /// finding.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) title: Option<String>,
     /// What happened and why.
@@ -29,7 +30,8 @@ pub struct Finding {
     /// The line to edit; `None` if no line is responsible.
     #[serde(flatten)]
     pub place: Option<Place>,
-    /// What it is about, without anything that changes between runs: `StatefulSet shop/redis`. With the id, it identifies the finding.
+    /// What it is about, without anything that changes between runs: `StatefulSet shop/redis`. With
+    /// the id, it identifies the finding.
     #[serde(default)]
     pub subject: String,
     /// The events that showed it; empty if it does not depend on one.
@@ -47,7 +49,8 @@ pub struct Finding {
     /// The user's reason for accepting it. An accepted finding is a warning.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub accepted: Option<String>,
-    /// It is true of most Redis, or does not matter for this one. Reports count it and do not show it.
+    /// It is true of most Redis, or does not matter for this one. Reports count it and do not show
+    /// it.
     #[serde(default, rename = "hint", skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_hint: bool,
     /// The manifests do not work if its assumptions hold. Without assumptions it is an error.
@@ -65,7 +68,8 @@ pub struct Finding {
     /// The line to edit, without secrets, if the finding is a guarantee's.
     #[serde(skip)]
     pub(crate) excerpt: Option<String>,
-    /// The container or the template, if the line to edit is in a config file or in values. `accept` may name their files too.
+    /// The container or the template, if the line to edit is in a config file or in values.
+    /// `accept` may name their files too.
     #[serde(skip)]
     pub(crate) related: Vec<Place>,
     /// The records that it rests on. Reports list them with those of its scenario.

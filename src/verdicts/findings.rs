@@ -110,12 +110,14 @@ impl Finding {
         Self { severity: Severity::Untested, ..Self::warning("not-tested", subject, text, place) }
     }
 
-    /// Whether the same rule found both in the same object. A run and `check` may name different lines for one cause.
+    /// Whether the same rule found both in the same object. A run and `check` may name different
+    /// lines for one cause.
     pub(crate) fn has_cause_of(&self, other: &Self) -> bool {
         (&self.id, &self.subject) == (&other.id, &other.subject)
     }
 
-    /// Whether it is the cause, seen at another event, of the symptom that ends the evidence of `unknown`. Times and pods may differ.
+    /// Whether it is the cause, seen at another event, of the symptom that ends the evidence of
+    /// `unknown`. Times and pods may differ.
     fn explains(&self, unknown: &Self) -> bool {
         let shape = |line: &String| line.replace(char::is_numeric, "");
         let symptom = unknown.evidence.last().map(shape);
@@ -125,7 +127,8 @@ impl Finding {
     }
 
     pub(super) fn merge(&mut self, mut other: Self) {
-        // Severity, basis and text stay together: an observed warning does not prove a predicted error.
+        // Severity, basis and text stay together: an observed warning does not prove a predicted
+        // error.
         if (other.severity, !other.is_hint, other.basis)
             > (self.severity, !self.is_hint, self.basis)
         {
@@ -304,7 +307,8 @@ impl Verdict {
         }
         for scenario in &self.scenarios {
             for finding in &scenario.findings {
-                // The warnings about a guarantee have the same id and subject. A rule finds one cause in many scenarios.
+                // The warnings about a guarantee have the same id and subject. A rule finds one
+                // cause in many scenarios.
                 let is_about_guarantee =
                     finding.id == scenario.guarantee || finding.subject == scenario.guarantee;
                 let is_same = |known: &Reported| match finding.severity {
@@ -337,7 +341,8 @@ impl Verdict {
         all
     }
 
-    /// Makes warnings of the findings that `reason` accepts by their id. An event with no other fault passes.
+    /// Makes warnings of the findings that `reason` accepts by their id. An event with no other
+    /// fault passes.
     pub(crate) fn accept(&mut self, reason: impl Fn(&str) -> Option<String>) {
         for scenario in self
             .scenarios
@@ -362,7 +367,8 @@ impl Verdict {
         }
     }
 
-    /// The findings of a scenario, and `not-tested` if it was skipped or nothing could be tried on its Redis.
+    /// The findings of a scenario, and `not-tested` if it was skipped or nothing could be tried on
+    /// its Redis.
     pub(crate) fn findings_of(&self, scenario: &ScenarioResult) -> Vec<Finding> {
         let mut all = scenario.findings();
         let Some(survival) = scenario.survival.as_ref().filter(|_| !self.interrupted) else {

@@ -9,7 +9,8 @@ use serde::Serialize;
 pub enum Standing {
     /// Every scenario held.
     Holds,
-    /// A scenario tried the guarantee itself and none failed; the target could not run another, or a member was not asked.
+    /// A scenario tried the guarantee itself and none failed; the target could not run another, or
+    /// a member was not asked.
     HoldsInPart,
     /// The target could run none of its scenarios, or only side checks.
     NotProven,

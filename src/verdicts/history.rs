@@ -1,13 +1,13 @@
-//! What was seen over time of a scenario in which something was broken: bounded however long it took, so that a result can carry it. It
-//! judges nothing.
+//! What was seen over time of a scenario in which something was broken: bounded however long it
+//! took, so that a result can carry it. It judges nothing.
 
 use super::milliseconds;
 use crate::manifest::Place;
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeSet, time::Duration};
 
-/// From some time before the first fault until nothing changed any more. All times count from the beginning of the run, as those of the
-/// evidence's timeline do.
+/// From some time before the first fault until nothing changed any more. All times count from the
+/// beginning of the run, as those of the evidence's timeline do.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct History {
     /// All of it.
@@ -120,7 +120,8 @@ pub enum EventKind {
     Ready,
 }
 
-/// Writes by time: one number for each bin of equal width, from the history's beginning on. A fate that none had has no numbers.
+/// Writes by time: one number for each bin of equal width, from the history's beginning on. A fate
+/// that none had has no numbers.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Writes {
     /// The width of a bin.
@@ -201,7 +202,8 @@ pub struct Loss {
     pub span: Span,
     /// How many.
     pub writes: usize,
-    /// Nothing is left of what was acknowledged before the fault. The span is then only the age of the test's data, and no RPO.
+    /// Nothing is left of what was acknowledged before the fault. The span is then only the age of
+    /// the test's data, and no RPO.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub total: bool,
 }

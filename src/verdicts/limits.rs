@@ -16,7 +16,8 @@ pub(crate) struct Limits {
 }
 
 impl Limits {
-    /// What was measured, if the outage ended too late and the loss is within its limit. The load of the run may be the cause.
+    /// What was measured, if the outage ended too late and the loss is within its limit. The load
+    /// of the run may be the cause.
     pub(crate) fn long_outage(&self, survival: &Survival) -> Option<String> {
         let loses_too_much = matches!(
             self.max_loss.map(|limit| loss(survival, limit)),

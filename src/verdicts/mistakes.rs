@@ -1,4 +1,5 @@
-//! What the general mistakes show about a system's guarantees: what turns each one red, and which mistakes none notices.
+//! What the general mistakes show about a system's guarantees: what turns each one red, and which
+//! mistakes none notices.
 
 use super::{Ending, Exit, MutantResult, Mutation, finding::Finding};
 use serde::Serialize;
@@ -54,10 +55,12 @@ pub(crate) struct Challenged {
     pub(crate) id: String,
     pub(crate) promise: String,
     pub(crate) mistakes: Vec<Attempt>,
-    /// A mistake has changed what it checks, or it checks nothing. Only then is it a fault that it holds under all.
+    /// A mistake has changed what it checks, or it checks nothing. Only then is it a fault that it
+    /// holds under all.
     #[serde(skip)]
     pub(crate) is_touched: bool,
-    /// It reads back the writes, and no general mistake makes that fail. Its checks of settings and fields do not make up for it.
+    /// It reads back the writes, and no general mistake makes that fail. Its checks of settings and
+    /// fields do not make up for it.
     #[serde(skip)]
     pub(crate) misses_lost_data: bool,
 }
@@ -117,7 +120,8 @@ pub(crate) struct MistakeResult {
     pub(crate) fate: MistakeFate,
 }
 
-/// What a run can judge. A few mistakes need not turn every guarantee red, and a few guarantees need not notice every mistake.
+/// What a run can judge. A few mistakes need not turn every guarantee red, and a few guarantees
+/// need not notice every mistake.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Scope {
     #[default]
@@ -138,7 +142,8 @@ pub(crate) struct Mistakes {
     pub(crate) scope: Scope,
 }
 
-/// All that `mutate` has found: the baseline, the mutants of built-in systems, and the general mistakes in a team's.
+/// All that `mutate` has found: the baseline, the mutants of built-in systems, and the general
+/// mistakes in a team's.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct MutationRun {
     pub(crate) mutation: Mutation,

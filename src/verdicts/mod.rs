@@ -1,4 +1,5 @@
-//! What became of a scenario, a guarantee and a run, and which exit code that makes; it renders nothing.
+//! What became of a scenario, a guarantee and a run, and which exit code that makes; it renders
+//! nothing.
 
 mod answer;
 mod blocked;
@@ -109,7 +110,8 @@ pub struct ScenarioResult {
     /// Why, where that is known as data.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cause: Option<Cause>,
-    /// What its step expected and saw, in one sentence. [`ScenarioResult::title`] has one for every result.
+    /// What its step expected and saw, in one sentence. [`ScenarioResult::title`] has one for every
+    /// result.
     #[serde(default, rename = "title", skip_serializing_if = "Option::is_none")]
     pub(crate) stated_title: Option<String>,
     /// Why it did not try its guarantee. JSON has it among the findings.
@@ -135,7 +137,8 @@ pub struct ScenarioResult {
     /// What was measured or found on the way: `RTO 412 ms`, `lost 200 of 200`; one sentence each.
     #[serde(default)]
     pub notes: Vec<String>,
-    /// The causes of a violation, as errors, and the recommendations that the manifests do not follow, as warnings.
+    /// The causes of a violation, as errors, and the recommendations that the manifests do not
+    /// follow, as warnings.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub findings: Vec<finding::Finding>,
     /// Where in the manifests the fields stand that the outcome speaks of.
@@ -187,7 +190,8 @@ pub struct Verdict {
     /// Every selected scenario, in the order of the features.
     #[serde(deserialize_with = "stored::scenarios")]
     pub scenarios: Vec<ScenarioResult>,
-    /// What the reader must know of the run as a whole: the Redis version used, containers without a program; one sentence each.
+    /// What the reader must know of the run as a whole: the Redis version used, containers without
+    /// a program; one sentence each.
     #[serde(default)]
     pub remarks: Vec<String>,
     /// The run was interrupted before everything selected had been tried.
@@ -210,7 +214,8 @@ pub(crate) fn is_generic(guarantee: &str) -> bool {
 }
 
 impl Verdict {
-    /// Whether every selected scenario and every fault of its event ran. Only then is a heading green.
+    /// Whether every selected scenario and every fault of its event ran. Only then is a heading
+    /// green.
     pub(crate) fn is_fully_tested(&self) -> bool {
         self.scenarios.iter().all(|scenario| {
             matches!(scenario.outcome, Outcome::Passed | Outcome::Failed { .. })
@@ -220,7 +225,8 @@ impl Verdict {
         })
     }
 
-    /// The most scenarios that went on beside one while its outage was measured, whose load is part of that time.
+    /// The most scenarios that went on beside one while its outage was measured, whose load is part
+    /// of that time.
     #[must_use]
     pub fn beside_outages(&self) -> usize {
         let outages = self.scenarios.iter().filter_map(|scenario| {

@@ -11,7 +11,8 @@ const NAMED: usize = 3;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "kebab-case")]
 pub(crate) enum Qualifier {
-    /// A step could not ask this member, such as `panel Hit rate`. The guarantee holds in part. `reason` is a whole sentence.
+    /// A step could not ask this member, such as `panel Hit rate`. The guarantee holds in part.
+    /// `reason` is a whole sentence.
     NotAsked { member: String, reason: String },
     /// The run added this to the manifests, such as `password`.
     Added { what: String },
@@ -21,7 +22,8 @@ pub(crate) enum Qualifier {
     WithoutContainer { container: String },
     /// A copy of the manifests ran, in which the run had repaired a fault.
     RepairedCopy,
-    /// A long bound on lost writes was judged by this, such as `the save rules`, and by a run that did not wait for it.
+    /// A long bound on lost writes was judged by this, such as `the save rules`, and by a run that
+    /// did not wait for it.
     Shortened { by: String },
     /// Any other help. `phrase` is for the line of the guarantee, and `reason` is a whole sentence.
     Assumed { phrase: String, reason: String },
@@ -100,7 +102,8 @@ impl ScenarioResult {
 }
 
 impl Guarantee<'_> {
-    /// Short phrases for the line of the guarantee, such as `without the container stats`. Empty for a plain tick.
+    /// Short phrases for the line of the guarantee, such as `without the container stats`. Empty
+    /// for a plain tick.
     pub(crate) fn qualifiers(&self) -> Vec<String> {
         let passed = self.scenarios.iter().filter(|scenario| scenario.outcome == Outcome::Passed);
         phrases(passed.flat_map(|scenario| &scenario.qualifiers))

@@ -1,5 +1,5 @@
-//! The ids of the rules that a verdict or a comparison must recognise. Those rules take their ids from here.
-//! Both also read stored reports, in which only the id says which rule made a finding.
+//! The ids of the rules that a verdict or a comparison must recognise. Those rules take their ids
+//! from here. Both also read stored reports, in which only the id says which rule made a finding.
 
 pub(crate) const APPENDFSYNC_EVERYSEC: &str = "appendfsync-everysec";
 pub(crate) const APPENDFSYNC_NO: &str = "appendfsync-no";

@@ -45,7 +45,8 @@ impl<'de> Deserialize<'de> for ScenarioResult {
     }
 }
 
-/// Reads the scenarios of a verdict. The oldest files mark a blocked one only by the prefix of its message.
+/// Reads the scenarios of a verdict. The oldest files mark a blocked one only by the prefix of its
+/// message.
 pub(super) fn scenarios<'de, D: Deserializer<'de>>(
     stored: D,
 ) -> Result<Vec<ScenarioResult>, D::Error> {

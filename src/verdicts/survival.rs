@@ -19,7 +19,8 @@ use crate::{
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, fmt};
 
-/// Why something was lost or did not start: one sentence, and the line of the manifests that makes it so.
+/// Why something was lost or did not start: one sentence, and the line of the manifests that makes
+/// it so.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Cause {
     /// `the data directory /data is an emptyDir`.
@@ -48,7 +49,8 @@ pub struct Survival {
     pub container: String,
     /// What happened.
     pub event: Event,
-    /// Redis is a service of a Compose file, and users of Docker Compose know the event by this name.
+    /// Redis is a service of a Compose file, and users of Docker Compose know the event by this
+    /// name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub compose: Option<String>,
     /// The worst fate of its pods.
@@ -144,7 +146,8 @@ pub struct Details {
     /// What is wrong, and why.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub findings: Vec<Finding>,
-    /// The source lines of the findings by location, without secrets. Redacting a result fills them in.
+    /// The source lines of the findings by location, without secrets. Redacting a result fills them
+    /// in.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub excerpts: BTreeMap<String, String>,
 }
@@ -178,14 +181,16 @@ impl Survival {
         self.details.in_flight.as_ref().filter(|writes| writes.lost > 0)
     }
 
-    /// Whether writes made before the event are lost. At an event on request, `lost` counts the others too.
+    /// Whether writes made before the event are lost. At an event on request, `lost` counts the
+    /// others too.
     pub(crate) fn loses_earlier_writes(&self) -> bool {
         self.fate == Fate::Loses
             && !(self.event.is_on_request()
                 && self.lost_in_flight().is_some_and(|writes| writes.lost == self.lost))
     }
 
-    /// Whether it fails `--require`: earlier writes are gone, or more later ones than the settings allow.
+    /// Whether it fails `--require`: earlier writes are gone, or more later ones than the settings
+    /// allow.
     pub(crate) fn loses(&self) -> bool {
         self.fate >= Fate::Loses
             || self.lost_in_flight().is_some_and(|writes| writes.allowed_by.is_none())
@@ -209,7 +214,8 @@ impl Survival {
         self.fate == Fate::NeverStarts || self.details.recovered == Some(false)
     }
 
-    /// Whether the outage ended only because the run removed the pod from its lost node. A Deployment does not wait for that.
+    /// Whether the outage ended only because the run removed the pod from its lost node. A
+    /// Deployment does not wait for that.
     pub(crate) fn needed_forced_deletion(&self) -> bool {
         let failed_over =
             self.details.failovers.iter().any(|failover| failover.new_master.is_some());
@@ -341,8 +347,8 @@ impl Verdict {
         all
     }
 
-    /// The worst fate of each of these events, with the Redis that met it; an event without a result, or with a doubt, was not tried.
-    /// What another shard tries is left to it.
+    /// The worst fate of each of these events, with the Redis that met it; an event without a
+    /// result, or with a doubt, was not tried. What another shard tries is left to it.
     pub(super) fn required(&self, events: &[Event]) -> Vec<(Event, Fate, String)> {
         let all = self.survivals();
         let fate = |result: &Outcome<'_>| match result.fate {
@@ -371,7 +377,8 @@ impl Verdict {
 }
 
 impl<'v> Survivals<'v> {
-    /// Of several parts or repetitions the worst one counts, with the longest outage and the failovers of all.
+    /// Of several parts or repetitions the worst one counts, with the longest outage and the
+    /// failovers of all.
     fn take(&mut self, survival: &'v Survival, standing: Standing, mut findings: Vec<usize>) {
         let rank = |one: &Survival, standing: Standing| {
             (

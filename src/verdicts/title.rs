@@ -1,7 +1,9 @@
-//! The title of a problem: one short sentence without a path or a log. It is never a piece of a message.
+//! The title of a problem: one short sentence without a path or a log. It is never a piece of a
+//! message.
 //!
-//! A rule has its own title, and a step states one from what it expected and saw. A message that is such a sentence as a whole serves too.
-//! The fallback only names what was expected, behind `Not met:`.
+//! A rule has its own title, and a step states one from what it expected and saw. A message that is
+//! such a sentence as a whole serves too. The fallback only names what was expected, behind
+//! `Not met:`.
 
 use super::{
     Outcome, ScenarioResult,
@@ -16,9 +18,12 @@ const LONGEST_QUOTE: usize = 40;
 const FEWEST_WORDS: usize = 3;
 const FILE_TYPES: [&str; 9] = ["conf", "env", "feature", "json", "md", "sh", "tpl", "yaml", "yml"];
 
-/// A sentence may begin with a name, such as `redis-0` or `maxmemory`, which must keep its case. These words are no names.
-const OPENERS: &str = "a acknowledged after all an another at both clients container database each every interrupted it its no none not nothing one only pod \
-    pods port some the there these this three timed two up waited when with without writes";
+/// A sentence may begin with a name, such as `redis-0` or `maxmemory`, which must keep its case.
+/// These words are no names.
+const OPENERS: &str = "a acknowledged after all an another at both clients container database \
+                       each every interrupted it its no none not nothing one only pod pods port \
+                       some the there these this three timed two up waited when with without \
+                       writes";
 
 impl Finding {
     /// Whether a rule made it.

@@ -8,7 +8,8 @@ use crate::{manifest::Untested, survival::events::Needs};
 use std::collections::BTreeMap;
 
 impl Verdict {
-    /// Adds a row that was not tried for each event of the system. Rows that only say that it has no Redis go.
+    /// Adds a row that was not tried for each event of the system. Rows that only say that it has
+    /// no Redis go.
     pub(crate) fn add_untested(&mut self, system: &str, untested: &[Untested]) {
         let events = self.events().filter(|(scenario, _)| scenario.system == system);
         let mut samples: BTreeMap<_, _> = events

@@ -1,4 +1,5 @@
-//! What became of the workers. Their scenarios add lines and findings to the result of an event, and leave its fate alone.
+//! What became of the workers. Their scenarios add lines and findings to the result of an event,
+//! and leave its fate alone.
 
 use super::{Outcome, Verdict, rule_ids::WORKER_NOT_TESTED};
 use crate::survival::check::listening::Listens;
@@ -29,8 +30,9 @@ impl fmt::Display for WorkerResult {
 }
 
 impl Verdict {
-    /// Drops the finding about an application that is no worker, such as a web server, if its deployment has a tested one.
-    /// If the user has named the workloads, each must itself be tested with some Redis.
+    /// Drops the finding about an application that is no worker, such as a web server, if its
+    /// deployment has a tested one. If the user has named the workloads, each must itself be tested
+    /// with some Redis.
     pub(crate) fn excuse_other_applications(&mut self, are_named: bool) {
         let mut tested = BTreeSet::new();
         for (scenario, row) in self.rows() {

@@ -22,7 +22,8 @@ patches:
         value: [{name: source, mountPath: /app/src/mcp_servers/tenants.py, subPath: tenants.py}]
 ";
 
-/// The servers may reach only Redis and DNS, and nothing may come in. A tenant's backend must be reached all the same.
+/// The servers may reach only Redis and DNS, and nothing may come in. A tenant's backend must be
+/// reached all the same.
 const DEFAULT_DENY: &str = "---
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
@@ -39,7 +40,8 @@ fn program() -> Command {
     Command::new(env!("CARGO_BIN_EXE_redis-conformance"))
 }
 
-/// The program with a cache that has the Python server's image, and without the images of this machine's Docker.
+/// The program with a cache that has the Python server's image, and without the images of this
+/// machine's Docker.
 fn program_with_image() -> Command {
     static LOADED: Once = Once::new();
     let with_cache = || {
@@ -80,7 +82,8 @@ fn verify(system: &str, repository: &TempDir, arguments: &[&str]) -> Value {
         .unwrap_or_else(|error| panic!("{error}: {}", String::from_utf8_lossy(&output.stderr)))
 }
 
-/// Asserts that nothing failed but the cache document's own restore, and returns the guarantees that do not hold.
+/// Asserts that nothing failed but the cache document's own restore, and returns the guarantees
+/// that do not hold.
 fn undecided(report: &Value) -> Vec<&str> {
     for (id, scenarios) in report::outcomes(report) {
         let mut failed =
@@ -201,7 +204,8 @@ fn a_planted_fault_violates_its_guarantee(
     assert_eq!(report["exit"]["code"], 1, "{scenarios:#?}");
 }
 
-/// Runs the guarantees that the faults below could affect. Returns the violated ones and the warnings, each as `ID FILE:LINE`.
+/// Runs the guarantees that the faults below could affect. Returns the violated ones and the
+/// warnings, each as `ID FILE:LINE`.
 fn faults_found(system: &str, copy: &TempDir) -> (Vec<String>, Vec<String>) {
     let (manifests, tags) = match system {
         "mcp" => ("k8s", "@MCP-P9 or @MCP-P10 or @MCP-P11 or @MCP-S1 or @MCP-S3 or @MCP-S8"),

@@ -1,4 +1,5 @@
-//! The tests that fill the machine, measure it, or count what is left on it. Each holds [`alone`] while it runs.
+//! The tests that fill the machine, measure it, or count what is left on it. Each holds [`alone`]
+//! while it runs.
 
 #[cfg(feature = "docker")]
 mod docker;
@@ -25,7 +26,8 @@ mod two_ways;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-/// Waits until no other test runs. Cargo runs one test program at a time, so one lock in this program is enough.
+/// Waits until no other test runs. Cargo runs one test program at a time, so one lock in this
+/// program is enough.
 fn alone() -> MutexGuard<'static, ()> {
     static MACHINE: Mutex<()> = Mutex::new(());
     MACHINE.lock().unwrap_or_else(PoisonError::into_inner)

@@ -1,4 +1,5 @@
-//! Commits to a copy of each built-in system: the gate blocks the mutants, and lets harmless edits pass.
+//! Commits to a copy of each built-in system: the gate blocks the mutants, and lets harmless edits
+//! pass.
 
 use crate::alone;
 use redis_conformance::{
@@ -92,7 +93,8 @@ impl Repository {
         all
     }
 
-    /// A mutant changes rendered objects. So one commit writes those out, and the next has nothing but the mutant.
+    /// A mutant changes rendered objects. So one commit writes those out, and the next has nothing
+    /// but the mutant.
     fn commit_mutant(&self, mutant: &Mutant, kustomizations: &[(PathBuf, ManifestSet)]) {
         self.shell("git reset -q --hard $(git rev-list --max-parents=0 HEAD)");
         match mutant.change {
@@ -124,7 +126,8 @@ fn write_rendered(folder: &Path, set: &ManifestSet) {
     fs::write(folder.join("kustomization.yaml"), "resources: [rendered.yaml]\n").expect("written");
 }
 
-/// The first mutant of each guarantee that changes a file other than the runbook. `GUARANTEES=A-1,A-2` chooses some.
+/// The first mutant of each guarantee that changes a file other than the runbook.
+/// `GUARANTEES=A-1,A-2` chooses some.
 ///
 /// A mutant that gives only a warning must not be the first, because `verify` passes it too.
 fn first_mutants(prefix: &str, kustomizations: &[(PathBuf, ManifestSet)]) -> Vec<&'static Mutant> {

@@ -1,4 +1,5 @@
-//! Trees in other people's style: right ones hold, and each wrong one fails exactly the promises that it breaks.
+//! Trees in other people's style: right ones hold, and each wrong one fails exactly the promises
+//! that it breaks.
 
 use crate::alone;
 use serde_json::Value;
@@ -13,10 +14,11 @@ use std::{
     thread,
 };
 
-/// How many trees are held against their document at once. They mostly wait for what their fields impose, more than a minute each.
+/// How many trees are held against their document at once. They mostly wait for what their fields
+/// impose, more than a minute each.
 const AT_ONCE: usize = 8;
-/// How many Redis of each at once, beside two that only wait: 48 in all. With 64 probes missed their time-outs, and what the machine could not
-/// do was told of the trees.
+/// How many Redis of each at once, beside two that only wait: 48 in all. With 64 probes missed
+/// their time-outs, and what the machine could not do was told of the trees.
 const JOBS: &str = "4";
 
 /// One row of `fixtures/trees/expected.tsv`.

@@ -1,4 +1,5 @@
-//! Two ways to the same answer: an error that `verify PATH` observes under a mutant of `aikernel` is named by `verify aikernel` too.
+//! Two ways to the same answer: an error that `verify PATH` observes under a mutant of `aikernel`
+//! is named by `verify aikernel` too.
 
 use crate::{alone, documents::run};
 use redis_conformance::{
@@ -34,7 +35,8 @@ fn selected() -> Vec<&'static Mutant> {
     names.split(',').map(find).collect()
 }
 
-/// The manifests under the mutant; `None` if it changes nothing that `verify PATH` runs, such as a runbook or an alert.
+/// The manifests under the mutant; `None` if it changes nothing that `verify PATH` runs, such as a
+/// runbook or an alert.
 fn mutated(mutant: &Mutant, sets: &[ManifestSet]) -> Option<ManifestSet> {
     let Change::Objects(change) = mutant.change else { return None };
     let needed = |set: &ManifestSet| set.relevant(&Roles::of(set)).set;
@@ -90,7 +92,8 @@ async fn verify_of_the_system_names_each_error_that_verify_of_the_path_observes(
         });
         println!("{}: verify PATH observes {errors:?}", mutant.name);
         compared += errors.len();
-        // What one guarantee names, the whole system names too. So the mutant's guarantee runs first, then HA-4, and then all.
+        // What one guarantee names, the whole system names too. So the mutant's guarantee runs
+        // first, then HA-4, and then all.
         let own = ["--guarantee", mutant.guarantee];
         let mut choices = vec![&own[..], &["--guarantee", "HA-4"], &[]];
         choices.dedup();

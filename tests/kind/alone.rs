@@ -1,4 +1,5 @@
-//! A cluster of one node, as `kind create cluster` makes it: the API server runs there, so that a run must not stop it for good.
+//! A cluster of one node, as `kind create cluster` makes it: the API server runs there, so that a
+//! run must not stop it for good.
 
 use crate::{
     built::Built,

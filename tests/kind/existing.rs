@@ -1,5 +1,5 @@
-//! An existing cluster: used with the rights that the product lists and no others, beside another run, and written to in namespaces of the
-//! run alone, as the API server's audit log shows.
+//! An existing cluster: used with the rights that the product lists and no others, beside another
+//! run, and written to in namespaces of the run alone, as the API server's audit log shows.
 
 use crate::{
     cluster::{Cluster, report, succeeds, until},
@@ -90,7 +90,8 @@ pub(crate) fn is_used(cluster: &Cluster) {
     let beside = beside.and_then(std::process::Child::wait_with_output).expect("the program");
     let report_of_theirs = report(&output);
     for (guarantee, scenarios) in &outcomes(&report_of_theirs) {
-        // Without rights on nodes no container can be killed there; a pod in our namespace can be deleted.
+        // Without rights on nodes no container can be killed there; a pod in our namespace can be
+        // deleted.
         let fits = |(outcome, words): &(String, String)| match guarantee.as_str() {
             "GEN-1" => outcome == "unsupported" && words.contains("node-faults"),
             _ => outcome == "passed",
@@ -236,7 +237,8 @@ pub(crate) fn is_lent_a_namespace(cluster: &Cluster) {
     println!("the audit log tells of {inside} writes, each within the namespace that was lent");
 }
 
-/// Whether a policy is enforced is the cluster's affair, and needs modules of the machine's kernel; that it was found out is ours.
+/// Whether a policy is enforced is the cluster's affair, and needs modules of the machine's kernel;
+/// that it was found out is ours.
 fn guards_were_tried(report: &Value) {
     let remarks: Vec<&str> =
         report["remarks"].as_array().expect("remarks").iter().filter_map(Value::as_str).collect();
@@ -265,7 +267,8 @@ fn kubeconfig(cluster: &Cluster, namespace: &str, account: &str) -> String {
     path.to_str().expect("text").to_owned()
 }
 
-/// The configuration `ci/kind.yaml` with an API server that writes down who writes what; files that it needs go to the folder.
+/// The configuration `ci/kind.yaml` with an API server that writes down who writes what; files that
+/// it needs go to the folder.
 pub(crate) fn audited(folder: &Path) -> PathBuf {
     let writes = ["create", "update", "patch", "delete", "deletecollection"];
     let policy = json!({

@@ -1,4 +1,5 @@
-//! Real Helm deletes the data of a claim that moves to another release exactly where `gate` says so.
+//! Real Helm deletes the data of a claim that moves to another release exactly where `gate` says
+//! so.
 
 use crate::cluster::{Cluster, succeeds, until};
 use std::{fs, path::Path, process::Command};

@@ -1,4 +1,5 @@
-//! Runs that are killed by SIGKILL in the middle of a fault: what they broke is mended by `clean`, and a run beside them is not disturbed.
+//! Runs that are killed by SIGKILL in the middle of a fault: what they broke is mended by `clean`,
+//! and a run beside them is not disturbed.
 
 use crate::cluster::{Cluster, until};
 use std::fs::{self, File};
@@ -107,7 +108,8 @@ fn killed(cluster: &Cluster, fault: &Fault) {
         class["metadata"]["annotations"]["storageclass.kubernetes.io/is-default-class"] == "true"
     });
     assert_eq!(defaults.count(), 1, "{tags}: {classes:?}");
-    // The next run needs every node, and one that was lost gives its pods up only when it is there again.
+    // The next run needs every node, and one that was lost gives its pods up only when it is there
+    // again.
     until(&format!("what the killed run of {tags} made to be gone"), || cluster.left().is_empty());
     println!("killed during {tags}: {}", words.trim_end().replace('\n', "; "));
 }

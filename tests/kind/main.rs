@@ -1,7 +1,9 @@
-//! Our own tests on kind, which `--ignored` runs: what killed runs leave and how it is mended, and clusters that existed before.
+//! Our own tests on kind, which `--ignored` runs: what killed runs leave and how it is mended, and
+//! clusters that existed before.
 //!
-//! Needs Docker and kind; where kind cannot pull its nodes' image, `REDIS_CONFORMANCE_NODE_IMAGE` names it. Nearly all tests share one
-//! cluster, one after the other, and have a `main` of their own so that it is deleted whatever becomes of them.
+//! Needs Docker and kind; where kind cannot pull its nodes' image, `REDIS_CONFORMANCE_NODE_IMAGE`
+//! names it. Nearly all tests share one cluster, one after the other, and have a `main` of their
+//! own so that it is deleted whatever becomes of them.
 
 mod alone;
 #[path = "../support/built.rs"]

@@ -43,7 +43,8 @@ pub(crate) fn main() -> ExitCode {
     image::multicall().or_else(|| node::dispatch(inside)).unwrap_or_else(outside)
 }
 
-/// Enters the node only if something is to run, so that `--list` and filters for other tests work on any machine.
+/// Enters the node only if something is to run, so that `--list` and filters for other tests work
+/// on any machine.
 fn outside() -> ExitCode {
     if !matches!(std::env::args().nth(1).as_deref(), Some("--exit" | "--wait" | "--stubborn")) {
         let (options, trials) = (Arguments::from_args(), trials());
@@ -110,8 +111,8 @@ fn run(test: &Test, slots: u8, timeout: Duration) -> Result<Completion, Failed> 
     })
 }
 
-/// What a harness does that is interrupted: it ends in order, or does not. By SIGTERM, since a shell may have started us in the
-/// background, where SIGINT is ignored.
+/// What a harness does that is interrupted: it ends in order, or does not. By SIGTERM, since a
+/// shell may have started us in the background, where SIGINT is ignored.
 fn wait_for_a_signal(stubborn: bool) -> ExitCode {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()

@@ -1,4 +1,5 @@
-//! What `action.yml` runs: this program and GitHub's `gh`, against a release and an API on loopback. Also the CI jobs of the manual.
+//! What `action.yml` runs: this program and GitHub's `gh`, against a release and an API on
+//! loopback. Also the CI jobs of the manual.
 
 use serde_json::{Value, json};
 use std::{

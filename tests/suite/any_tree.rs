@@ -4,7 +4,8 @@ use serde_json::Value;
 use std::{fs, process::Command};
 use tempfile::TempDir;
 
-/// The bus of agentsmith, pinned to a node pool, with a Secret outside the files and with unrelated objects.
+/// The bus of agentsmith, pinned to a node pool, with a Secret outside the files and with unrelated
+/// objects.
 const BUS: &str = "
 apiVersion: apps/v1
 kind: Deployment

@@ -1,4 +1,5 @@
-//! Manifests that cannot be used, or hardly: each ends soon, with the exit code of the design and a message that names place and remedy.
+//! Manifests that cannot be used, or hardly: each ends soon, with the exit code of the design and a
+//! message that names place and remedy.
 
 use rstest::rstest;
 use serde_json::Value;
@@ -12,7 +13,8 @@ use std::{
 };
 use tempfile::TempDir;
 
-/// Longer than any of them takes on a loaded machine, shorter than any wait for a Redis that never comes.
+/// Longer than any of them takes on a loaded machine, shorter than any wait for a Redis that never
+/// comes.
 const SOON: Duration = Duration::from_secs(50);
 
 const NAMESPACE: &str = "apiVersion: v1\nkind: Namespace\nmetadata: {name: agentsmith}\n";

@@ -188,7 +188,8 @@ fn no_page_refers_to_anything_outside() {
     }
 }
 
-/// Looks at each frame with everything unfolded, and tells how many texts of pictures it has seen, then what nobody could read.
+/// Looks at each frame with everything unfolded, and tells how many texts of pictures it has seen,
+/// then what nobody could read.
 const LOOK: &str = r#"<pre></pre><script>
 onload = () => {
   let seen = 0, flaws = [];
@@ -231,7 +232,8 @@ onload = () => {
 };
 </script>"#;
 
-/// What the script of a page writes into its last `<pre>`. The files `beside` it are for its frames.
+/// What the script of a page writes into its last `<pre>`. The files `beside` it are for its
+/// frames.
 fn browse(page: &str, beside: &[(&str, &str)]) -> String {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let file = folder.path().join("all.html");
@@ -291,7 +293,8 @@ fn a_browser_shows_every_page_whole_on_a_phone_and_on_a_wide_screen() {
     assert_eq!(flaws, "");
 }
 
-/// Uses the filter and the links, and tells after each action which rows are shown. An unfolded row has a star.
+/// Uses the filter and the links, and tells after each action which rows are shown. An unfolded row
+/// has a star.
 const USE: &str = r##"<!DOCTYPE html><meta charset="utf-8">
 <iframe src="report.html" width="1280" height="800"></iframe>
 <iframe src="report.html#mcp-A-3"></iframe>

@@ -1,4 +1,5 @@
-//! Docker Compose files as manifests: what their services become, what is said of them, and what cannot be run.
+//! Docker Compose files as manifests: what their services become, what is said of them, and what
+//! cannot be run.
 
 use redis_conformance::manifest::{ManifestSet, Object};
 use rstest::rstest;
@@ -117,7 +118,8 @@ async fn a_mounted_folder_shows_its_files_without_the_hidden_ones() {
     assert_eq!(files.keys().collect::<Vec<_>>(), ["compose.yaml", "redis.conf"]);
 }
 
-/// A folder with data stays, a volume in memory does not, and a container keeps its own files until it is made anew.
+/// A folder with data stays, a volume in memory does not, and a container keeps its own files until
+/// it is made anew.
 #[rstest]
 #[case::a_folder_with_data("volumes: ['./old:/data']", json!({ "persistentVolumeClaim": { "claimName": "" } }), "")]
 #[case::a_volume_in_memory("volumes: ['fast:/data']", json!({}), "")]

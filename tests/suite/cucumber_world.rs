@@ -1,4 +1,5 @@
-//! A team's cucumber-rs `World` with the built-in steps. `ci/example` runs one under Cucumber's runner.
+//! A team's cucumber-rs `World` with the built-in steps. `ci/example` runs one under Cucumber's
+//! runner.
 
 use cucumber::{
     World,

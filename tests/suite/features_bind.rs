@@ -253,7 +253,8 @@ fn what_disturbs_a_whole_cluster_is_tagged_and_nothing_else() {
     assert!(seen >= 4, "only {seen} scenarios disturb a cluster");
 }
 
-/// What scenarios that share a deployment may do to it: all of this leaves what others have there as it was.
+/// What scenarios that share a deployment may do to it: all of this leaves what others have there
+/// as it was.
 const HARMLESS: &[&str] = &[
     "runAsUser is enforced",
     "clients have written tenants to databases 0, 1 and 2",

@@ -272,7 +272,8 @@ async fn a_wrong_program_gets_the_command_that_installs_the_right_one(
     let folder = tempfile::tempdir().expect("a folder");
     let program = folder.path().join("redis-conformance");
     if let Some(script) = script {
-        // A file that this process opened would be inherited by the forks of other tests, and could not be run.
+        // A file that this process opened would be inherited by the forks of other tests, and could
+        // not be run.
         let write = r#"printf '#!/bin/sh\n%s\n' "$1" >"$0" && chmod 755 "$0""#;
         assert!(
             Command::new("sh")

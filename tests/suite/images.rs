@@ -1,4 +1,5 @@
-//! Images through the whole program, from a registry on this machine: pulled, kept and removed, or not to be had.
+//! Images through the whole program, from a registry on this machine: pulled, kept and removed, or
+//! not to be had.
 
 use crate::{
     hub::Hub,
@@ -198,7 +199,8 @@ fn a_faulty_registry_leaves_the_verdict_open_and_says_why_once(
     is_not_tested(folder_with_pod(&format!("{host}/x/y:1")).path(), reason);
 }
 
-/// Runs the script `$1` as a user with subordinate ids, who exists only in this mount namespace. The program's own folder may be closed to that user.
+/// Runs the script `$1` as a user with subordinate ids, who exists only in this mount namespace.
+/// The program's own folder may be closed to that user.
 const AS_USER: &str = r#"set -e
 echo "tester:x:4711:4711::$PWD:/bin/sh" | cat /etc/passwd - >passwd
 echo tester:200000:65536 | tee subuid >subgid
@@ -207,7 +209,8 @@ for file in passwd subuid subgid; do mount --bind $file /etc/$file; done
 mount --bind "$0" bin/redis-conformance
 HOME=$PWD USER=tester exec setpriv --reuid 4711 --regid 4711 --clear-groups sh -ec "$1" "$PWD/bin/redis-conformance""#;
 
-/// Runs a script, in which `$0` is the program, as a user who is not root. Returns the exit code and the output in one line.
+/// Runs a script, in which `$0` is the program, as a user who is not root. Returns the exit code
+/// and the output in one line.
 fn as_ordinary_user(folder: &Path, script: &str) -> (Option<i32>, String) {
     let program = env!("CARGO_BIN_EXE_redis-conformance");
     let is_root = folder.metadata().expect("its owner").uid() == 0;
@@ -240,7 +243,8 @@ fn private_layer() -> Vec<u8> {
     layer.into_inner().expect("in memory")
 }
 
-/// The entry point changes owner and user for the first. The second needs the owner of `/data`, and the image has no `stat` to read it.
+/// The entry point changes owner and user for the first. The second needs the owner of `/data`, and
+/// the image has no `stat` to read it.
 const TWO_USERS: &str = r#"services:
   root:
     image: redis:7-alpine
@@ -474,7 +478,8 @@ fn a_full_disk_is_named_with_the_remedy_and_nothing_half_written_stays() {
     registry.push("x/y", "1", &json!({}), &[layer()]);
     let image = format!("{}/x/y:1", registry.host);
     let folder = tempfile::tempdir().expect("a folder");
-    // Each file takes a page: the disk fills during the download at first, and with more pages during unpacking.
+    // Each file takes a page: the disk fills during the download at first, and with more pages
+    // during unpacking.
     let script = r#"mount -t tmpfs -o "nr_blocks=$2" disk "$PWD" && cd "$PWD" && "$0" images pull "$1"
 echo "exit $?" && find redis-conformance/images/partial redis-conformance/images/trees -mindepth 1"#;
     for pages in ["1", "4"] {

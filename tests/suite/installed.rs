@@ -1,4 +1,5 @@
-//! The program alone, wherever it was installed, started in a folder that has nothing but a user's manifests.
+//! The program alone, wherever it was installed, started in a folder that has nothing but a user's
+//! manifests.
 
 use std::{
     fs,
@@ -22,8 +23,8 @@ fn verified(program: &mut Command) {
     );
 }
 
-/// Copies the program by another process: a file that this one writes could not be started while another test starts a program, which
-/// inherits it open.
+/// Copies the program by another process: a file that this one writes could not be started while
+/// another test starts a program, which inherits it open.
 fn install(folder: &Path) {
     fs::create_dir_all(folder).expect("a folder");
     let copied = Command::new("cp")
@@ -43,7 +44,8 @@ fn it_works_behind_a_link_and_below_a_folder_with_spaces() {
     verified(Command::new(link).args(["verify", "redis.yaml", "--guarantee", "GEN-1"]));
 }
 
-/// Containers have a `/usr/local` of their own. The folder is mounted there for this process alone, so that nothing of it is left.
+/// Containers have a `/usr/local` of their own. The folder is mounted there for this process alone,
+/// so that nothing of it is left.
 #[test]
 fn it_works_where_administrators_install_programs() {
     let place = tempfile::tempdir().expect("a folder");

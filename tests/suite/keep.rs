@@ -1,4 +1,5 @@
-//! `verify --keep`: what did not hold can be looked at from outside until the user ends it, and then nothing of it is left.
+//! `verify --keep`: what did not hold can be looked at from outside until the user ends it, and
+//! then nothing of it is left.
 
 use redis_conformance::wait::{Look, TimedOut, Until};
 use std::{
@@ -109,7 +110,8 @@ impl Kept {
         ended.unwrap_or_else(|error| panic!("{error}"))
     }
 
-    /// Nothing is left where runs have their directories: whoever has processes and files there has ended before.
+    /// Nothing is left where runs have their directories: whoever has processes and files there has
+    /// ended before.
     async fn nothing_is_left(&self) {
         let runs = self.state.join("redis-conformance");
         let gone: Result<(), TimedOut> = Until::within(LIMIT)

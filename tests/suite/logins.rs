@@ -1,4 +1,5 @@
-//! `verify` logs in as an application would: ACL users, client certificates, renamed commands, and logins from the config file.
+//! `verify` logs in as an application would: ACL users, client certificates, renamed commands, and
+//! logins from the config file.
 
 use rstest::rstest;
 use serde_json::{Value, json};
@@ -8,7 +9,8 @@ use std::{fs, path::Path, process::Command};
 const PASSWORD: &str = "made-up-for-logins";
 const TLS: &str = "port 0\ntls-port 6380\ntls-cert-file /data/tls.crt\ntls-key-file /data/tls.key\ntls-ca-cert-file /data/ca.crt";
 
-/// A Redis pod with these config lines. Only its init container, which runs the script, mounts the Secret.
+/// A Redis pod with these config lines. Only its init container, which runs the script, mounts the
+/// Secret.
 fn manifests(config: &str, secret: &Value, script: &str) -> String {
     let (config, script) =
         (json!(format!("appendonly yes\nprotected-mode no\n{config}\n")), json!(script));

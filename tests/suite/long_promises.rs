@@ -1,4 +1,5 @@
-//! Guarantees about jobs, alerts, long times and other workloads hold on their manifests, and not after a break.
+//! Guarantees about jobs, alerts, long times and other workloads hold on their manifests, and not
+//! after a break.
 
 use rstest::rstest;
 use serde_json::Value;
@@ -53,7 +54,8 @@ const COMPOSE: &str = r#"services:
   redis: {image: "redis:7.0", restart: always, command: redis-server --repl-diskless-sync-delay 0}
 "#;
 
-/// Runs the steps, which ` / ` separates. The guarantee must have this standing, and this text in its JSON.
+/// Runs the steps, which ` / ` separates. The guarantee must have this standing, and this text in
+/// its JSON.
 #[track_caller]
 fn verify(manifests: &str, steps: &str, (standing, text): (&str, &str)) {
     let (folder, file) = (

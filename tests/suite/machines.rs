@@ -3,7 +3,8 @@
 use rstest::rstest;
 use std::{fs, process::Command};
 
-/// Each runs the program, which is `"$@"`, on such a machine. The mount and the limits are those of new namespaces.
+/// Each runs the program, which is `"$@"`, on such a machine. The mount and the limits are those of
+/// new namespaces.
 const WITHOUT_CGROUP: &str = r#"[ "$(id -u)" = 0 ] || user=--map-root-user
     exec unshare $user --mount sh -ec 'mount -t tmpfs -o ro none /sys/fs/cgroup; exec "$@"' sh "$@""#;
 const WITHOUT_NAMESPACES: &str = r#"exec unshare --map-root-user sh -ec 'echo 0 >/proc/sys/user/max_user_namespaces; exec "$@"' sh "$@""#;
@@ -103,7 +104,8 @@ fn without_namespaces_the_files_are_still_checked(#[case] arguments: &str, #[cas
     assert_eq!(output.matches("[misspelt-setting]").count(), usize::from(predicts), "{output}");
 }
 
-/// The local target drops packets, so a `redis-cli` that goes to a closed port stands for a policy that rejects them.
+/// The local target drops packets, so a `redis-cli` that goes to a closed port stands for a policy
+/// that rejects them.
 #[rstest]
 #[case::rejected("1", 0)]
 #[case::reached("8379", 1)]

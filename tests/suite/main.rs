@@ -1,4 +1,5 @@
-//! The tests that can run beside others. Those that need the machine for themselves are in `tests/exclusive/`.
+//! The tests that can run beside others. Those that need the machine for themselves are in
+//! `tests/exclusive/`.
 
 mod action;
 mod any_tree;

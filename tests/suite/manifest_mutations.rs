@@ -1,4 +1,5 @@
-//! Random changes to good manifests: whatever the bytes, there is a set or an error, and never a panic.
+//! Random changes to good manifests: whatever the bytes, there is a set or an error, and never a
+//! panic.
 
 use proptest::{
     collection::vec,

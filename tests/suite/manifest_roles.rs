@@ -369,7 +369,8 @@ fn arguments_know_their_own_lines() {
     assert_eq!(redis.server.config.saves(), []);
 }
 
-/// A Deployment whose container runs a script, with a password from a Secret, a port from the cluster, and arguments.
+/// A Deployment whose container runs a script, with a password from a Secret, a port from the
+/// cluster, and arguments.
 fn scripted(script: &str) -> String {
     let script: String = script.lines().map(|line| format!("    {line}\n")).collect();
     deployment(&format!(

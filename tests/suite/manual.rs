@@ -1,7 +1,8 @@
 //! Runs the examples of the manual, so that a page shows what its reader gets.
 //!
-//! A fenced block is an example if a word with `=` follows its language. ```` ```yaml file=k8s/redis.yaml ```` is written to disk,
-//! and with `append=` added to the file. `$CHECKOUT` is this repository.
+//! A fenced block is an example if a word with `=` follows its language.
+//! ```` ```yaml file=k8s/redis.yaml ```` is written to disk, and with `append=` added to the file. `$CHECKOUT`
+//! is this repository.
 //! ```` ```console exit=1 ```` runs the lines that begin with `$ ` and expects that exit code and the other lines, in their order. In
 //! them `…` stands for any text, and a time for any other time. ```` ```console from=docs/start/first-run.md ```` repeats lines of that page.
 //! A page with the line `<!-- continues docs/start/first-run.md -->` starts with the files that the examples of that page leave.

@@ -1,4 +1,5 @@
-//! Each mutant is what the catalogue calls one: a single change of the reference manifests, which an API server still takes.
+//! Each mutant is what the catalogue calls one: a single change of the reference manifests, which
+//! an API server still takes.
 
 use redis_conformance::{
     manifest::{Difference, ManifestSet},
@@ -87,8 +88,8 @@ async fn a_mutant_is_one_change_that_is_still_accepted_and_of_one_guarantee() {
         let (before, after) = tried(&loaded, mutant, change);
         let differences = before.differences(&after);
         let change = told(&differences);
-        // A volume and its mount, what goes and what comes in its place, or two guards of one thing are two fields of one object; so are its old
-        // and its new name.
+        // A volume and its mount, what goes and what comes in its place, or two guards of one thing
+        // are two fields of one object; so are its old and its new name.
         let is_renamed = differences.iter().all(|difference| difference.pointer.is_empty());
         let one_object = differences.iter().all(|difference| {
             difference.key == differences[0].key

@@ -12,7 +12,8 @@ use std::{
 };
 use tempfile::TempDir;
 
-/// `verify` on a Redis behind a Service, which is ready after `delay` seconds and has these further fields.
+/// `verify` on a Redis behind a Service, which is ready after `delay` seconds and has these further
+/// fields.
 fn verify(delay: u64, fields: &str, arguments: &str) -> (Child, TempDir) {
     let manifests = format!(
         "apiVersion: apps/v1

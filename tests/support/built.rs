@@ -7,7 +7,8 @@ use std::{fs, path::Path, process::Command};
 pub(crate) struct Built(pub(crate) String);
 
 impl Built {
-    /// Builds an image from a Dockerfile and the files in `folder`. No registry answers at the address in its name.
+    /// Builds an image from a Dockerfile and the files in `folder`. No registry answers at the
+    /// address in its name.
     pub(crate) fn new(name: &str, dockerfile: &str, folder: &Path) -> Self {
         let image = format!("127.0.0.1:1/shop/{name}:latest");
         fs::write(folder.join("Dockerfile"), dockerfile).expect("written");
@@ -35,7 +36,8 @@ impl Built {
         Self::new(name, &dockerfile, folder.path())
     }
 
-    /// Builds a Redis and an application with its own label, and writes the manifests of `workers` with these images to `file`.
+    /// Builds a Redis and an application with its own label, and writes the manifests of `workers`
+    /// with these images to `file`.
     pub(crate) fn workers(file: &Path) -> [Self; 2] {
         let (redis, worker) =
             (Self::redis("redis", ""), Self::redis("worker", "LABEL team=shop\nUSER 1000"));

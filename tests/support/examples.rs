@@ -39,7 +39,8 @@ pub(crate) fn read(path: impl AsRef<Path>) -> String {
     fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
 }
 
-/// Runs the commands of a block under the built program; standard error is part of the output, as on a terminal.
+/// Runs the commands of a block under the built program; standard error is part of the output, as
+/// on a terminal.
 fn run(commands: &str, folder: &Path, like: Option<&Command>) -> (Option<i32>, String) {
     let program = Path::new(env!("CARGO_BIN_EXE_redis-conformance"))
         .parent()
@@ -116,7 +117,8 @@ fn try_example(
     }
 }
 
-/// Runs the examples of a page in a folder, and returns what differs. They get the environment variables of `like`.
+/// Runs the examples of a page in a folder, and returns what differs. They get the environment
+/// variables of `like`.
 pub(crate) fn try_page(path: &Path, folder: &Path, like: Option<&Command>) -> Vec<String> {
     let page = read(path);
     let earlier =

@@ -1,4 +1,5 @@
-//! A registry as Docker Hub presents it, on loopback: with TLS, tokens, and blobs behind a redirect. Debian's `docker-registry` has the images.
+//! A registry as Docker Hub presents it, on loopback: with TLS, tokens, and blobs behind a
+//! redirect. Debian's `docker-registry` has the images.
 
 use crate::registry::Registry;
 use serde_json::json;
@@ -67,7 +68,8 @@ impl Hub {
         Self { host, registry, certificate: own.cert.pem() }
     }
 
-    /// Writes a config file that makes it the mirror of Docker Hub, and its certificate as `ca.pem`.
+    /// Writes a config file that makes it the mirror of Docker Hub, and its certificate as
+    /// `ca.pem`.
     pub(crate) fn mirror_in(&self, folder: &Path) {
         let config = json!({ "registries": { "mirrors": { "docker.io": format!("https://{}", self.host) } } });
         fs::write(folder.join("redis-conformance.yaml"), config.to_string()).expect("written");

@@ -74,7 +74,8 @@ impl Registry {
         registry
     }
 
-    /// Pushes an image as BuildKit does: an index with its manifest and an attestation. Returns the digest of the index.
+    /// Pushes an image as BuildKit does: an index with its manifest and an attestation. Returns the
+    /// digest of the index.
     ///
     /// The image is for this machine, unless `config` names another architecture.
     pub(crate) fn push(&self, name: &str, tag: &str, config: &Value, layers: &[Vec<u8>]) -> String {

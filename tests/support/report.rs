@@ -3,7 +3,8 @@
 use serde_json::Value;
 use std::collections::BTreeMap;
 
-/// Guarantee → the outcomes of its scenarios, with what each said: its name, and why it failed or what the target lacks.
+/// Guarantee → the outcomes of its scenarios, with what each said: its name, and why it failed or
+/// what the target lacks.
 pub(crate) fn outcomes(report: &Value) -> BTreeMap<String, Vec<(String, String)>> {
     let mut outcomes: BTreeMap<String, Vec<(String, String)>> = BTreeMap::new();
     let guarantees = report["guarantees"].as_array().expect("guarantees");

@@ -351,7 +351,8 @@ pub(super) fn a_repeated_command_finds_the_new_master() {
     );
 }
 
-/// Holds a fixture for each line of its input, and prints when it has it and when it has dropped it. `busy` begins a long step.
+/// Holds a fixture for each line of its input, and prints when it has it and when it has dropped
+/// it. `busy` begins a long step.
 pub(super) fn plain_test() -> ExitCode {
     let (runtime, mut held) = (Runtime::new().expect("a runtime"), None);
     for line in io::stdin().lines().map(|line| line.expect("a line")) {

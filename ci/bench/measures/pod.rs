@@ -1,4 +1,5 @@
-//! How long the parts of a pod take. `ci/bench/run` runs it in the test program `node`, which has the node.
+//! How long the parts of a pod take. `ci/bench/run` runs it in the test program `node`, which has
+//! the node.
 
 use super::scene::{container, exec, ping, pong, redis, service};
 use anyhow::Result;

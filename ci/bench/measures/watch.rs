@@ -1,4 +1,5 @@
-//! How soon a step sees a change on a cluster. `ci/bench/watch` runs it in the test program `kind`, which has the cluster.
+//! How soon a step sees a change on a cluster. `ci/bench/watch` runs it in the test program `kind`,
+//! which has the cluster.
 
 use crate::cluster::Cluster;
 use kube::{
@@ -26,8 +27,9 @@ use std::{
 
 const TIMES: u32 = 200;
 
-/// From a change of an object to the step that waits for it. The change is made by another client; the API server has told of it at the
-/// latest when it answers that one, and at the earliest when it was asked.
+/// From a change of an object to the step that waits for it. The change is made by another client;
+/// the API server has told of it at the latest when it answers that one, and at the earliest when
+/// it was asked.
 pub(crate) fn from_event_to_step(cluster: &Cluster) {
     let runtime =
         tokio::runtime::Builder::new_multi_thread().enable_all().build().expect("a runtime");

@@ -1,4 +1,5 @@
-//! The waits that a scenario's steps cannot have shorter, because fields of its manifests impose them one after the other.
+//! The waits that a scenario's steps cannot have shorter, because fields of its manifests impose
+//! them one after the other.
 
 use crate::report::Scenario;
 use redis_conformance::manifest::{ManifestSet, Roles};
@@ -29,7 +30,8 @@ impl Chain {
     }
 }
 
-/// The chain of a scenario, from the manifests that its evidence holds; none where nothing was applied.
+/// The chain of a scenario, from the manifests that its evidence holds; none where nothing was
+/// applied.
 pub(crate) fn of(scenario: &Scenario) -> Chain {
     let Some(folder) = &scenario.evidence else { return Chain::default() };
     let file = folder.join("manifests.yaml");
@@ -108,7 +110,8 @@ fn ready(container: &Value) -> Wait {
     Wait { least, most: least, why: format!("until ready: {}", parts.join(" + ")) }
 }
 
-/// From the freeze until a probe gives the container up: the first look comes at once at best, after a whole period at worst.
+/// From the freeze until a probe gives the container up: the first look comes at once at best,
+/// after a whole period at worst.
 fn seen(container: &Value, name: &str) -> Option<Wait> {
     let probe = container.get(name).filter(|probe| probe.is_object())?;
     let (period, timeout, failures) = (

@@ -8,10 +8,12 @@ use anyhow::Result;
 use redis_conformance::verdict::history::{EventKind, History};
 use std::{collections::BTreeMap, path::Path, time::Duration};
 
-/// Down-after of `k8s/aikernel` and two seconds for the vote: nineteen of twenty should take no longer.
+/// Down-after of `k8s/aikernel` and two seconds for the vote: nineteen of twenty should take no
+/// longer.
 const USUAL: Duration = Duration::from_secs(7);
 
-/// A table for each way to lose the master, then every failover that took longer than usual, with what the Sentinels said.
+/// A table for each way to lose the master, then every failover that took longer than usual, with
+/// what the Sentinels said.
 pub(crate) fn tables(reports: &Path) -> Result<String> {
     let report = Report::read(&reports.join("failover.json"))?;
     let mut ways: BTreeMap<&str, Vec<&Scenario>> = BTreeMap::new();
@@ -36,7 +38,8 @@ pub(crate) fn tables(reports: &Path) -> Result<String> {
     Ok(text)
 }
 
-/// Those in which one master was lost, clients wrote again afterwards, and somebody looked what was still there.
+/// Those in which one master was lost, clients wrote again afterwards, and somebody looked what was
+/// still there.
 fn histories<'s>(
     scenarios: impl IntoIterator<Item = &'s Scenario>,
 ) -> impl Iterator<Item = &'s History> {

@@ -1,4 +1,5 @@
-//! Reads the reports that the scripts beside it have made and prints the tables; it measures nothing itself.
+//! Reads the reports that the scripts beside it have made and prints the tables; it measures
+//! nothing itself.
 
 mod chain;
 mod failovers;

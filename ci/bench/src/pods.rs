@@ -1,4 +1,5 @@
-//! Where the time goes until a pod on a cluster is ready, as the API server tells it: to the second.
+//! Where the time goes until a pod on a cluster is ready, as the API server tells it: to the
+//! second.
 
 use crate::report::{Scenario, seconds};
 use redis_conformance::{manifest::json, time};
@@ -19,7 +20,8 @@ struct Way {
     ready: Duration,
 }
 
-/// The way of the last Redis pod that stood at a scenario's end; none where it was not ready, or its container not the first one.
+/// The way of the last Redis pod that stood at a scenario's end; none where it was not ready, or
+/// its container not the first one.
 fn of(scenario: &Scenario) -> Option<Way> {
     let text = fs::read(scenario.evidence.as_ref()?.join("pod.json")).ok()?;
     serde_json::from_slice::<Vec<Value>>(&text).ok()?.iter().filter_map(way).next_back()

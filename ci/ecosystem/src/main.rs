@@ -1,4 +1,5 @@
-//! Runs `check .` in public repositories and `gate` on their commits, and compares the results with labelled snapshots.
+//! Runs `check .` in public repositories and `gate` on their commits, and compares the results with
+//! labelled snapshots.
 
 mod check;
 mod program;
@@ -17,7 +18,8 @@ use std::{
     process::ExitCode,
 };
 
-/// Run `check .` in public repositories and `gate` on their commits, and print the difference from the snapshots.
+/// Run `check .` in public repositories and `gate` on their commits, and print the difference from
+/// the snapshots.
 #[derive(Parser)]
 #[command(
     bin_name = "ci/ecosystem/run",

@@ -13,7 +13,8 @@ pub(crate) const WITH_REPORT: [i32; 3] = [0, 1, 4];
 /// `gate` rolls a set with Sentinels forth and back, pod by pod, which can take over ten minutes.
 const TIMEOUT: &str = "1800s";
 
-/// The exit code and the JSON report. The program has no network, cache or variables of the user, so only the commit decides.
+/// The exit code and the JSON report. The program has no network, cache or variables of the user,
+/// so only the commit decides.
 pub(crate) fn run(program: &Path, arguments: &[&str], checkout: &Path) -> Result<(i32, Vec<u8>)> {
     let home = tempfile::tempdir()?;
     let config = home.path().join("offline.yaml");

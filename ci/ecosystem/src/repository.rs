@@ -39,7 +39,8 @@ impl Repository {
         self.checkout_from(&self.url(), checkouts)
     }
 
-    /// A new clone below `scratch`. It comes from the checkout if that has the commit and its parent.
+    /// A new clone below `scratch`. It comes from the checkout if that has the commit and its
+    /// parent.
     pub(crate) fn clone_with_parent(&self, checkouts: &Path, scratch: &Path) -> Result<PathBuf> {
         let checkout = std::path::absolute(checkouts.join(&self.name))?;
         let has_parent = git(&checkout, &["cat-file", "-e", &format!("{}^", self.commit)]).is_ok();

@@ -93,7 +93,8 @@ pub(crate) fn text(rows: &[Row]) -> String {
     rows.iter().fold(HEADER.to_owned(), |text, row| text + &row.to_string() + "\n")
 }
 
-/// Copies the labels to the rows that are unchanged, and returns a line for each row that is gone or new.
+/// Copies the labels to the rows that are unchanged, and returns a line for each row that is gone
+/// or new.
 pub(crate) fn compare(mut before: Vec<Row>, after: &mut [Row]) -> String {
     let mut changes = Vec::new();
     for row in after {

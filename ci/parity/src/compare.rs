@@ -84,7 +84,8 @@ impl<'a> Pair<'a> {
         self.either().map_or("", |entry| &entry.name)
     }
 
-    /// The steps by which the mutant was killed here and there, where both were and by different ones.
+    /// The steps by which the mutant was killed here and there, where both were and by different
+    /// ones.
     pub(crate) fn killers(&self) -> Option<[&'a str; 2]> {
         let (local, kind) = (self.local?, self.kind?);
         (self.outcomes() == [Outcome::Killed; 2] && local.step != kind.step)
@@ -151,7 +152,8 @@ impl<'a> Comparison<'a> {
         Ok(Self { parts, pairs, stale })
     }
 
-    /// What those two outcomes are of which a stale reason speaks, if both reports or one of them still has it.
+    /// What those two outcomes are of which a stale reason speaks, if both reports or one of them
+    /// still has it.
     pub(crate) fn now(&self, reason: &Reason) -> Option<[Outcome; 2]> {
         self.pairs.iter().find(|pair| pair.is_named_by(reason)).map(Pair::outcomes)
     }
@@ -185,7 +187,8 @@ impl<'a> Comparison<'a> {
         self.differing().filter(|(_, reason)| reason.is_none()).count()
     }
 
-    /// Whether parity is shown: whatever differs is explained, every explanation is needed, and local is able enough.
+    /// Whether parity is shown: whatever differs is explained, every explanation is needed, and
+    /// local is able enough.
     pub(crate) fn holds(&self) -> bool {
         self.unexplained() == 0
             && self.stale.is_empty()

@@ -1,4 +1,5 @@
-//! Reads the verdicts in a report of `verify PATH`: its exit code, the fate at each event, and its findings.
+//! Reads the verdicts in a report of `verify PATH`: its exit code, the fate at each event, and its
+//! findings.
 
 use crate::report::{Entry, Outcome, Part, text_of};
 use anyhow::{Context as _, Result};

@@ -1,4 +1,5 @@
-//! Compares the reports that `ci/parity/run` has made on two targets, and writes the page of it; it runs nothing itself.
+//! Compares the reports that `ci/parity/run` has made on two targets, and writes the page of it; it
+//! runs nothing itself.
 
 mod compare;
 mod deployment;
@@ -44,7 +45,8 @@ fn compare(part: Part, folder: &Path, reasons: &Path, page: &Path) -> Result<boo
     };
     let reports = [against(Target::Kind)?];
     let comparison = Comparison::of(&reports, &reasons)?;
-    // Only scenarios: in Docker the same program runs on the same kind of machine, only in a container.
+    // Only scenarios: in Docker the same program runs on the same kind of machine, only in a
+    // container.
     let docker_reports =
         if part == Part::Scenarios { vec![against(Target::Docker)?] } else { Vec::new() };
     let docker = Comparison::of(&docker_reports, &[])?;

@@ -1,4 +1,5 @@
-//! Shows a comparison: as a page for people who want to know what the targets agree on, and in lines for who has just compared them.
+//! Shows a comparison: as a page for people who want to know what the targets agree on, and in
+//! lines for who has just compared them.
 
 use crate::{
     compare::{Comparison, Judgement, ONLY_THERE_AT_MOST, Pair},
@@ -180,7 +181,8 @@ fn plain(text: &str) -> String {
     cell
 }
 
-/// What is different, what is only on one side, what is wrong with that, how long each run took, and the sum.
+/// What is different, what is only on one side, what is wrong with that, how long each run took,
+/// and the sum.
 pub(crate) fn lines(comparison: &Comparison<'_>, reports: &[[Report; 2]]) -> String {
     let mut text = String::new();
     for (pair, reason) in comparison.differing() {

@@ -1,4 +1,5 @@
-//! The JSON reports of `verify` and `mutate`, as far as targets are compared by them; what cannot be compared is an error.
+//! The JSON reports of `verify` and `mutate`, as far as targets are compared by them; what cannot
+//! be compared is an error.
 
 use crate::deployment;
 use anyhow::{Context as _, Result, bail, ensure};
@@ -169,7 +170,8 @@ impl FromStr for Outcome {
 }
 
 impl Report {
-    /// Reads the files that `ci/parity/run` makes for one part on one target: `scenarios.local.mcp.json`.
+    /// Reads the files that `ci/parity/run` makes for one part on one target:
+    /// `scenarios.local.mcp.json`.
     pub(crate) fn read(folder: &Path, part: Part, target: Target) -> Result<Self> {
         let beginning = format!("{part}.{target}.");
         let mut paths = Vec::new();

@@ -12,7 +12,8 @@ pub(crate) const NODE_IMAGE: &str = "REDIS_CONFORMANCE_NODE_IMAGE";
 
 /// The nodes of `ci/k3d.yaml`. `ci/kind.yaml` has one less.
 pub(crate) const NODES: u64 = 7;
-/// What one node and its pods need of each inotify limit, and the value that kind's manual recommends. All nodes share root's limits.
+/// What one node and its pods need of each inotify limit, and the value that kind's manual
+/// recommends. All nodes share root's limits.
 const INOTIFY: [(&str, u64, u64); 2] =
     [("fs.inotify.max_user_instances", 32, 512), ("fs.inotify.max_user_watches", 2048, 524_288)];
 
@@ -156,7 +157,8 @@ fn cgroup_v2(host: &dyn Host) -> Status {
         Some(true) => Status::fails(
             "Docker uses cgroup v1, on which Kubernetes 1.35 and later do not start",
             format!(
-                "run `export {NODE_IMAGE}=kindest/node:v1.34.3`, or boot with `systemd.unified_cgroup_hierarchy=1`"
+                "run `export {NODE_IMAGE}=kindest/node:v1.34.3`, or boot with \
+                 `systemd.unified_cgroup_hierarchy=1`"
             ),
         ),
         Some(false) => Status::Works("not needed: the nodes run a Kubernetes before 1.35".into()),

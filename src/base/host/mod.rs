@@ -1,4 +1,5 @@
-//! Checks whether this machine can run a target, and names the command that fixes each failure. It changes nothing.
+//! Checks whether this machine can run a target, and names the command that fixes each failure. It
+//! changes nothing.
 
 pub(crate) mod docker;
 pub(crate) mod id_ranges;

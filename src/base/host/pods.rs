@@ -3,18 +3,22 @@
 use super::{Check, Host, Status, id_ranges};
 use std::path::Path;
 
-/// Ubuntu's AppArmor takes all capabilities from a user namespace whose creator has neither a profile nor `CAP_SYS_ADMIN`.
+/// Ubuntu's AppArmor takes all capabilities from a user namespace whose creator has neither a
+/// profile nor `CAP_SYS_ADMIN`.
 const APPARMOR_RESTRICTS: &str = "kernel.apparmor_restrict_unprivileged_userns";
 /// Debian's switch for the user namespaces of processes without `CAP_SYS_ADMIN`.
 const UNPRIVILEGED_CLONE: &str = "kernel.unprivileged_userns_clone";
 pub(super) const MAX_NAMESPACES: &str = "user.max_user_namespaces";
 
 /// What a report says, once, if containers with a memory limit ran without a cgroup.
-pub(crate) const POLLED_LIMITS: &str = "Memory limits were only polled, which misses short peaks: this run has no cgroup. `redis-conformance doctor` shows the fix.";
+pub(crate) const POLLED_LIMITS: &str = "Memory limits were only polled, which misses short peaks: \
+                                        this run has no cgroup. `redis-conformance doctor` shows \
+                                        the fix.";
 
 /// A cgroup passes its controllers on only if it has no processes of its own.
-const EMPTY_TOP_CGROUP: &str = "move this container's processes out of its top cgroup:\n  \
-    (cd /sys/fs/cgroup; mkdir -p job; xargs -rn1 <cgroup.procs >job/cgroup.procs; echo +memory >cgroup.subtree_control)";
+const EMPTY_TOP_CGROUP: &str = "move this container's processes out of its top cgroup:\n  (cd \
+                                /sys/fs/cgroup; mkdir -p job; xargs -rn1 <cgroup.procs \
+                                >job/cgroup.procs; echo +memory >cgroup.subtree_control)";
 
 /// What this program found when it entered its namespaces as a run does.
 #[derive(Debug, serde::Serialize, serde::Deserialize)]
@@ -54,7 +58,8 @@ pub(crate) const NAMESPACES: Check = Check {
 
 pub(crate) const UID_RANGE: Check = Check {
     name: "uid range",
-    purpose: "the official Redis image changes its user, and so may a manifest (capability run-as-user)",
+    purpose: "the official Redis image changes its user, and so may a manifest (capability \
+              run-as-user)",
     run: uid_range,
 };
 
@@ -108,7 +113,8 @@ fn privileged_remedy(host: &dyn Host) -> &'static str {
     }
 }
 
-/// What to do if the user has a uid range and cannot use it. In a container, a setuid `newuidmap` lacks `CAP_SYS_ADMIN`.
+/// What to do if the user has a uid range and cannot use it. In a container, a setuid `newuidmap`
+/// lacks `CAP_SYS_ADMIN`.
 pub(crate) fn users_remedy(host: &dyn Host) -> &'static str {
     if is_root(host) {
         "give this container or user namespace 65536 user ids"
@@ -129,9 +135,13 @@ fn cgroup_remedy(host: &dyn Host) -> String {
     match (is_root(host), is_container(host)) {
         (true, _) if is_writable && is_namespace => EMPTY_TOP_CGROUP.into(),
         (true, true) => privileged_remedy(host).into(),
-        (true, false) => "mount /sys/fs/cgroup writable, with the memory controller; a container must be privileged".into(),
+        (true, false) => "mount /sys/fs/cgroup writable, with the memory controller; a container \
+                          must be privileged"
+            .into(),
         (false, true) => format!("{}, and run it with `sudo -E`", privileged_remedy(host)),
-        (false, false) => "run as root, or in a delegated cgroup: `systemd-run --user --scope -p Delegate=yes redis-conformance …`".into(),
+        (false, false) => "run as root, or in a delegated cgroup: `systemd-run --user --scope -p \
+                           Delegate=yes redis-conformance …`"
+            .into(),
     }
 }
 
@@ -150,14 +160,16 @@ pub(crate) fn namespaces_remedy(host: &dyn Host) -> String {
         } else {
             ""
         };
-        let options = "--security-opt seccomp=unconfined --security-opt apparmor=unconfined --security-opt systempaths=unconfined";
+        let options = "--security-opt seccomp=unconfined --security-opt apparmor=unconfined \
+                       --security-opt systempaths=unconfined";
         format!("start this container with `{options}{capability}`")
     } else if is_switched_off {
         format!("run `sudo sysctl -w {UNPRIVILEGED_CLONE}=1`")
     } else if is_restricted {
         let profile = apparmor_command(&host.program());
         format!(
-            "AppArmor restricts them. Allow them for this program:\n  {profile}\nor for all programs, until the next boot:\n  sudo sysctl -w {APPARMOR_RESTRICTS}=0"
+            "AppArmor restricts them. Allow them for this program:\n  {profile}\nor for all \
+             programs, until the next boot:\n  sudo sysctl -w {APPARMOR_RESTRICTS}=0"
         )
     } else if is_root(host) {
         "if this is a container, start it as a privileged one".into()
@@ -166,7 +178,8 @@ pub(crate) fn namespaces_remedy(host: &dyn Host) -> String {
     }
 }
 
-/// The command that installs an AppArmor profile which allows this program user namespaces, and restricts nothing.
+/// The command that installs an AppArmor profile which allows this program user namespaces, and
+/// restricts nothing.
 fn apparmor_command(program: &Path) -> String {
     let path = program.to_string_lossy();
     // Cargo ends the name of a test program with a hash, which changes with the dependencies.
@@ -188,7 +201,8 @@ fn apparmor_command(program: &Path) -> String {
         .collect();
     let name = words.join(".");
     format!(
-        "echo 'abi <abi/4.0>, profile {name} \"{pattern}\" flags=(unconfined) {{ userns, }}' | sudo tee /etc/apparmor.d/{name} | sudo apparmor_parser -r"
+        "echo 'abi <abi/4.0>, profile {name} \"{pattern}\" flags=(unconfined) {{ userns, }}' | \
+         sudo tee /etc/apparmor.d/{name} | sudo apparmor_parser -r"
     )
 }
 

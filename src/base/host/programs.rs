@@ -44,7 +44,8 @@ impl std::fmt::Display for Version {
     }
 }
 
-/// Whether a program is installed and prints its version. `install` is the command that installs it.
+/// Whether a program is installed and prints its version. `install` is the command that installs
+/// it.
 pub(crate) fn installed(
     host: &dyn Host,
     program: &str,
@@ -72,7 +73,8 @@ fn helm(host: &dyn Host) -> Status {
     )
 }
 
-/// Says so if Helm is too old. Many charts still render with it, so a run asks only after Helm has failed.
+/// Says so if Helm is too old. Many charts still render with it, so a run asks only after Helm has
+/// failed.
 pub(crate) fn old_helm(host: &dyn Host) -> Option<Failure> {
     let output = host.run("helm", &HELM_VERSION).ok()?;
     let (_, version) = Version::find(&output).filter(|(version, _)| *version < OLDEST_HELM)?;

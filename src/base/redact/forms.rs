@@ -9,7 +9,8 @@ const QUOTING: &[u8] = b"\"'\\$, \t";
 /// Longer texts are logs, which the pattern searches faster.
 const LONGEST_MESSAGE: usize = 4096;
 
-/// Compiling the pattern takes longer than checking a small set, so it waits for a text with the start of a secret.
+/// Compiling the pattern takes longer than checking a small set, so it waits for a text with the
+/// start of a secret.
 #[derive(Debug)]
 pub(super) struct Forms {
     anywhere: BTreeSet<Vec<u8>>,
@@ -68,7 +69,8 @@ fn runs(secret: &[u8]) -> impl Iterator<Item = &[u8]> {
     secret.chunk_by(|left, right| QUOTING.contains(left) == QUOTING.contains(right))
 }
 
-/// A pattern for a secret in which any run of [`QUOTING`] stands for any other: `it''s`, `ca$$h`, `"two" "words"`.
+/// A pattern for a secret in which any run of [`QUOTING`] stands for any other: `it''s`, `ca$$h`,
+/// `"two" "words"`.
 fn however_quoted(secret: &[u8]) -> String {
     if secret.len() > LONG {
         return literal(secret);

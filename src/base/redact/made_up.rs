@@ -6,7 +6,8 @@ use serde_json::json;
 /// Every word of a password begins and ends with this.
 const MARK: &str = "zq";
 
-/// Arguments of Redis. `§` is the password without quotes, `¶` in quotes, `±` partly in quotes, and `¤` percent-encoded.
+/// Arguments of Redis. `§` is the password without quotes, `¶` in quotes, `±` partly in quotes, and
+/// `¤` percent-encoded.
 pub(crate) const ARGUMENTS: &[&str] = &[
     "--requirepass §",
     "--requirepass ¶",

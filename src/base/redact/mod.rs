@@ -1,4 +1,5 @@
-//! Takes secrets out of everything that is written down: as they are, in base64, percent-encoded and escaped for JSON.
+//! Takes secrets out of everything that is written down: as they are, in base64, percent-encoded
+//! and escaped for JSON.
 
 mod forms;
 #[cfg(test)]
@@ -69,7 +70,8 @@ impl Redactor {
         Self { known: Arc::new(RwLock::new(known)) }
     }
 
-    /// From now on this value is written nowhere; an ordinary word is not written where it is a password.
+    /// From now on this value is written nowhere; an ordinary word is not written where it is a
+    /// password.
     pub fn secret(&self, value: &[u8]) {
         let value = value.trim_ascii();
         if value.is_empty() {
@@ -86,8 +88,9 @@ impl Redactor {
         self.objects([object]);
     }
 
-    /// Learns what Secrets hold, the passwords in any field of any object, and which words the objects use. One object may say that a value
-    /// of another is a password. Addresses without a password or a token in them are not secret, whatever holds them.
+    /// Learns what Secrets hold, the passwords in any field of any object, and which words the
+    /// objects use. One object may say that a value of another is a password. Addresses without a
+    /// password or a token in them are not secret, whatever holds them.
     pub fn objects<'v>(&self, objects: impl IntoIterator<Item = &'v Value>) {
         let objects: Vec<&Value> = objects.into_iter().collect();
         let mut known = self.known.write().unwrap_or_else(PoisonError::into_inner);
@@ -97,7 +100,8 @@ impl Redactor {
         }
     }
 
-    /// Learns names of objects, files and folders. A hole in one would spoil a report and give the password away, so they stay whole.
+    /// Learns names of objects, files and folders. A hole in one would spoil a report and give the
+    /// password away, so they stay whole.
     pub(crate) fn learn_names<'n>(&self, names: impl IntoIterator<Item = &'n str>) {
         let mut known = self.known.write().unwrap_or_else(PoisonError::into_inner);
         for name in names {
@@ -121,7 +125,8 @@ impl Redactor {
         hidden(bytes, known.spans(bytes), &known.ordinary)
     }
 
-    /// Lines of a source file without secrets. Comments and overridden defaults hold passwords that no object has.
+    /// Lines of a source file without secrets. Comments and overridden defaults hold passwords that
+    /// no object has.
     pub(crate) fn source(&self, text: &str) -> String {
         let of_text = Self::of([&text.into()]);
         let known = self.known.read().unwrap_or_else(PoisonError::into_inner);
@@ -342,7 +347,8 @@ fn patterns(known: &Known) -> Patterns {
     }
 }
 
-/// Literals always compile; only a size limit can refuse, and then nothing may be shown that was not looked through.
+/// Literals always compile; only a size limit can refuse, and then nothing may be shown that was
+/// not looked through.
 fn compiled(pattern: &str) -> Regex {
     let built = RegexBuilder::new(pattern).unicode(false).size_limit(usize::MAX).build();
     built.unwrap_or_else(|_| Regex::new("(?s-u).+").expect("matches everything"))
@@ -363,7 +369,8 @@ fn encodings(secret: &[u8]) -> Vec<Vec<u8>> {
     let mut forms: Vec<Vec<u8>> = Vec::new();
     for engine in [&alphabets::STANDARD, &alphabets::URL_SAFE] {
         forms.push(engine.encode(secret).into_bytes());
-        // Inside a longer text (`user:password`) the secret begins at one of three places in a group; its outer characters mix with neighbours.
+        // Inside a longer text (`user:password`) the secret begins at one of three places in a
+        // group; its outer characters mix with neighbours.
         for shift in 0..3 {
             let mut shifted = vec![0; shift];
             shifted.extend_from_slice(secret);
@@ -457,7 +464,8 @@ mod tests {
 
     #[test]
     fn a_secret_in_a_block_scalar_is_found_as_well() {
-        let text = "apiVersion: v1\nkind: Secret\nmetadata: { name: s }\ndata:\n  password: |\n    aHVudGVyMjJo\n    dW50ZXIyMg==\n";
+        let text = "apiVersion: v1\nkind: Secret\nmetadata: { name: s }\ndata:\n  password: |\n    \
+             aHVudGVyMjJo\n    dW50ZXIyMg==\n";
         let set = crate::manifest::ManifestSet::parse(text, "a.yaml").expect("manifests");
         assert_eq!(set.objects[0].refusals().len(), 0);
         let redactor = Redactor::default();

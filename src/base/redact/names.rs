@@ -1,4 +1,5 @@
-//! Decides from the name of a variable, field or option whether its value is a secret. No other module lists such words.
+//! Decides from the name of a variable, field or option whether its value is a secret. No other
+//! module lists such words.
 
 use Kind::{Auth, Key, Password, Secret, Token};
 
@@ -18,7 +19,8 @@ pub(crate) const ANY: &[Kind] = &[Password, Auth, Secret, Token, Key];
 /// The kinds that a client logs in with.
 pub(crate) const CREDENTIALS: &[Kind] = &[Password, Auth, Secret, Token];
 
-/// The usual words of each kind, and the rarer ones. Each also counts at the end of a longer word: `PGPASSWORD`.
+/// The usual words of each kind, and the rarer ones. Each also counts at the end of a longer word:
+/// `PGPASSWORD`.
 const WORDS: [(Kind, &[&str], &[&str]); 5] = [
     (
         Password,
@@ -51,9 +53,11 @@ pub(super) enum Confidence {
 pub(super) const STEMS: [&str; 10] =
     ["pass", "pw", "psw", "auth", "cred", "secret", "token", "key", "salt", "cookie"];
 /// Endings of names that describe a password and do not hold one: `PASSWORD_FILE`.
-const DESCRIPTIONS: &str = "addr address algorithm audience command conf dir domain enabled encoder encryption endpoint env expiry field file \
-    files header host id issuer length method mode name names namespace path policy port prefix provider ref required seconds server service \
-    sh timeout ttl type uri url user username var version";
+const DESCRIPTIONS: &str = "addr address algorithm audience command conf dir domain enabled \
+                            encoder encryption endpoint env expiry field file files header host \
+                            id issuer length method mode name names namespace path policy port \
+                            prefix provider ref required seconds server service sh timeout ttl \
+                            type uri url user username var version";
 /// First words of such names: `existingSecret`, `ALLOW_EMPTY_PASSWORD`.
 const SWITCHES: &str =
     "allow automount disable enable existing fastcgi has no skip topology use uwsgi";
@@ -81,7 +85,8 @@ pub(crate) fn usual_words(kinds: &[Kind]) -> Vec<&'static str> {
         .collect()
 }
 
-/// Whether a name or a line is about a secret of these kinds. It need not hold one: `PASSWORD_FILE`.
+/// Whether a name or a line is about a secret of these kinds. It need not hold one:
+/// `PASSWORD_FILE`.
 pub(crate) fn mentions(text: &str, kinds: &[Kind]) -> bool {
     words(text).iter().any(|word| {
         let by_part = PARTS.iter().filter(|(_, part)| word.contains(part)).map(|(kind, _)| *kind);
@@ -102,16 +107,19 @@ pub(crate) fn holds(name: &str, kinds: &[Kind]) -> bool {
     }
 }
 
-/// Whether any text below a field of Helm values may be a secret. `is_within` is the answer for the field above.
+/// Whether any text below a field of Helm values may be a secret. `is_within` is the answer for the
+/// field above.
 pub(crate) fn may_hold(field: &str, is_within: bool) -> bool {
     let field_in_lower_case = field.to_ascii_lowercase();
-    // `existingSecret` and `secretName` only name a Secret, and `auth` groups all settings of a login.
+    // `existingSecret` and `secretName` only name a Secret, and `auth` groups all settings of a
+    // login.
     let names_one =
         field_in_lower_case.starts_with("existing") || field_in_lower_case.ends_with("name");
     !names_one && (is_within || field != "auth" && mentions(field, ANY))
 }
 
-/// Whether a field only resembles the name of a secret, which is enough to hide its value: `passhash`, `existingPassword`.
+/// Whether a field only resembles the name of a secret, which is enough to hide its value:
+/// `passhash`, `existingPassword`.
 pub(crate) fn resembles(field: &str) -> bool {
     let lower = field.to_ascii_lowercase();
     let names_one =
@@ -119,7 +127,8 @@ pub(crate) fn resembles(field: &str) -> bool {
     !names_one && !is_listed(LOOKALIKES, &lower) && STEMS.iter().any(|stem| lower.contains(stem))
 }
 
-/// Whether the last word of a name says that its value is something else than a secret: `clusterName`.
+/// Whether the last word of a name says that its value is something else than a secret:
+/// `clusterName`.
 pub(crate) fn describes(name: &str) -> bool {
     words(name).last().is_some_and(|last| is_listed(DESCRIPTIONS, last))
 }
@@ -192,12 +201,14 @@ mod tests {
 
     #[rstest]
     #[case::held(
-        "requirepass masterauth tls-key-file-pass REDISAUTH ROOTPW SECRET_KEY_BASE REDIS_PASSWORD_2 apiToken",
+        "requirepass masterauth tls-key-file-pass REDISAUTH ROOTPW SECRET_KEY_BASE \
+         REDIS_PASSWORD_2 apiToken",
         true,
         true
     )]
     #[case::mentioned(
-        "PASSWORD_FILE passwordfile ALLOW_EMPTY_PASSWORD tls-auth-clients imagePullSecrets TOKEN_TTL",
+        "PASSWORD_FILE passwordfile ALLOW_EMPTY_PASSWORD tls-auth-clients imagePullSecrets \
+         TOKEN_TTL",
         true,
         false
     )]

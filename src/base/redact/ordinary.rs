@@ -1,8 +1,10 @@
-//! Secrets that are ordinary words, such as `redis` or `6379`: where they are passwords, and where they are words.
+//! Secrets that are ordinary words, such as `redis` or `6379`: where they are passwords, and where
+//! they are words.
 //!
-//! A report without the word `redis` is of no use, and nobody learns a password from reading that word somewhere. So an ordinary word is taken
-//! out only where something before it says what it is: the key under which a Secret holds it, another key for passwords, or an option that
-//! takes a password. Every other secret is taken out wherever it stands.
+//! A report without the word `redis` is of no use, and nobody learns a password from reading that
+//! word somewhere. So an ordinary word is taken out only where something before it says what it is:
+//! the key under which a Secret holds it, another key for passwords, or an option that takes a
+//! password. Every other secret is taken out wherever it stands.
 
 use super::{
     names::{CREDENTIALS, is_listed, usual_words},
@@ -19,14 +21,17 @@ use std::{
 const LONGEST_NAME: usize = 255;
 
 /// What people write where a password is asked for, and what reports and manifests say anyway.
-const COMMON: &str = "acknowledged admin always app appendonly auth backup basic broken cache changeme claim client cluster config container data \
-    database default deleted demo dev development disabled docker enabled error event example failed failover false file guest holds kept key \
-    killed kubernetes local localhost lost master memory minio mymaster mysql node none null pass passed password persistence ping pod port \
-    postgres primary prod production queue ready redis replica restart root running save secret sentinel server service slave staging storage \
-    test token true user username valkey volume write writes yes";
+const COMMON: &str = "acknowledged admin always app appendonly auth backup basic broken cache changeme claim \
+     client cluster config container data database default deleted demo dev development disabled \
+     docker enabled error event example failed failover false file guest holds kept key killed \
+     kubernetes local localhost lost master memory minio mymaster mysql node none null pass \
+     passed password persistence ping pod port postgres primary prod production queue ready redis \
+     replica restart root running save secret sentinel server service slave staging storage test \
+     token true user username valkey volume write writes yes";
 
 /// The first folders of usual paths.
-const ROOTS: &str = "api app bitnami certs conf config data dev etc home mnt opt proc root run secret secrets srv tls tmp usr var vault";
+const ROOTS: &str = "api app bitnami certs conf config data dev etc home mnt opt proc root run \
+                     secret secrets srv tls tmp usr var vault";
 
 /// Words that are more than a secret.
 #[derive(Debug, Default)]
@@ -35,7 +40,8 @@ pub(super) struct Ordinary {
     used: HashSet<String>,
     /// The names of objects, files and folders.
     names: HashSet<Vec<u8>>,
-    /// The images of the manifests. A hole in one of them would show the secret that is a part of it.
+    /// The images of the manifests. A hole in one of them would show the secret that is a part of
+    /// it.
     images: BTreeSet<String>,
     /// The keys of Secrets, and other names that hold a password.
     keys: BTreeSet<String>,
@@ -60,7 +66,8 @@ impl Ordinary {
         !self.names.contains(name.as_bytes()) && self.names.insert(name.into())
     }
 
-    /// Whether a span is a part of a longer name, as `shop` is of `shop-web` and `shop.yaml`. The name of a pod goes on after that.
+    /// Whether a span is a part of a longer name, as `shop` is of `shop-web` and `shop.yaml`. The
+    /// name of a pod goes on after that.
     pub(super) fn is_within_name(&self, text: &[u8], span: &Range<usize>) -> bool {
         let is_of_name = |byte: &&u8| byte.is_ascii_alphanumeric() || b"-_.".contains(byte);
         let start = span.start

@@ -1,8 +1,9 @@
 //! Tells a password that its owner has yet to fill in.
 
 /// A password with these letters in a row is a placeholder.
-const PLACEHOLDERS: &str = "changeit changeme changethis fillmein passwordhere placeholder replaceme replacethis replacewith yourpassword \
-    yourredispassword yoursecret";
+const PLACEHOLDERS: &str = "changeit changeme changethis fillmein passwordhere placeholder \
+                            replaceme replacethis replacewith yourpassword yourredispassword \
+                            yoursecret";
 /// These are placeholders if they are the whole password. `foobared` is the example in redis.conf.
 const PLACEHOLDER_WORDS: &str = "dummy example fixme foobared password redacted secret tbd todo";
 

@@ -1,4 +1,5 @@
-//! Finds secrets in the text of other programs, which quote whole objects in YAML, in JSON or as Go prints a map.
+//! Finds secrets in the text of other programs, which quote whole objects in YAML, in JSON or as Go
+//! prints a map.
 
 use super::{REDACTED, Redactor, expression};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
@@ -16,13 +17,15 @@ static NEXT: LazyLock<Regex> =
     LazyLock::new(|| expression(r"\] (?:immutable|kind|metadata|stringData|type):"));
 
 impl Redactor {
-    /// Another program's text without the maps that hold secrets, and without their values where these stand elsewhere in it.
+    /// Another program's text without the maps that hold secrets, and without their values where
+    /// these stand elsewhere in it.
     #[must_use]
     pub fn quoted(&self, text: &str) -> String {
         self.text(&self.without_secret_maps(text))
     }
 
-    /// Learns the secrets of a text, and returns it without the maps that hold them. Only [`Self::quoted`] compiles a pattern of all secrets.
+    /// Learns the secrets of a text, and returns it without the maps that hold them. Only
+    /// [`Self::quoted`] compiles a pattern of all secrets.
     pub(crate) fn without_secret_maps(&self, text: &str) -> String {
         self.learn_from_output(text.as_bytes());
         let mut clean = String::new();
@@ -59,7 +62,8 @@ impl Redactor {
     }
 }
 
-/// How long the map is that a text begins with; 0 where it begins with something else. In doubt it is longer.
+/// How long the map is that a text begins with; 0 where it begins with something else. In doubt it
+/// is longer.
 fn length(text: &str, column: usize) -> usize {
     let line = text.find('\n').unwrap_or(text.len());
     match text.chars().next() {
@@ -85,7 +89,8 @@ fn length(text: &str, column: usize) -> usize {
     }
 }
 
-/// Up to the bracket that closes the first one. A string ends at a quote with as many backslashes as the one that began it.
+/// Up to the bracket that closes the first one. A string ends at a quote with as many backslashes
+/// as the one that began it.
 fn balanced(text: &str) -> usize {
     let (mut depth, mut slashes, mut quote) = (0_usize, 0_usize, None);
     for (at, letter) in text.char_indices() {
@@ -119,7 +124,8 @@ mod tests {
         r#"patch "{\"data\":{\"password\":\"bm90LXRvLWJlLXNob3duLTQ3MTE=\"},\"type\":\"Opaque\"}""#
     )]
     #[case::go(
-        "map[apiVersion:v1 data:map[a:b c password:bm90LXRvLWJlLXNob3duLTQ3MTE=] kind:Secret type:Opaque]"
+        "map[apiVersion:v1 data:map[a:b c password:bm90LXRvLWJlLXNob3duLTQ3MTE=] kind:Secret \
+         type:Opaque]"
     )]
     #[case::yaml(
         "kind: Secret\nstringData:\n  a: b\n  password: \"not-to-be-shown-4711\"\ntype: Opaque\n"

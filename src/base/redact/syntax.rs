@@ -1,6 +1,8 @@
-//! Finds where text can hold a password: Redis directives, ACL rules, options, assignments, URLs and private keys.
+//! Finds where text can hold a password: Redis directives, ACL rules, options, assignments, URLs
+//! and private keys.
 //!
-//! The language of the text is unknown: it may be a script that writes a configuration file. So a value can have several readings.
+//! The language of the text is unknown: it may be a script that writes a configuration file. So a
+//! value can have several readings.
 
 use super::{
     byte_expression, expression,
@@ -15,16 +17,19 @@ const GAP: &str = r#"(?:["']?[ \t]*\r?\n\s*- +|[ \t]+(?:\\\r?\n\s*)?|\\?["']?,\s
 /// Redis and Sentinel directives, up to their password.
 const DIRECTIVE: &str = r"(?:requirepass|masterauth|primaryauth|tls-[-a-z]+-pass|(?:sentinel~)?(?:sentinel-pass|auth-pass~(?:\{\{.*?\}\}|[^\s,])+))~";
 const OF_DIRECTIVES: [&str; 3] = ["requirepass", "auth", "-pass"];
-/// The directives that are recognised in spite of a typing error. Redis prints the line that it refuses.
+/// The directives that are recognised in spite of a typing error. Redis prints the line that it
+/// refuses.
 const OFTEN_MISSPELT: [&str; 5] =
     ["requirepass", "requirepassword", "masterauth", "primaryauth", "sentinel-pass"];
 /// A client of Redis with some of its arguments.
 const CLIENT: &str = r"(?:cli|benchmark)\b(?:\\\r?\n|\n\s*- |\$\([^)\n]*\)|[^\n;|&)])*?";
 
-/// A string in source code. One that starts with a space or a comma is the code between two strings.
+/// A string in source code. One that starts with a space or a comma is the code between two
+/// strings.
 const STRING: &str =
     r#"(?:"(?:\\.|[^\s"\\,)])(?:\\.|[^"\\\n])*"|'(?:\\.|[^\s'\\,)])(?:\\.|[^'\\\n])*')"#;
-/// Between a name and the string that source code assigns to it or falls back on: `: str = `, `'] => `, ` := `, `") or `.
+/// Between a name and the string that source code assigns to it or falls back on: `: str = `,
+/// `'] => `, ` := `, `") or `.
 pub(super) const ASSIGNS: &str = concat!(
     r#"["'\[\])]*(?:(?:(?:: *[&\w\[\]?]+| string) +=|[ \t]*[:?|]*=>?)\s*(?:\(\s*)?|[ \t]*(?::|\|\||\?[?:]| or )[ \t]*|\) *\{ *)"#,
     r#"(?:[$\w.\[\]"'()]+ (?:\|\||\?[?:]|or) )?[bru@]?"#,
@@ -50,7 +55,8 @@ enum Form {
 /// Every match of a pattern has one of these, once it is [`folded`]. `\b` is the start of a word.
 type Cues = &'static [&'static str];
 
-/// Compiling all patterns takes longer than checking a small set, so each waits for a text with one of its cues.
+/// Compiling all patterns takes longer than checking a small set, so each waits for a text with one
+/// of its cues.
 struct Pattern {
     form: Form,
     cues: Cues,
@@ -60,7 +66,8 @@ struct Pattern {
 }
 
 impl Pattern {
-    /// Most patterns search the text in lower case: one that ignores case takes several times as long to compile.
+    /// Most patterns search the text in lower case: one that ignores case takes several times as
+    /// long to compile.
     fn needs_case(&self) -> bool {
         self.source.contains("(?-i:")
     }
@@ -77,7 +84,8 @@ impl Pattern {
                 .replace(r"\w", "[0-9a-z_]")
                 .replace(r"\b", r"(?-u:\b)")
                 .replace(r"\B", r"(?-u:\B)");
-            // The compiler multiplies small classes out to find literals, which the cues have found already. These bytes never occur.
+            // The compiler multiplies small classes out to find literals, which the cues have found
+            // already. These bytes never occur.
             let widened =
                 || pattern.replace(r"\s", r"[\s\x80-\xff]").replace(r"[ \t]", r"[ \t\x80-\xff]");
             if is_unicode {
@@ -103,7 +111,8 @@ fn has_cue(folded: &str, cues: Cues) -> bool {
     })
 }
 
-/// What stands before a value; `~` is a [`GAP`]. A group `name` says whether it is a password, and a group `value` where it ends.
+/// What stands before a value; `~` is a [`GAP`]. A group `name` says whether it is a password, and
+/// a group `value` where it ends.
 static PATTERNS: LazyLock<Vec<Pattern>> = LazyLock::new(|| {
     // The string after any other name stays unread: it may be source code itself.
     let name = format!(r"(?P<name>[-\w.]*(?:{})[-\w.]*)", STEMS.join("|"));
@@ -255,7 +264,8 @@ static LOGIN: LazyLock<Regex> = LazyLock::new(|| {
 static BEFORE_HOST: LazyLock<Regex> = LazyLock::new(|| {
     expression(r"^((?:\S+ +){0,12}?\S*)@(?:[$\[{/A-Z_a-z]|[0-9]+\.[0-9]+\.[0-9]+\.)")
 });
-/// What only looks like a login: a port and what follows it, the digest of an image, an address for mail.
+/// What only looks like a login: a port and what follows it, the digest of an image, an address for
+/// mail.
 static NO_LOGIN: LazyLock<Regex> = LazyLock::new(|| {
     expression(concat!(
         r#"^[^@]*?[0-9A-Za-z})]:(?:[0-9]{2,5}|\$[({]?[A-Z_]*PORT[)}]?)(?:/[0-9]*|/[-/_a-z]+)?(?:[\s"']|:[0-9]+:|[,;?][-.0-9A-Z\[\]_a-z]+[=:])"#,

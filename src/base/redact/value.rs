@@ -1,6 +1,7 @@
 //! Finds where a password ends, and which text in it is secret.
 //!
-//! A value reaches as far as its author may have meant it, also where a shell, YAML or Redis would cut it. In doubt it is longer.
+//! A value reaches as far as its author may have meant it, also where a shell, YAML or Redis would
+//! cut it. In doubt it is longer.
 
 use super::{REDACTED, byte_expression, expression, names::is_listed};
 use regex::{Regex, bytes};
@@ -24,13 +25,15 @@ static GROUP: LazyLock<Regex> = LazyLock::new(|| {
 /// What follows the last quote of a string.
 static AFTER_STRING: LazyLock<Regex> =
     LazyLock::new(|| expression(r#"^(?:[,;)\]}]*(?:\s|$)|[,;)\]}]+["'\\{\[]|>>|>/)"#));
-/// The start of a line or string that holds one value and nothing else: `password: `, `- `, `PASSWORD=`, `requirepass `.
+/// The start of a line or string that holds one value and nothing else: `password: `, `- `,
+/// `PASSWORD=`, `requirepass `.
 static ONLY_KEY: LazyLock<Regex> = LazyLock::new(|| {
     expression(
         r#"(?:^| # )[\s#]*(?:- +|(?:- +|export )?(?:[-.0-9A-Z_a-z]+(?: *= *|:\s+)|(?:sentinel \S+ )?[a-z][-a-z]{5,}\s+))$"#,
     )
 });
-/// The key of a field in a connection string or a query, or the address in `host:port:database:password`.
+/// The key of a field in a connection string or a query, or the address in
+/// `host:port:database:password`.
 static FIELD_KEY: LazyLock<Regex> =
     LazyLock::new(|| expression(r"(?:[,;&?][%0-9A-Z\[\]_a-z]+=|:[0-9]+:)$"));
 static NEXT_FIELD: LazyLock<Regex> = LazyLock::new(|| {
@@ -51,7 +54,8 @@ static FILLED_IN: LazyLock<bytes::Regex> = LazyLock::new(|| {
         false,
     )
 });
-/// What stands in the place of a password and is none: half a substitution, a map, a placeholder, a pattern, a URL, or the next option.
+/// What stands in the place of a password and is none: half a substitution, a map, a placeholder, a
+/// pattern, a URL, or the next option.
 static NO_PASSWORD: LazyLock<Regex> = LazyLock::new(|| {
     expression(concat!(
         r"^(?:\\?\$+[({](?:[A-Z_]{2}|[a-z]+ )|\{\{[- .]|\{ ?[A-Za-z]+:(?: |$)|\.\*[$/|#\\ ]|[a-z]+://|-a |--[-a-z.]+[ =]|[12]>(?:[&/>]|$))",
@@ -90,7 +94,8 @@ pub(super) fn line_from(text: &str, start: usize) -> &str {
     rest[..rest.floor_char_boundary(LONGEST)].lines().next().unwrap_or_default()
 }
 
-/// The value at `start`: first all of it as it is written, then as programs may read it. What stands before it can widen `reach`.
+/// The value at `start`: first all of it as it is written, then as programs may read it. What
+/// stands before it can widen `reach`.
 pub(super) fn readings(text: &str, start: usize, reach: Reach) -> Vec<String> {
     let before = text[text.ceil_char_boundary(start.saturating_sub(LONGEST))..start]
         .rsplit('\n')
@@ -224,7 +229,8 @@ impl Word {
     }
 }
 
-/// The texts that the substitutions of a value can yield: `${NAME:-text}`, `{{ .Values.name | default "text" }}`.
+/// The texts that the substitutions of a value can yield: `${NAME:-text}`,
+/// `{{ .Values.name | default "text" }}`.
 pub(super) fn defaults(value: &str) -> Vec<String> {
     static OF_VARIABLE: LazyLock<Regex> =
         LazyLock::new(|| expression(r"^\\?\$+\{[.0-9A-Z_a-z]+(?::?[-=+](.+)|:([^?].{3,}))\}$"));
@@ -258,7 +264,8 @@ pub(super) fn defaults(value: &str) -> Vec<String> {
     defaults
 }
 
-/// The pieces that programs cut a password into and name in their messages: surplus arguments, and the variable in `pa$sword`.
+/// The pieces that programs cut a password into and name in their messages: surplus arguments, and
+/// the variable in `pa$sword`.
 pub(super) fn pieces(password: &str) -> impl Iterator<Item = &str> {
     static VARIABLE: LazyLock<Regex> =
         LazyLock::new(|| expression(r"(?:^|[^$])\$([A-Z_a-z][0-9A-Z_a-z]{2,})"));
@@ -299,11 +306,13 @@ pub(super) fn is_literal(value: &str) -> bool {
 
 /// Whether a value only turns something on or off.
 pub(crate) fn is_switch(value: &str) -> bool {
-    const SWITCHES: &str = "yes no true false on off none null enabled disabled optional required 0 1 trust md5 scram-sha-256";
+    const SWITCHES: &str = "yes no true false on off none null enabled disabled optional required \
+                            0 1 trust md5 scram-sha-256";
     is_listed(SWITCHES, &value.to_ascii_lowercase())
 }
 
-/// Whether a value is taken for a secret under any name. It is stricter than [`looks_generated`], which `cache01` and `1048576kb` pass.
+/// Whether a value is taken for a secret under any name. It is stricter than [`looks_generated`],
+/// which `cache01` and `1048576kb` pass.
 pub(crate) fn looks_random(value: &str) -> bool {
     let has_both_cases =
         |word: &str| word.contains(char::is_uppercase) && word.contains(char::is_lowercase);

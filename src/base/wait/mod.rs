@@ -60,8 +60,8 @@ impl Until {
         self
     }
 
-    /// Looks at each change, so that no time is lost between two looks, and else only now and then: twenty waits that look fifty times
-    /// a second each would be the load that they wait for.
+    /// Looks at each change, so that no time is lost between two looks, and else only now and then:
+    /// twenty waits that look fifty times a second each would be the load that they wait for.
     #[must_use]
     pub fn on(mut self, changes: watch::Receiver<u64>) -> Self {
         self.every = self.every.max(Duration::from_millis(200));
@@ -72,7 +72,8 @@ impl Until {
     /// Looks until `look` is ready.
     ///
     /// # Errors
-    /// [`TimedOut`] with the last look when the limit has passed; an error of `look` itself ends the wait at once.
+    /// [`TimedOut`] with the last look when the limit has passed; an error of `look` itself ends
+    /// the wait at once.
     pub async fn met<T, E, F>(
         mut self,
         what: impl Into<String>,
@@ -122,7 +123,8 @@ pub async fn at_most<F: Future>(limit: Duration, what: &str, work: F) -> Option<
     tokio::time::timeout_at(deadline, work).await.ok()
 }
 
-/// Lets `time` pass because the promise itself speaks of time ("for the derived window nothing happens", a probe's period).
+/// Lets `time` pass because the promise itself speaks of time ("for the derived window nothing
+/// happens", a probe's period).
 pub async fn pause(time: Duration) {
     let _open = Open::new("the time to pass", Instant::now() + time);
     nap(time).await;
@@ -146,7 +148,8 @@ pub(crate) enum Poll<T> {
     Pending(String, Duration),
 }
 
-/// Polls until `ask` is ready; `ask` decides when to give up. The longer one thing is awaited, the rarer the polls.
+/// Polls until `ask` is ready; `ask` decides when to give up. The longer one thing is awaited, the
+/// rarer the polls.
 pub(crate) async fn poll<T, E>(
     shortest: Duration,
     mut ask: impl AsyncFnMut() -> Result<Poll<T>, E>,

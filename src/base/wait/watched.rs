@@ -1,4 +1,5 @@
-//! Lets the caller of a piece of work see which wait of it is under way and how long it may take; it waits for nothing itself.
+//! Lets the caller of a piece of work see which wait of it is under way and how long it may take;
+//! it waits for nothing itself.
 
 use std::{
     collections::BTreeMap,
@@ -18,8 +19,9 @@ pub struct Waiting {
 }
 
 tokio::task_local! {
-    /// Waits are deep in steps and targets, and the one who shows them is far above: it is known to the task that runs the work, and
-    /// to no other, so that what a target does in the background is shown to nobody.
+    /// Waits are deep in steps and targets, and the one who shows them is far above: it is known to
+    /// the task that runs the work, and to no other, so that what a target does in the background
+    /// is shown to nobody.
     static WATCH: Arc<Watch>;
 }
 

@@ -1,4 +1,5 @@
-//! The flags and variables of libtest. `cargo test` gives the same ones to every test program of a crate.
+//! The flags and variables of libtest. `cargo test` gives the same ones to every test program of a
+//! crate.
 
 use clap::{Parser, builder::Resettable};
 use libtest_mimic::{Arguments, Trial};
@@ -51,7 +52,8 @@ impl Flags {
 
     /// The arguments with which libtest-mimic reports the selected tests.
     pub(super) fn for_report(&self, trials: &[Trial]) -> Arguments {
-        // Each test only waits for its outcome. With a thread for each, the outcomes appear as they come.
+        // Each test only waits for its outcome. With a thread for each, the outcomes appear as they
+        // come.
         let test_threads = Some(trials.len().max(2));
         let quiet = self.common.quiet && self.common.format.is_none();
         let arguments = Arguments { test_threads, quiet, ..self.common.clone() };

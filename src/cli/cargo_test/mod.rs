@@ -1,4 +1,5 @@
-//! Guarantees and events as tests of `cargo test`. One `verify` for each target serves all its tests.
+//! Guarantees and events as tests of `cargo test`. One `verify` for each target serves all its
+//! tests.
 
 mod child;
 mod flags;
@@ -29,8 +30,10 @@ use std::{
     thread,
 };
 
-const INCOMPLETE_IN_NEXTEST: &str = "Nothing was violated, but nextest cannot skip a test that has started, and would show it as passed. \
-    Use a target that can test all of it, or leave it out: cargo nextest run -E 'not test(=NAME)'";
+const INCOMPLETE_IN_NEXTEST: &str = "Nothing was violated, but nextest cannot skip a test that \
+                                     has started, and would show it as passed. Use a target that \
+                                     can test all of it, or leave it out: cargo nextest run -E \
+                                     'not test(=NAME)'";
 
 /// The `main` of a test program in which each guarantee and each event is a test.
 ///
@@ -50,17 +53,21 @@ const INCOMPLETE_IN_NEXTEST: &str = "Nothing was violated, but nextest cannot sk
 /// }
 /// ```
 ///
-/// The tests come from the `redis-conformance.yaml` beside `Cargo.toml`: the guarantees of its `systems`, such as `local::shop::SHOP-1`, and
-/// the events on its paths, such as `local::k8s::pod-deleted`. The features `docker`, `kind` and `k3d` add the same tests on these targets.
+/// The tests come from the `redis-conformance.yaml` beside `Cargo.toml`: the guarantees of its
+/// `systems`, such as `local::shop::SHOP-1`, and the events on its paths, such as
+/// `local::k8s::pod-deleted`. The features `docker`, `kind` and `k3d` add the same tests on these
+/// targets.
 ///
-/// `arguments` are those of `redis-conformance verify`, such as `&["deploy", "--require", "pod-deleted"]`.
+/// `arguments` are those of `redis-conformance verify`, such as
+/// `&["deploy", "--require", "pod-deleted"]`.
 ///
 /// `REDIS_CONFORMANCE_SHARD=2/3` leaves only the tests of that shard, as `--shard` does.
 ///
-/// With `--cli` as its first argument, the test program is the command-line program: `cargo test --test redis -- --cli verify --dry-run`.
-/// [`Steps`](crate::Steps) adds steps in Rust.
+/// With `--cli` as its first argument, the test program is the command-line program:
+/// `cargo test --test redis -- --cli verify --dry-run`. [`Steps`](crate::Steps) adds steps in Rust.
 ///
-/// Call it first in `main`, before any thread exists: the test program starts itself again for parts of its work.
+/// Call it first in `main`, before any thread exists: the test program starts itself again for
+/// parts of its work.
 #[must_use]
 pub fn cargo_test(arguments: &[&str]) -> ExitCode {
     if env::args_os().next().is_some_and(|name| Path::new(&name).ends_with(PROGRAM)) {
@@ -144,8 +151,12 @@ fn run(arguments: &[&str], flags: &Flags) -> Result<ExitCode, Problem> {
             trials.push(trial);
         }
         if !run.waiting.is_empty() {
-            target::check(&place)
-                .with_context(|| format!("the tests on {name} cannot run; to leave them out, run: cargo test -- --skip {name}::"))?;
+            target::check(&place).with_context(|| {
+                format!(
+                    "the tests on {name} cannot run; to leave them out, run: cargo test -- --skip \
+                     {name}::"
+                )
+            })?;
             runs.push(run);
         }
     }
@@ -173,7 +184,8 @@ fn default_jobs(flags: &Flags, place: &target::Place) -> Option<usize> {
     Some(most)
 }
 
-/// Fewer pods than for `verify`: a test program is not optimised, and Sentinels must not wait for a processor.
+/// Fewer pods than for `verify`: a test program is not optimised, and Sentinels must not wait for a
+/// processor.
 fn local_jobs() -> usize {
     6 * thread::available_parallelism().map_or(1, usize::from)
 }

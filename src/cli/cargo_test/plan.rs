@@ -70,7 +70,8 @@ impl Plan {
         plan
     }
 
-    /// Records the result of a case. If that completes its test, sends the outcome of the run that `judge` makes of its scenarios.
+    /// Records the result of a case. If that completes its test, sends the outcome of the run that
+    /// `judge` makes of its scenarios.
     pub(in crate::cli) fn record(
         &mut self,
         index: usize,

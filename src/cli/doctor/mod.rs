@@ -95,12 +95,15 @@ fn render(commands: &commands::Commands<'_>, style: &Style) -> String {
         }
     }
     let verdict = match commands.verify_lacks().len() {
-        0 if !commands.official_image_starts() => {
-            style.paint(Paint::Odd, "verify can run here, but the official Redis image will not start: it needs a uid range")
-        }
+        0 if !commands.official_image_starts() => style.paint(
+            Paint::Odd,
+            "verify can run here, but the official Redis image will not start: it needs a uid \
+             range",
+        ),
         0 => style.paint(Paint::Good, "verify can run here"),
         1 => style.paint(Paint::Bad, "verify cannot run here: 1 requirement is missing"),
-        more => style.paint(Paint::Bad, format!("verify cannot run here: {more} requirements are missing")),
+        more => style
+            .paint(Paint::Bad, format!("verify cannot run here: {more} requirements are missing")),
     };
     format!("{out}\n{}\n{verdict}\n", commands.render(style))
 }

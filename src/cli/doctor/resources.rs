@@ -1,4 +1,5 @@
-//! What `doctor` looks at beside the host's checks: images, the programs that stand in for them, cores and disk space.
+//! What `doctor` looks at beside the host's checks: images, the programs that stand in for them,
+//! cores and disk space.
 
 use super::{super::Arguments, Row};
 use crate::{
@@ -168,7 +169,8 @@ fn open_files() -> Status {
 }
 
 fn disk() -> Status {
-    const REMEDY: &str = "free some disk space, or use a folder on another disk: TMPDIR for volumes, --evidence for evidence";
+    const REMEDY: &str = "free some disk space, or use a folder on another disk: TMPDIR for \
+                          volumes, --evidence for evidence";
     let free =
         |path: &Path| free_mebibytes(path).map_err(|error| format!("{}: {error}", path.display()));
     let temporary = match node::folder_of_runs() {

@@ -1,4 +1,5 @@
-//! Finds the documents of the built-in systems by their titles, and the manifests that they are about.
+//! Finds the documents of the built-in systems by their titles, and the manifests that they are
+//! about.
 
 use super::{Found, Problem, links::Links};
 use crate::{
@@ -57,7 +58,8 @@ pub(super) struct SystemSearch<'f> {
 }
 
 impl<'f> SystemSearch<'f> {
-    /// The systems of the `named` documents, or else of all below the current folder. Also a remark for each title that gave none.
+    /// The systems of the `named` documents, or else of all below the current folder. Also a remark
+    /// for each title that gave none.
     pub(super) fn run(
         &self,
         named: &[Markdown],
@@ -91,7 +93,8 @@ impl<'f> SystemSearch<'f> {
                     redis,
                 }),
                 None => remarks.push(format!(
-                    "{} may describe the built-in system {name}. If so, add `{name}: {{manifests: PATH}}` to `systems` in the config file.",
+                    "{} may describe the built-in system {name}. If so, add `{name}: {{manifests: \
+                     PATH}}` to `systems` in the config file.",
                     first.path.display(),
                     name = system.name
                 )),
@@ -100,8 +103,9 @@ impl<'f> SystemSearch<'f> {
         Ok((systems, remarks))
     }
 
-    /// The best document for each title: a second one would make every section ambiguous.
-    /// A heading that only contains the title also needs half of the cited sections, or manifests with the system's name.
+    /// The best document for each title: a second one would make every section ambiguous. A heading
+    /// that only contains the title also needs half of the cited sections, or manifests with the
+    /// system's name.
     fn confirmed<'m>(
         &self,
         system: &BuiltIn,
@@ -128,7 +132,8 @@ impl<'f> SystemSearch<'f> {
         documents
     }
 
-    /// The Redis with the system's name, or else the one that the documents link, or else the nearest.
+    /// The Redis with the system's name, or else the one that the documents link, or else the
+    /// nearest.
     fn redis_of(
         &self,
         system: &BuiltIn,
@@ -157,7 +162,8 @@ impl<'f> SystemSearch<'f> {
         ranked.into_iter().min_by_key(|(rank, _)| *rank).map(|(_, redis)| redis)
     }
 
-    /// For an overlay, the folder that also holds its base, if that folder has the kustomization that the system applies.
+    /// For an overlay, the folder that also holds its base, if that folder has the kustomization
+    /// that the system applies.
     fn tree(&self, system: &BuiltIn, redis: &Found<'_>) -> Vec<PathBuf> {
         let candidate = &redis.deployment.candidate;
         if candidate.kind == Kind::Kustomization {

@@ -8,23 +8,31 @@ use super::{
 use crate::{base::products::mentions_redis, plan::spec::Markdown};
 
 /// Sections that promise nothing.
-const IGNORED: &str = "troubleshoot*|common issues|prerequisite*|related|reference|references|see also|licen*|contribut*|contents|\
-    roadmap|todo|changelog|next steps|acknowledg*|project structure|before|future|planned|plans|propos*|open questions|follow up*|\
-    backlog|ideas|implementation plan|migration plan|action items|rejected|considered|out of scope";
+const IGNORED: &str = "troubleshoot*|common issues|prerequisite*|related|reference|references|see \
+                       also|licen*|contribut*|contents|roadmap|todo|changelog|next \
+                       steps|acknowledg*|project \
+                       structure|before|future|planned|plans|propos*|open questions|follow \
+                       up*|backlog|ideas|implementation plan|migration plan|action \
+                       items|rejected|considered|out of scope";
 /// Sections about what could be, or what was.
-const HYPOTHETICAL: &str = "recommend*|best practice*|tuning|trade off*|tradeoff*|optimiz*|optimis*|alternativ*|example*|option*|\
-    development|local|custom*|advanced|comparison|vs|migrat*|upgrad*|limitation*|missing|known issues|unsupported|gaps";
+const HYPOTHETICAL: &str = "recommend*|best practice*|tuning|trade \
+                            off*|tradeoff*|optimiz*|optimis*|alternativ*|example*|option*\
+                            |development|local|custom*|advanced|comparison|vs|migrat*|upgrad*\
+                            |limitation*|missing|known issues|unsupported|gaps";
 /// Words that only texts about Redis use.
 const OF_REDIS: &str = "sentinel*|maxmemory|appendonly|appendfsync|aof|rdb|bgsave|requirepass";
 const OTHER_SERVERS: &str = "postgres*|mysql|mariadb|mongo*|kafka|rabbitmq|elasticsearch|opensearch|minio|sqlite|etcd|memcached|cassandra|\
     nats|clickhouse|influx*|timescale*|cockroach*|couch*|dynamodb|neo4j|qdrant|milvus|weaviate|meilisearch|mssql|sql server|zookeeper|\
     keycloak|nginx";
 /// What promises are about.
-const TOPICS: &str = "persist*|surviv*|lost|lose*|loss|durab*|restart*|failover|replica*|sentinel*|evict*|expir*|ttl|password*|auth|\
-    authenticat*|tls|ssl|encrypt*|expos*|reachable|backup*|snapshot*|restor*|alert*|unavailable|recover*|maxmemory|ephemeral|fallback|affinity";
+const TOPICS: &str = "persist*|surviv*|lost|lose*|loss|durab*|restart*|failover|replica*|sentinel*\
+                      |evict*|expir*|ttl|password*|auth|authenticat*|tls|ssl|encrypt*|expos*\
+                      |reachable|backup*|snapshot*|restor*|alert*|unavailable|recover*\
+                      |maxmemory|ephemeral|fallback|affinity";
 /// These make a promise only with a number or a firm word. "Redis holds the sessions" describes.
-const WEAK_TOPICS: &str = "master|internal|polic*|metric*|availab*|stor*|memory|limit*|database*|db|port|dns|cach*|queue*|session*|\
-    latency|load*|connect*|lock*|pub sub|stream*|key|keys|prefix*|scal*";
+const WEAK_TOPICS: &str = "master|internal|polic*|metric*|availab*|stor*|memory|limit*|database*\
+                           |db|port|dns|cach*|queue*|session*|latency|load*|connect*|lock*|pub \
+                           sub|stream*|key|keys|prefix*|scal*";
 const FIRM: &str =
     "must|never|always|only|every|each|guarantee*|ensur*|automatic*|within|at most|at least";
 
@@ -111,7 +119,8 @@ impl Subject {
         }
     }
 
-    /// What the nearest heading names; `None` if that is Redis and another server. The user has named the document, so it is about Redis.
+    /// What the nearest heading names; `None` if that is Redis and another server. The user has
+    /// named the document, so it is about Redis.
     fn of_section(document: &Markdown, index: Option<usize>) -> Option<Self> {
         for above in document.lineage(index) {
             match Self::of(&document.sections[above].heading) {
@@ -123,7 +132,8 @@ impl Subject {
         Some(Self::Redis)
     }
 
-    /// What it names, or else its lead, or else the sentence that it continues: "It keeps them for a day."
+    /// What it names, or else its lead, or else the sentence that it continues: "It keeps them for
+    /// a day."
     fn of_statement(statement: &Statement, previous: Option<Self>) -> Option<Self> {
         let continued = previous
             .filter(|_| statement.words.starts_with("it|its|this|they|their|data|the data|keys"));
@@ -155,7 +165,8 @@ fn is_promise(statement: &Statement, is_hypothetical: bool) -> bool {
     is_binding && (has_topic || words.has("must|never|always|at most|at least"))
 }
 
-/// Of one section, or of the text before the first heading. A scenario comes with the statement that it is made from.
+/// Of one section, or of the text before the first heading. A scenario comes with the statement
+/// that it is made from.
 fn bodies(
     document: &Markdown,
     index: Option<usize>,

@@ -9,9 +9,12 @@ use crate::{
 };
 use std::fmt::Write as _;
 
-const HEAD: &str = "Feature: What our Redis guarantees\n  `redis-conformance steps` lists what a scenario can say.\n";
-const OF_DRAFTS: &str = "  The name of a Rule with a scenario says what that tries. Compare it with its sections.
-  A draft is not tested. Give it a scenario and a name that fits, and remove its tag `@draft`; or delete it.\n";
+const HEAD: &str = "Feature: What our Redis guarantees\n  `redis-conformance steps` lists what a \
+                    scenario can say.\n";
+const OF_DRAFTS: &str = "  The name of a Rule with a scenario says what that tries. Compare it \
+                         with its sections.
+  A draft is not tested. Give it a scenario and a name that fits, and remove its tag `@draft`; or \
+                         delete it.\n";
 /// Of a statement that a draft quotes.
 const MOST_LETTERS: usize = 120;
 
@@ -20,11 +23,13 @@ pub(super) fn of_use(start: &str, usage: &Usage) -> String {
     let start = format!("      {start}\n");
     let survives = |data: &str, fault: &str| {
         format!(
-            "    Scenario: Redis is {fault}\n{start}      And clients have written {data}\n      When Redis is {fault}\n      Then no acknowledged writes are lost\n"
+            "    Scenario: Redis is {fault}\n{start}      And clients have written {data}\n      \
+             When Redis is {fault}\n      Then no acknowledged writes are lost\n"
         )
     };
     let recovers = format!(
-        "    Scenario: Redis is killed\n{start}      When Redis is killed\n      Then Redis recovers within 2 minutes\n"
+        "    Scenario: Redis is killed\n{start}      When Redis is killed\n      Then Redis \
+         recovers within 2 minutes\n"
     );
     let mut rules = vec![("Redis comes back by itself", recovers.clone())];
     match usage.kind() {
@@ -133,7 +138,8 @@ fn written(
         Body::Tried(Usual { rule, scenario, steps }) => {
             let (steps, sources) = (steps.replace('\n', "\n      "), comments("From", sources));
             format!(
-                "\n  @REDIS-{number}\n  Rule: {rule}\n    {citation}\n{sources}\n    Scenario: {scenario}\n      {start}\n      {steps}\n"
+                "\n  @REDIS-{number}\n  Rule: {rule}\n    {citation}\n{sources}\n    Scenario: \
+                 {scenario}\n      {start}\n      {steps}\n"
             )
         }
         Body::Draft(statements) => {

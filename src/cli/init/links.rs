@@ -50,7 +50,8 @@ impl Links {
         Self { named: paths, applied }
     }
 
-    /// How many of them are one of these paths, or lie below or above one. The current folder holds all, so it says nothing.
+    /// How many of them are one of these paths, or lie below or above one. The current folder holds
+    /// all, so it says nothing.
     pub(super) fn count(&self, paths: &[PathBuf]) -> usize {
         let here = real(Path::new("."));
         let paths: Vec<PathBuf> = paths.iter().map(|path| real(path)).collect();

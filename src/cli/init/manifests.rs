@@ -1,4 +1,5 @@
-//! Chooses the plain manifests of a new system: what its documents apply, with their applications, and no alternatives.
+//! Chooses the plain manifests of a new system: what its documents apply, with their applications,
+//! and no alternatives.
 
 use super::{Found, links::Links};
 use crate::manifest::{
@@ -20,7 +21,8 @@ pub(super) struct Manifests {
 }
 
 impl Manifests {
-    /// The best first. A folder with a file that is no manifest cannot be read as a whole, so its files are the last choice.
+    /// The best first. A folder with a file that is no manifest cannot be read as a whole, so its
+    /// files are the last choice.
     pub(super) fn choices(redis: &Found<'_>, links: &Links) -> Vec<Self> {
         let whole = Self { paths: redis.paths(), with: redis.deployment.candidate.with.clone() };
         let Some(own_files) = plain_files(redis) else { return vec![whole] };
@@ -62,7 +64,8 @@ fn choose(of_redis: &Path, of_deployment: &BTreeSet<PathBuf>, links: &Links) -> 
         .filter(|file| file.starts_with(&here) || of_deployment.contains(*file))
         .filter_map(ManifestFile::read)
     {
-        // Servers that the documents leave out are alternatives, unless the documents do not say what to apply.
+        // Servers that the documents leave out are alternatives, unless the documents do not say
+        // what to apply.
         let may_have_servers = if is_applied(of_redis) {
             is_applied(&file.path)
         } else {

@@ -1,4 +1,5 @@
-//! `init`: writes a config file and a first feature for a repository, also from its documents, and prints its CI job.
+//! `init`: writes a config file and a first feature for a repository, also from its documents, and
+//! prints its CI job.
 
 mod built_in;
 mod draft;
@@ -56,7 +57,8 @@ use usual::Topology;
 const LEFT_OUT: &str =
     "    # A secret is left out of `set`. Pass it by --set, or name a file of values.\n";
 
-/// Write a config file and a first feature for the Redis below the current folder, and print a CI job.
+/// Write a config file and a first feature for the Redis below the current folder, and print a CI
+/// job.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 It overwrites nothing. Exits with 4 if there is no Redis that can run.
@@ -72,7 +74,8 @@ pub(super) struct Init {
     #[arg(value_name = "PATH", default_value = ".")]
     paths: Vec<PathBuf>,
 
-    /// A Markdown file with promises about Redis. Each section that makes one gets a Rule. Can be repeated.
+    /// A Markdown file with promises about Redis. Each section that makes one gets a Rule. Can be
+    /// repeated.
     #[arg(long = "document", value_name = "FILE")]
     documents: Vec<PathBuf>,
 
@@ -134,7 +137,8 @@ impl Init {
         }
         if found.is_empty() {
             print(
-                "Nothing was written: there is no Redis that can run here. `redis-conformance list` says why.\n",
+                "Nothing was written: there is no Redis that can run here. `redis-conformance \
+                 list` says why.\n",
             )?;
             return Ok(Exit::Undecided);
         }
@@ -188,7 +192,10 @@ impl Init {
                 &mut out,
             )?;
         } else if built_in.is_empty() || !documents.is_empty() {
-            out.push_str("No feature was written: no Redis here can be read from one path. Name its path: `init PATH`.\n");
+            out.push_str(
+                "No feature was written: no Redis here can be read from one path. Name its path: \
+                 `init PATH`.\n",
+            );
         }
 
         let mut systems: Vec<&str> = built_in.iter().map(|system| system.name).collect();
@@ -263,8 +270,8 @@ impl Init {
         Ok(documents)
     }
 
-    /// The best example is the Redis that the documents link, or else the one with the most connections.
-    /// It must be there when its paths are read as those of a system.
+    /// The best example is the Redis that the documents link, or else the one with the most
+    /// connections. It must be there when its paths are read as those of a system.
     fn example<'f>(
         &self,
         mut ranked: Vec<&'f Found<'f>>,
@@ -485,7 +492,8 @@ fn write_config(
     if entries.contains(LEFT_OUT) {
         let _ = writeln!(
             out,
-            "A secret of --set is not written to the config file. Pass it to `verify` by --set too."
+            "A secret of --set is not written to the config file. Pass it to `verify` by --set \
+             too."
         );
     }
     if !is_new && are_needed {

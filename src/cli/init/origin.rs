@@ -1,6 +1,8 @@
-//! Turns the remote of a checkout into an address for a CI job. `build.rs` uses it, so that no login gets into the program.
+//! Turns the remote of a checkout into an address for a CI job. `build.rs` uses it, so that no
+//! login gets into the program.
 
-/// The web address of the repository, without a login. `None` for a folder, and for a remote that is not understood.
+/// The web address of the repository, without a login. `None` for a folder, and for a remote that
+/// is not understood.
 pub(super) fn public_url(remote: &str) -> Option<String> {
     let (scheme, (authority, path)) = match remote.split_once("://") {
         Some((scheme, rest)) => (scheme, rest.split_once('/')?),

@@ -22,7 +22,8 @@ pub(super) fn key(set: &ManifestSet, roles: &Roles) -> String {
         format!("    # Add what a scenario needs, such as: {}\n", Value::from(others))
     };
     format!(
-        "    # What starts beside Redis. On a cluster it can reach the network.\n{examples}    start: {}\n",
+        "    # What starts beside Redis. On a cluster it can reach the network.\n{examples}    \
+         start: {}\n",
         Value::from(started)
     )
 }

@@ -4,15 +4,20 @@ use super::words::{NEGATIONS, Words, is};
 use pulldown_cmark::{Event, Options, Parser, Tag, TagEnd};
 
 /// After these a sentence says what could be, or what holds somewhere else.
-const HEDGES: &str = "may|might|could|would|can be|you can|consider|recommend*|optional*|option|later|future|planned|unless|either|\
-    alternativ*|instead|example|e g|such as|previous*|formerly|used to|by default|defaults|default value|to enable|to disable|to use|\
-    for better|for maximum|if you|when you|when enabled|when set|when using|only if|only when|with the flag|supports|\
-    was|were|had|removed|dropped|deprecated|rarely|seldom|sometimes|usually|avoid*|prevent*|\
-    development|dev|staging|for production|in production|non production";
+const HEDGES: &str = "may|might|could|would|can be|you \
+     can|consider|recommend*|optional*|option|later|future|planned|unless|either|alternativ*\
+     |instead|example|e g|such as|previous*|formerly|used to|by default|defaults|default value|to \
+     enable|to disable|to use|for better|for maximum|if you|when you|when enabled|when set|when \
+     using|only if|only when|with the \
+     flag|supports|was|were|had|removed|dropped|deprecated|rarely|seldom|sometimes|usually|avoid*\
+     |prevent*|development|dev|staging|for production|in production|non production";
 /// With these a sentence says what is not so yet.
-const PLANS: &str = "yet|todo|tbd|planned|plan to|plans to|plan is|we will|we ll|we want|we should|we need to|going to|intend*|propos*|upcoming|\
-    soon|future|roadmap|next release|next quarter|next sprint|next step*|to be done|to be added|will be set|will be added|will be enabled|\
-    will be configured|will be raised|will be changed|will get|will move|will switch|should be set|should be enabled|needs to be";
+const PLANS: &str = "yet|todo|tbd|planned|plan to|plans to|plan is|we will|we ll|we want|we \
+                     should|we need to|going to|intend*|propos*|upcoming|soon|future|roadmap|next \
+                     release|next quarter|next sprint|next step*|to be done|to be added|will be \
+                     set|will be added|will be enabled|will be configured|will be raised|will be \
+                     changed|will get|will move|will switch|should be set|should be enabled|needs \
+                     to be";
 /// A sentence that begins with one of these tells the reader to do something.
 const INSTRUCTIONS: &str = "add|adjust|apply|change|check|choose|configure|connect|consider|copy|create|delete|deploy|disable|edit|enable|encrypt|\
     ensure|generate|import|install|make sure|modify|monitor|mount|open|or|please|provide|register|remove|replace|restrict|review|run|see|\
@@ -108,7 +113,8 @@ impl Reader {
     }
 
     fn end_prose(&mut self) {
-        // A row with several values compares things. In a paragraph, a condition holds for the sentences after it too.
+        // A row with several values compares things. In a paragraph, a condition holds for the
+        // sentences after it too.
         let mut is_open = std::mem::take(&mut self.cells) > 2 || self.is_open_task;
         for sentence in sentences(&std::mem::take(&mut self.text)) {
             self.push(sentence.clone(), false, is_open);

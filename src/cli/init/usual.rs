@@ -1,4 +1,5 @@
-//! The usual promises: which claim makes one, and the scenario that tries it. Where a claim can be read in two ways, it makes none.
+//! The usual promises: which claim makes one, and the scenario that tries it. Where a claim can be
+//! read in two ways, it makes none.
 
 use super::{
     statements::Statement,
@@ -35,11 +36,14 @@ const LIMITS: &str = "within|under|at most|up to|less than|no more than|not more
 const RESTARTS: &str =
     "restart*|reboot*|crash*|kill*|reschedul*|recreat*|redeploy*|pod is deleted|pod deletion*";
 const LOSS: &str = "lost|lose|loses|losing|loss|wiped";
-const ASKS_FOR_PASSWORD: &str = "requires a password|require a password|needs a password|need a password|asks for a password|\
-    password is required|password protected|protected by a password|protected with a password|secured with a password|\
-    secured by a password|behind a password|authenticate with a password|authenticates with a password|uses password authentication|\
-    requires authentication|requires auth|auth is enabled|requirepass is set|with requirepass|via requirepass|authentication password";
-const NEVER_WITHOUT_PASSWORD: &str = "cannot connect without|nobody can connect without|no client can connect without|never runs without";
+const ASKS_FOR_PASSWORD: &str = "requires a password|require a password|needs a password|need a password|asks for a \
+     password|password is required|password protected|protected by a password|protected with a \
+     password|secured with a password|secured by a password|behind a password|authenticate with a \
+     password|authenticates with a password|uses password authentication|requires \
+     authentication|requires auth|auth is enabled|requirepass is set|with requirepass|via \
+     requirepass|authentication password";
+const NEVER_WITHOUT_PASSWORD: &str = "cannot connect without|nobody can connect without|no client \
+                                      can connect without|never runs without";
 const POLICIES: [&str; 8] = [
     "noeviction",
     "allkeys-lru",
@@ -78,7 +82,8 @@ impl Claim<'_> {
         all
     }
 
-    /// Whether the clauses with one of these phrases affirm or deny it. `None` if none has one, they disagree, or one denies twice.
+    /// Whether the clauses with one of these phrases affirm or deny it. `None` if none has one,
+    /// they disagree, or one denies twice.
     fn affirms(&self, phrases: &str) -> Option<bool> {
         let clauses = self.statement.clauses();
         let negations = only(
@@ -140,7 +145,10 @@ impl Claim<'_> {
 
     fn persistence(&self, fault: &str) -> Option<Usual> {
         let (restarts, topology) = (self.redis_restarts(), self.topology);
-        let is_of_other_things = self.has("connection*|config|configuration|setting*|backup*|log|logs|acl*|script*|address*|identit*");
+        let is_of_other_things = self.has(
+            "connection*|config|configuration|setting*|backup*|log|logs|acl*|script*|address*\
+             |identit*",
+        );
         let is_of_other_faults = self.has("failover|recover*|power|node|nodes|disk|zone");
         if restarts == Some(false)
             || is_of_other_things
@@ -185,9 +193,12 @@ impl Claim<'_> {
             return (is_stated && !self.has("emptydir|ephemeral"))
                 .then(|| usual(rule, scenario, steps));
         }
-        // One kind of persistence may be off and the other on, and a replica keeps the data of its master.
-        let is_partial =
-            self.has("aof|rdb|append*|snapshot*|some|few|last|recent*|since|partial*|minimal|can|risk|only|not all|guarantee*");
+        // One kind of persistence may be off and the other on, and a replica keeps the data of its
+        // master.
+        let is_partial = self.has(
+            "aof|rdb|append*|snapshot*|some|few|last|recent*|since|partial*\
+             |minimal|can|risk|only|not all|guarantee*",
+        );
         let (rule, steps) = (
             format!("All data is lost when Redis is {fault}"),
             after_writes("have written", "all acknowledged writes are lost"),
@@ -308,7 +319,8 @@ impl Claim<'_> {
         let policy = "the setting \"maxmemory-policy\" of each Redis is";
         if self.affirms("evict*")? {
             let steps = format!(
-                "Then the setting \"maxmemory\" of each Redis is not \"0\"\nAnd {policy} not \"noeviction\""
+                "Then the setting \"maxmemory\" of each Redis is not \"0\"\nAnd {policy} not \
+                 \"noeviction\""
             );
             return Some(usual(
                 "Redis has a memory limit and a policy that evicts",
@@ -330,9 +342,16 @@ impl Claim<'_> {
     }
 
     fn login(&self) -> Option<Usual> {
-        let is_of_others = self.has("jwt|oauth|token*|api|reset|hash*|dashboard|grafana|ui|sentinel*|exporter|admin*|staff|customer*");
-        // "The password must be long", or "must be stored in a Secret", does not say that Redis asks for one.
-        let is_of_its_form = self.has("session*|variable*|secret*|tls|mtls|ssl|cert*|rotat*|chang*|length|long|characters|strong|stored");
+        let is_of_others = self.has(
+            "jwt|oauth|token*|api|reset|hash*|dashboard|grafana|ui|sentinel*|exporter|admin*\
+             |staff|customer*",
+        );
+        // "The password must be long", or "must be stored in a Secret", does not say that Redis
+        // asks for one.
+        let is_of_its_form = self.has(
+            "session*|variable*|secret*|tls|mtls|ssl|cert*|rotat*|chang*\
+             |length|long|characters|strong|stored",
+        );
         let subject = "password*|requirepass|auth|authenticat*|unauthenticated";
         let is_refused = self.has("without|unauthenticated")
             && self.affirms("refus*|reject*|denied|noauth").is_some()
@@ -344,16 +363,20 @@ impl Claim<'_> {
             && (is_refused || is_required && !self.has(NEGATIONS));
         let is_stated = self.affirms(ASKS_FOR_PASSWORD) == Some(true)
             || self.has(NEVER_WITHOUT_PASSWORD) && self.has(subject);
-        let steps = "When \"PING\" is sent to each Redis without a password\nThen each answer is the error \"NOAUTH\"";
+        let steps = "When \"PING\" is sent to each Redis without a password\nThen each answer is \
+                     the error \"NOAUTH\"";
         (!is_of_others && (is_stated || is_implied)).then(|| {
             usual("Redis refuses clients without a password", "A client sends no password", steps)
         })
     }
 
     fn exposure(&self) -> Option<Usual> {
-        let is_inside = self.affirms("internal only|only internal*|cluster internal|only within the cluster|only inside the cluster")
-            == Some(true)
-            || self.has("only") && self.affirms("from within the cluster|from inside the cluster") == Some(true);
+        let is_inside = self.affirms(
+            "internal only|only internal*|cluster internal|only within the cluster|only inside \
+             the cluster",
+        ) == Some(true)
+            || self.has("only")
+                && self.affirms("from within the cluster|from inside the cluster") == Some(true);
         let is_closed = self.affirms("expos*|publish*|reachable|accessible") == Some(false)
             && (self.has("outside|extern*|public*|internet|host")
                 || self.statement.words.all().last() == Some(&"exposed"));
@@ -384,8 +407,8 @@ impl Claim<'_> {
                 &format!("kubectl cp $NAMESPACE/$REDIS_POD:{file} ./dump.rdb -c $REDIS_CONTAINER"),
             )
         };
-        let saved = "And \"INFO persistence\" is sent to the master\n\
-            Then the field \"rdb_changes_since_last_save\" of the answer is 0 within 20 seconds";
+        let saved = "And \"INFO persistence\" is sent to the master\nThen the field \
+                     \"rdb_changes_since_last_save\" of the answer is 0 within 20 seconds";
         let (how, steps) = if self.has("bgsave") {
             (
                 "BGSAVE",
@@ -404,7 +427,8 @@ impl Claim<'_> {
             return None;
         };
         let steps = format!(
-            "And clients have written keys\n{steps}\nThen a new Redis that loads \"dump.rdb\" has every acknowledged write"
+            "And clients have written keys\n{steps}\nThen a new Redis that loads \"dump.rdb\" has \
+             every acknowledged write"
         );
         Some(usual(
             format!("A finished snapshot by {how} holds every acknowledged write"),
@@ -511,7 +535,8 @@ mod tests {
     )]
     #[case(
         "Data survives a crash or a redeploy.",
-        "Acknowledged writes survive when Redis is killed; Acknowledged writes survive when Redis is deleted"
+        "Acknowledged writes survive when Redis is killed; Acknowledged writes survive when Redis \
+         is deleted"
     )]
     #[case("Redis recovers within 30 seconds without data loss.", "")]
     #[case("Redis is back within 30 seconds without data loss.", "")]

@@ -63,7 +63,8 @@ impl Words {
         self.0.split_whitespace().collect()
     }
 
-    /// Whether it has one of these phrases, which `|` separates. A `*` at the end stands for the rest of a word.
+    /// Whether it has one of these phrases, which `|` separates. A `*` at the end stands for the
+    /// rest of a word.
     pub(super) fn has(&self, phrases: &str) -> bool {
         self.count(phrases) > 0
     }

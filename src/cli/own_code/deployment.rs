@@ -13,8 +13,9 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A running deployment of your manifests.
 ///
-/// A plain test gets one from [`Deployment::start`], and a [step in Rust](crate::Steps) from its [`Scenario`](crate::Scenario).
-/// Calls are served one after the other. Connections keep working meanwhile.
+/// A plain test gets one from [`Deployment::start`], and a [step in Rust](crate::Steps) from its
+/// [`Scenario`](crate::Scenario). Calls are served one after the other. Connections keep working
+/// meanwhile.
 ///
 /// ```no_run
 /// use redis_conformance::{Deployment, redis::AsyncTypedCommands as _};
@@ -53,10 +54,12 @@ impl fmt::Debug for Deployment {
 }
 
 impl Deployment {
-    /// Runs a step with its keyword, such as `When Redis is killed`. `redis-conformance steps` lists them.
+    /// Runs a step with its keyword, such as `When Redis is killed`. `redis-conformance steps`
+    /// lists them.
     ///
-    /// The text may have several steps, each on its own line, and doc strings and tables. A request that is meant to fail needs its check
-    /// in the same call. So does a `When` that `at most 2 seconds of acknowledged writes are lost` or `listens again` checks, and a `Given`
+    /// The text may have several steps, each on its own line, and doc strings and tables. A request
+    /// that is meant to fail needs its check in the same call. So does a `When` that
+    /// `at most 2 seconds of acknowledged writes are lost` or `listens again` checks, and a `Given`
     /// metric needs the `When` that changes it.
     ///
     /// ```no_run
@@ -67,7 +70,8 @@ impl Deployment {
     /// ```
     ///
     /// # Errors
-    /// The step is violated, is unknown, cannot run on this target, or checks something that did not happen.
+    /// The step is violated, is unknown, cannot run on this target, or checks something that did
+    /// not happen.
     pub async fn step(&self, text: impl Into<String>) -> Result<(), Error> {
         show_notes(self.ask(Ask::Steps(text.into())).await?)
     }
@@ -99,9 +103,11 @@ impl Deployment {
         Ok(answers.into_iter().map(Answer).collect())
     }
 
-    /// An address on loopback that leads to a Service: `shop`, or with its namespace and port `store/shop:http`.
+    /// An address on loopback that leads to a Service: `shop`, or with its namespace and port
+    /// `store/shop:http`.
     ///
-    /// The bytes pass unchanged, through a pod in the Service's namespace. A connection that the Service does not take is closed.
+    /// The bytes pass unchanged, through a pod in the Service's namespace. A connection that the
+    /// Service does not take is closed.
     ///
     /// # Errors
     /// The manifests have no such Service, or it has several ports and none is named.
@@ -112,9 +118,11 @@ impl Deployment {
         Ok(address)
     }
 
-    /// A client of the crate `redis` that logs in, and whose every new connection goes to the current master.
+    /// A client of the crate `redis` that logs in, and whose every new connection goes to the
+    /// current master.
     ///
-    /// A failover closes the connections to the former master. The client needs no TLS: the relay speaks it if Redis does.
+    /// A failover closes the connections to the former master. The client needs no TLS: the relay
+    /// speaks it if Redis does.
     ///
     /// # Errors
     /// Redis does not run, or it is a Redis Cluster.
@@ -123,12 +131,13 @@ impl Deployment {
             .map_err(|error| Error(Refusal::no_verdict(format!("no client can be made: {error}"))))
     }
 
-    /// A new connection of [`Self::redis`] that waits up to a minute to connect and for each reply. By default, `redis` waits half a second
-    /// for a reply, which a failover or a busy machine exceeds.
+    /// A new connection of [`Self::redis`] that waits up to a minute to connect and for each reply.
+    /// By default, `redis` waits half a second for a reply, which a failover or a busy machine
+    /// exceeds.
     ///
     /// # Errors
-    /// As [`Self::redis`], or the master does not accept the connection. That is no violation by itself:
-    /// `Then Redis recovers within 30 seconds` judges an outage.
+    /// As [`Self::redis`], or the master does not accept the connection. That is no violation by
+    /// itself: `Then Redis recovers within 30 seconds` judges an outage.
     pub async fn connection(&self) -> Result<MultiplexedConnection, Error> {
         let config = AsyncConnectionConfig::new()
             .set_connection_timeout(Some(TIMEOUT))
@@ -178,7 +187,8 @@ pub(super) fn ended() -> Refusal {
 pub struct Answer(Answered);
 
 impl Answer {
-    /// The reply of Redis, the body of an HTTP response, or the output of a command. A list has spaces between its items.
+    /// The reply of Redis, the body of an HTTP response, or the output of a command. A list has
+    /// spaces between its items.
     #[must_use]
     pub fn text(&self) -> &str {
         &self.0.text.0
@@ -196,7 +206,8 @@ impl Answer {
         self.0.status
     }
 
-    /// Whether an answer came and is no error: a reply, a status from 200 to 299, or the exit code 0.
+    /// Whether an answer came and is no error: a reply, a status from 200 to 299, or the exit code
+    /// 0.
     #[must_use]
     pub fn is_success(&self) -> bool {
         self.0.is_success
@@ -209,7 +220,8 @@ impl fmt::Debug for Answer {
     }
 }
 
-/// Why a deployment did not start or a call failed, with the cause and the manifest's line where they are known. It holds no password.
+/// Why a deployment did not start or a call failed, with the cause and the manifest's line where
+/// they are known. It holds no password.
 #[derive(Clone)]
 pub struct Error(pub(super) Refusal);
 

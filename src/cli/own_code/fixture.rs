@@ -13,15 +13,19 @@ use std::{
 use tokio::sync::{mpsc::unbounded_channel, oneshot};
 
 impl Deployment {
-    /// Runs manifests on this machine, and waits until Redis is ready. `manifests` is a path that `verify` takes, or the name of a system.
+    /// Runs manifests on this machine, and waits until Redis is ready. `manifests` is a path that
+    /// `verify` takes, or the name of a system.
     ///
-    /// Each call makes a cluster of its own, so tests can run in parallel. Dropping the deployment ends its pods and waits for that. They
-    /// also end if the test is killed. Remarks of the run, such as a stand-in for an image or a Secret, go to standard error.
+    /// Each call makes a cluster of its own, so tests can run in parallel. Dropping the deployment
+    /// ends its pods and waits for that. They also end if the test is killed. Remarks of the run,
+    /// such as a stand-in for an image or a Secret, go to standard error.
     ///
-    /// Your crate needs [`examples/redis-conformance.rs`](crate#a-fixture), unless the program is installed.
+    /// Your crate needs [`examples/redis-conformance.rs`](crate#a-fixture), unless the program is
+    /// installed.
     ///
     /// # Errors
-    /// The program `redis-conformance` is missing or of another build, the manifests cannot be read, or Redis does not start.
+    /// The program `redis-conformance` is missing or of another build, the manifests cannot be
+    /// read, or Redis does not start.
     pub async fn start(manifests: impl AsRef<Path>) -> Result<Self, Error> {
         Self::builder(manifests).start().await
     }
@@ -69,7 +73,8 @@ impl fmt::Debug for DeploymentBuilder {
 }
 
 impl DeploymentBuilder {
-    /// Adds arguments of `verify` that say what runs and where, such as `--with`, `--values` and `--target`. `--evidence` keeps the logs.
+    /// Adds arguments of `verify` that say what runs and where, such as `--with`, `--values` and
+    /// `--target`. `--evidence` keeps the logs.
     pub fn args(mut self, arguments: impl IntoIterator<Item = impl AsRef<OsStr>>) -> Self {
         self.arguments.extend(arguments.into_iter().map(|argument| argument.as_ref().to_owned()));
         self
@@ -80,8 +85,8 @@ impl DeploymentBuilder {
         Self { first_step: text.into(), ..self }
     }
 
-    /// Runs this program. The default is the one that the variable `REDIS_CONFORMANCE` names, or else your crate's
-    /// `examples/redis-conformance.rs`, or else `redis-conformance` in `PATH`.
+    /// Runs this program. The default is the one that the variable `REDIS_CONFORMANCE` names, or
+    /// else your crate's `examples/redis-conformance.rs`, or else `redis-conformance` in `PATH`.
     pub fn program(self, program: impl AsRef<OsStr>) -> Self {
         Self { program: Some(program.as_ref().to_owned()), ..self }
     }

@@ -1,6 +1,8 @@
-//! Stands between a fixture and its run in a container. Each port that the run opens there gets one on this machine's loopback.
+//! Stands between a fixture and its run in a container. Each port that the run opens there gets one
+//! on this machine's loopback.
 //!
-//! The connections go through the streams of one `docker exec`. So Docker publishes no port, and may be on another machine.
+//! The connections go through the streams of one `docker exec`. So Docker publishes no port, and
+//! may be on another machine.
 
 use super::serve::read_input;
 use crate::{

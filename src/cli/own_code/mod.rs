@@ -1,4 +1,5 @@
-//! What a team's own Rust code uses: one handle on a running deployment, steps in Rust, and a fixture for plain tests.
+//! What a team's own Rust code uses: one handle on a running deployment, steps in Rust, and a
+//! fixture for plain tests.
 
 mod deployment;
 mod fixture;

@@ -1,6 +1,8 @@
-//! Finds the program that serves a fixture. The test program cannot be it: pods start the program again, and libtest owns that `main`.
+//! Finds the program that serves a fixture. The test program cannot be it: pods start the program
+//! again, and libtest owns that `main`.
 //!
-//! So a team's crate has the program as an example. Cargo links it against the library that it has built for the tests.
+//! So a team's crate has the program as an example. Cargo links it against the library that it has
+//! built for the tests.
 
 use crate::{
     base::build,
@@ -15,7 +17,8 @@ use std::{
     sync::OnceLock,
 };
 
-/// The one that `REDIS_CONFORMANCE` names, or else the example of the crate under test, or else the one in `PATH`.
+/// The one that `REDIS_CONFORMANCE` names, or else the example of the crate under test, or else the
+/// one in `PATH`.
 pub(super) fn find() -> Result<OsString, Refusal> {
     static OF_CRATE: OnceLock<Result<Option<PathBuf>, Refusal>> = OnceLock::new();
     if let Some(named) = env::var_os("REDIS_CONFORMANCE") {
@@ -40,7 +43,8 @@ fn example() -> anyhow::Result<Option<PathBuf>> {
     }
     // With a filter or `--test`, Cargo has left out the examples.
     let failed = format!(
-        "{EXAMPLE} cannot be built for this test; run `cargo test --no-run` with the same features first"
+        "{EXAMPLE} cannot be built for this test; run `cargo test --no-run` with the same \
+         features first"
     );
     let status = output.build_command().current_dir(package).status().context(failed.clone())?;
     ensure!(status.success(), failed);

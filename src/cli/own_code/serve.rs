@@ -1,4 +1,5 @@
-//! The program's side of a fixture: one scenario, whose last step is a step in Rust that does what standard input asks.
+//! The program's side of a fixture: one scenario, whose last step is a step in Rust that does what
+//! standard input asks.
 
 use super::steps::{Scenario, Steps};
 use crate::{
@@ -150,7 +151,8 @@ fn serve(session: &Session, case: Case, lines: UnboundedReceiver<String>) -> Res
     Ok(())
 }
 
-/// It does not return at the end of the input, which interrupts the run. So nothing waits for a recovery.
+/// It does not return at the end of the input, which interrupts the run. So nothing waits for a
+/// recovery.
 async fn pass_on(
     scenario: &Scenario,
     lines: &mut UnboundedReceiver<String>,

@@ -19,7 +19,8 @@ use std::{
     time::Duration,
 };
 
-/// Your steps in Rust, which features can use beside the built-in ones. `S` is the state that they share within a scenario.
+/// Your steps in Rust, which features can use beside the built-in ones. `S` is the state that they
+/// share within a scenario.
 ///
 /// This is a whole test program, with `harness = false` as for [`cargo_test`](crate::cargo_test):
 ///
@@ -51,8 +52,8 @@ use std::{
 /// }
 /// ```
 ///
-/// An error or a panic of a function is a violation at the feature's line. If a call on the [`Deployment`] fails, that failure decides the
-/// step, even if the function goes on.
+/// An error or a panic of a function is a violation at the feature's line. If a call on the
+/// [`Deployment`] fails, that failure decides the step, even if the function goes on.
 #[must_use = "nothing runs until `cargo_test` is called"]
 pub struct Steps<S = ()> {
     all: Vec<RustStep>,
@@ -60,7 +61,8 @@ pub struct Steps<S = ()> {
     state: PhantomData<fn() -> S>,
 }
 
-/// What the steps in Rust of one scenario share. They run on one thread with a Tokio runtime, so nothing here needs to be `Send`.
+/// What the steps in Rust of one scenario share. They run on one thread with a Tokio runtime, so
+/// nothing here needs to be `Send`.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Scenario<S = ()> {
@@ -76,11 +78,11 @@ pub struct Scenario<S = ()> {
 
 /// An async function that can be a step. `P` is inferred.
 ///
-/// It takes `&mut Scenario<S>`, and then up to six parameters whose types are [`FromStr`]: one for each `{string}`, `{word}`, `{int}`,
-/// `{float}` or `{}` of its expression. It returns nothing, or a `Result<(), E>` whose error is [`Display`].
-#[diagnostic::on_unimplemented(
-    note = "a step is an `async fn(&mut Scenario<S>, A, B, …)` that returns `()` or `Result<(), impl Display>`"
-)]
+/// It takes `&mut Scenario<S>`, and then up to six parameters whose types are [`FromStr`]: one for
+/// each `{string}`, `{word}`, `{int}`, `{float}` or `{}` of its expression. It returns nothing, or
+/// a `Result<(), E>` whose error is [`Display`].
+#[diagnostic::on_unimplemented(note = "a step is an `async fn(&mut Scenario<S>, A, B, …)` that \
+                                       returns `()` or `Result<(), impl Display>`")]
 pub trait StepFn<S, P>: Sealed<S, P> {}
 
 impl<F: Sealed<S, P>, S, P> StepFn<S, P> for F {}
@@ -91,7 +93,8 @@ impl<S: Default + 'static> Steps<S> {
         Self { all: Vec::new(), timeout: Duration::from_mins(5), state: PhantomData }
     }
 
-    /// Adds a `Given` step with a [Cucumber expression](https://github.com/cucumber/cucumber-expressions).
+    /// Adds a `Given` step with a [Cucumber
+    /// expression](https://github.com/cucumber/cucumber-expressions).
     #[track_caller]
     pub fn given<P: 'static>(self, expression: &str, function: impl StepFn<S, P>) -> Self {
         self.with(Keyword::Given, expression, function)
@@ -109,14 +112,16 @@ impl<S: Default + 'static> Steps<S> {
         self.with(Keyword::Then, expression, function)
     }
 
-    /// Sets how long each of these steps may take. After that its scenario ends without a verdict. The default is five minutes.
+    /// Sets how long each of these steps may take. After that its scenario ends without a verdict.
+    /// The default is five minutes.
     pub fn timeout(self, timeout: Duration) -> Self {
         Self { timeout, ..self }
     }
 
     /// Does what [`cargo_test`](crate::cargo_test) does, with these steps.
     ///
-    /// Do nothing else in `main`: the test program starts itself again for parts of its work, also within pods.
+    /// Do nothing else in `main`: the test program starts itself again for parts of its work, also
+    /// within pods.
     ///
     /// # Panics
     /// If it is called twice.

@@ -11,7 +11,8 @@ use cucumber_rs::{
 use futures::future::LocalBoxFuture;
 use std::fmt::Debug;
 
-/// A `World` of cucumber-rs 0.23 that holds a [`Deployment`]. Its features can mix its own steps with the built-in ones.
+/// A `World` of cucumber-rs 0.23 that holds a [`Deployment`]. Its features can mix its own steps
+/// with the built-in ones.
 ///
 /// ```no_run
 /// use cucumber::{World, gherkin::Scenario, given};
@@ -52,14 +53,16 @@ pub trait DeploymentWorld: World + WorldInventory + Debug {
     /// The deployment on which the built-in steps run. Without one, they fail.
     fn deployment(&self) -> Option<&Deployment>;
 
-    /// The running scenario, from a `before` hook. It lets a step prepare for later ones, as a request that is meant to fail must.
-    /// Without it, each step is like a separate call of [`Deployment::step`], and also fails if it holds only in part.
+    /// The running scenario, from a `before` hook. It lets a step prepare for later ones, as a
+    /// request that is meant to fail must. Without it, each step is like a separate call of
+    /// [`Deployment::step`], and also fails if it holds only in part.
     fn scenario(&self) -> Option<&Scenario> {
         None
     }
 
-    /// The steps for `Cucumber::steps`. Your `#[given]`, `#[when]` and `#[then]` functions go first, and the deployment gets every other
-    /// step. So an undefined step fails, and is not skipped.
+    /// The steps for `Cucumber::steps`. Your `#[given]`, `#[when]` and `#[then]` functions go
+    /// first, and the deployment gets every other step. So an undefined step fails, and is not
+    /// skipped.
     #[must_use]
     fn all_steps() -> Collection<Self> {
         let any = Regex::new("^.*$").expect("the pattern is valid");
@@ -88,7 +91,8 @@ fn dispatch<W: DeploymentWorld>(
 async fn run_built_in<W: DeploymentWorld>(world: &W, own: &Collection<W>, step: &Step) {
     let Some(deployment) = world.deployment() else {
         panic!(
-            "none of your steps matches, and the World has no Deployment for a built-in step; start one in an earlier step"
+            "none of your steps matches, and the World has no Deployment for a built-in step; \
+             start one in an earlier step"
         );
     };
     let later =

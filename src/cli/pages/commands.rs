@@ -15,7 +15,10 @@ fn the_page_of_commands_is_current() {
         let _ =
             writeln!(page, "- [`{0}`](#{0}): {1}", command.get_name(), text(command.get_about()));
     }
-    page.push_str("\n`redis-conformance COMMAND --help` shows the same as this page. See also: [exit codes](exit-codes.md).\n");
+    page.push_str(
+        "\n`redis-conformance COMMAND --help` shows the same as this page. See also: [exit \
+         codes](exit-codes.md).\n",
+    );
     for command in listed(&program) {
         page.push_str(&section("##", command.clone(), &shared));
     }
@@ -44,7 +47,8 @@ fn is_among(option: &Arg, others: &[&Arg]) -> bool {
     others.iter().any(|other| other.get_id() == option.get_id() && row(other) == row(option))
 }
 
-/// The options that mean the same in several commands. A positional argument stays with its command.
+/// The options that mean the same in several commands. A positional argument stays with its
+/// command.
 fn shared_options(program: &Command) -> Vec<&Arg> {
     let all: Vec<&Arg> =
         listed(program).flat_map(options).filter(|option| !option.is_positional()).collect();

@@ -8,14 +8,24 @@ const SOURCE: &str = "the steps and their comments";
 
 const GENERAL: &str = "# Steps
 
-These steps work on a single Redis, replicas, Sentinels, a Cluster and a Compose file, or say why they cannot. The [recipes](../guarantees/recipes.md) show them in use. [More steps](more-steps.md) has those for runbooks, backups, TLS, network policies, claims, nodes and Sentinels, and `redis-conformance steps WORD` searches all.
+These steps work on a single Redis, replicas, Sentinels, a Cluster and a Compose file, or say why \
+                       they cannot. The [recipes](../guarantees/recipes.md) show them in use. \
+                       [More steps](more-steps.md) has those for runbooks, backups, TLS, network \
+                       policies, claims, nodes and Sentinels, and `redis-conformance steps WORD` \
+                       searches all.
 
-A word in braces is a [parameter](#parameters). `And` repeats the keyword before it. A text below a step stands between two lines with `\"\"\"`.
+A word in braces is a [parameter](#parameters). `And` repeats the keyword before it. A text below \
+                       a step stands between two lines with `\"\"\"`.
 ";
 
 const SPECIAL: &str = "# More steps
 
-Your features can use each of these beside the [general steps](steps.md), with the same [parameters](steps.md#parameters). Many need a certain deployment, such as one with Sentinels. Those about MCP servers, job queues and applications that cache need the applications of a [built-in system](../guarantees/built-in-systems.md). An alias is another wording for other steps.
+Your features can use each of these beside the [general steps](steps.md), with the same \
+                       [parameters](steps.md#parameters). Many need a certain deployment, such as \
+                       one with Sentinels. Those about MCP servers, job queues and applications \
+                       that cache need the applications of a [built-in \
+                       system](../guarantees/built-in-systems.md). An alias is another wording \
+                       for other steps.
 
 ";
 
@@ -23,7 +33,8 @@ Your features can use each of these beside the [general steps](steps.md), with t
 const FREE_PARAMETERS: &str = "\
 | `{value}` | a text in quotes, or a number such as `3`, `8gb`, `500m`, `2 minutes` or `7.2.4` |
 | `{duration}` | `500 ms`, `1.5 s`, `30 seconds`, `2 minutes`, `1 hour` |
-| `{string}`, `{word}` | a text in double quotes, in which `\\\"` is a quote; a word without quotes |
+| `{string}`, `{word}` | a text in double quotes, in which `\\\"` is a quote; a word without \
+                               quotes |
 | `{int}`, `{float}` | a whole number; any number |
 ";
 

@@ -163,7 +163,8 @@ impl Provider for Shared {
         true
     }
 
-    /// Its nodes may share few cores with all that runs on them: seen were 50 s from a pod that is ready to a Service that leads there.
+    /// Its nodes may share few cores with all that runs on them: seen were 50 s from a pod that is
+    /// ready to a Service that leads there.
     fn patience(&self) -> Duration {
         Duration::from_mins(3)
     }

@@ -21,14 +21,15 @@ use std::{
 };
 use tokio::sync::mpsc::UnboundedSender;
 
-/// How soon a silent node is NotReady, and how long pods bear it: settings of a cluster, not of manifests, so they are short here.
-/// A manifest's own tolerations hold.
+/// How soon a silent node is NotReady, and how long pods bear it: settings of a cluster, not of
+/// manifests, so they are short here. A manifest's own tolerations hold.
 const MONITOR_GRACE: Duration = Duration::from_secs(4);
 const TOLERATION: Duration = Duration::from_secs(2);
 /// Enough for five Redis that must not share a node; a node costs nothing until a pod runs there.
 const NODES: usize = 5;
 
-/// Images from registries, and programs of the config file that stand for some. `events` hears how far each image is.
+/// Images from registries, and programs of the config file that stand for some. `events` hears how
+/// far each image is.
 ///
 /// # Errors
 /// When images cannot be kept.

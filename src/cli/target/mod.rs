@@ -34,7 +34,8 @@ const DEFAULT: &str = if cfg!(target_os = "linux") { "local" } else { "docker" }
 pub(super) struct Place {
     /// One of local, docker, kind, k3d and cluster.
     ///
-    /// `local` is this machine, `docker` a container, `kind` and `k3d` a cluster in Docker, and `cluster` an existing cluster.
+    /// `local` is this machine, `docker` a container, `kind` and `k3d` a cluster in Docker, and
+    /// `cluster` an existing cluster.
     #[arg(long, value_name = "TARGET", default_value = DEFAULT, value_parser = known, help_heading = headings::TARGET)]
     pub(super) target: String,
 
@@ -52,7 +53,8 @@ pub(super) struct Place {
 
     /// With --context: run inside this existing, empty namespace.
     ///
-    /// Scenarios then run one at a time. Default: create new namespaces. Without --context it is the same as --release-namespace.
+    /// Scenarios then run one at a time. Default: create new namespaces. Without --context it is
+    /// the same as --release-namespace.
     #[arg(long, value_name = "NAME", help_heading = headings::TARGET)]
     pub(super) namespace: Option<String>,
 
@@ -64,7 +66,8 @@ pub(super) struct Place {
 
     /// Name of the kind or k3d cluster.
     ///
-    /// An existing cluster is used and kept; otherwise a new one is created and deleted after the run.
+    /// An existing cluster is used and kept; otherwise a new one is created and deleted after the
+    /// run.
     #[arg(long, value_name = "NAME", help_heading = headings::TARGET)]
     pub(super) cluster_name: Option<String>,
 
@@ -84,7 +87,8 @@ fn known(name: &str) -> Result<String, String> {
         Ok(name.into())
     } else {
         Err(format!(
-            "this program was built without it; install it with `cargo install --locked --path . --features {feature}`"
+            "this program was built without it; install it with `cargo install --locked --path . \
+             --features {feature}`"
         ))
     }
 }
@@ -102,7 +106,8 @@ pub(super) fn of_cargo_test() -> Vec<&'static str> {
     TARGETS.iter().map(|(name, _)| *name).filter(has_tests).collect()
 }
 
-/// Fails within seconds if this machine cannot run the target. A run makes the same checks before it starts anything.
+/// Fails within seconds if this machine cannot run the target. A run makes the same checks before
+/// it starts anything.
 pub(super) fn check(place: &Place) -> anyhow::Result<()> {
     match place.target.as_str() {
         "local" => {
@@ -122,8 +127,9 @@ pub(super) fn check(place: &Place) -> anyhow::Result<()> {
 }
 
 impl Place {
-    /// The arguments that lead to the same place; none to this machine, which is where a run happens if nobody says otherwise. A cluster
-    /// that was made for the run is gone, and another is made for the next.
+    /// The arguments that lead to the same place; none to this machine, which is where a run
+    /// happens if nobody says otherwise. A cluster that was made for the run is gone, and another
+    /// is made for the next.
     pub(super) fn chosen_by(&self) -> Vec<String> {
         let real_time = self.real_time.then(|| "--real-time".to_owned());
         if self.target == "local" {
@@ -146,7 +152,8 @@ impl Place {
             .collect()
     }
 
-    /// Whether the run is to happen in the node, apart from the rest of this machine; in Docker, that is the container's.
+    /// Whether the run is to happen in the node, apart from the rest of this machine; in Docker,
+    /// that is the container's.
     pub(super) fn is_local(&self) -> bool {
         ["local", "docker"].contains(&self.target.as_str())
     }
@@ -158,7 +165,8 @@ impl Place {
     }
 }
 
-/// The provider that was chosen; `keep` leaves a cluster that is made for the run. It sends what becomes of images.
+/// The provider that was chosen; `keep` leaves a cluster that is made for the run. It sends what
+/// becomes of images.
 ///
 /// # Errors
 /// It cannot be used at all here.

@@ -69,7 +69,8 @@ pub(super) struct Verify {
     #[command(flatten)]
     released: ReleasedFlags,
 
-    /// What `gate`, `fix`, a test program or a fixture asks for. Standard output then has the reply.
+    /// What `gate`, `fix`, a test program or a fixture asks for. Standard output then has the
+    /// reply.
     #[arg(long, hide = true)]
     pub(super) request: Option<Request>,
 
@@ -87,7 +88,8 @@ pub(super) struct Verify {
 
     /// Run only part K of N, such as 2/3.
     ///
-    /// The guarantees and events are split by their expected time, in the same way on every machine.
+    /// The guarantees and events are split by their expected time, in the same way on every
+    /// machine.
     #[arg(long, value_name = "K/N", help_heading = headings::SELECTION)]
     pub(super) shard: Option<Shard>,
 
@@ -104,7 +106,8 @@ pub(super) struct Verify {
 
     /// Start nothing, and look for mistakes in the features.
     ///
-    /// It lists what a run would start, names every unknown step, missing section and missing object, and exits with 2 if there is one.
+    /// It lists what a run would start, names every unknown step, missing section and missing
+    /// object, and exits with 2 if there is one.
     #[arg(long, conflicts_with_all = ["request", "keep", "format"], help_heading = headings::RUN)]
     pub(super) dry_run: bool,
 
@@ -136,7 +139,8 @@ pub(super) struct Verify {
 
     /// Memory and disk for all events that fill Redis.
     ///
-    /// A larger data set is predicted from a sample. Default: 8GiB; at most a third of what is free.
+    /// A larger data set is predicted from a sample. Default: 8GiB; at most a third of what is
+    /// free.
     #[arg(long, value_name = "SIZE", value_parser = size, help_heading = headings::RUN)]
     data_budget: Option<ByteSize>,
 
@@ -159,7 +163,8 @@ pub(super) struct Verify {
 
     /// Show the whole report.
     ///
-    /// This includes every problem and remark, the table of each deployment, and what was measured for the guarantees that hold.
+    /// This includes every problem and remark, the table of each deployment, and what was measured
+    /// for the guarantees that hold.
     #[arg(short, long, help_heading = headings::REPORTS)]
     pub(super) verbose: bool,
 }
@@ -226,7 +231,8 @@ impl Verify {
         what
     }
 
-    /// The same with the applications of the config file. `gate` and `fix` decide on those themselves.
+    /// The same with the applications of the config file. `gate` and `fix` decide on those
+    /// themselves.
     fn what_runs(&self, config: &Config) -> What {
         let mut what = self.what(config);
         if what.applications.is_none() && !self.is_comparison() {
@@ -285,7 +291,8 @@ impl Verify {
             && !Event::ALL.iter().any(|event| event.uses_data_size() && self.takes(*event, &config))
         {
             return Err(Problem::usage(
-                "--data-size needs an event that uses it: add --event restart-at-capacity or --event disk-full",
+                "--data-size needs an event that uses it: add --event restart-at-capacity or \
+                 --event disk-full",
             ));
         }
         self.reports.iter().filter(|_| !self.dry_run).try_for_each(ReportFile::check).map(|()| what)
@@ -427,7 +434,8 @@ impl Verify {
         for case in Case::for_each_redis(cases).await {
             let is_exempt =
                 exemptions.iter().any(|one| one.covers(&case.subject.system.name, &case.guarantee));
-            // Two versions may choose other members of a set, and a comparison needs the same results of both.
+            // Two versions may choose other members of a set, and a comparison needs the same
+            // results of both.
             let is_represented = !self.is_comparison() && case.is_represented().await;
             if !is_exempt && !is_represented && !case.lacks_workers().await {
                 possible.push(case);
@@ -443,7 +451,8 @@ impl Verify {
         Case::without_redis([asked, Case::applicable(others).await].concat(), unchanged)
     }
 
-    /// The selected guarantees that do not run. In a comparison all run, so that a change cannot exempt what it breaks.
+    /// The selected guarantees that do not run. In a comparison all run, so that a change cannot
+    /// exempt what it breaks.
     fn exemptions(&self, subjects: &Subjects, config: &Config) -> Vec<Exemption> {
         if self.is_comparison() {
             Vec::new()

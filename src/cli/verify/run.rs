@@ -119,7 +119,8 @@ impl Settings<'_> {
         )
     }
 
-    /// Prints what the files already show. Gives the cases if the target is a cluster, which gets only the nodes that they need.
+    /// Prints what the files already show. Gives the cases if the target is a cluster, which gets
+    /// only the nodes that they need.
     fn before_start(&self, session: &Session) -> Option<Vec<Case>> {
         if self.flags.request.is_none() {
             for subject in &session.subjects.all {
@@ -177,7 +178,8 @@ impl<'a> Verification<'a> {
         Ok(Self { settings, session, coverage, origins })
     }
 
-    /// Gives the results in the order of the cases. As each one comes, a cluster may shrink and a test program gets its outcome.
+    /// Gives the results in the order of the cases. As each one comes, a cluster may shrink and a
+    /// test program gets its outcome.
     fn run_cases(
         &self,
         Selected { cases, shard, tests, .. }: &mut Selected,
@@ -197,7 +199,8 @@ impl<'a> Verification<'a> {
         })
     }
 
-    /// Lets `gate` see a regression before the other scenarios have ended. One that runs for each Redis has only a part of its results.
+    /// Lets `gate` see a regression before the other scenarios have ended. One that runs for each
+    /// Redis has only a part of its results.
     fn send_to_gate(&self, case: &Case, result: &ScenarioResult) {
         let is_asked = matches!(&self.settings.flags.request, Some(Request::Compare(comparison)) if comparison.scenarios.is_some());
         if !is_asked || case.redis.is_some() || self.session.cancel.is_cancelled() {
@@ -226,7 +229,8 @@ impl<'a> Verification<'a> {
         }
     }
 
-    /// The run that these results make, held to the limits. Only the `selected` events can be required.
+    /// The run that these results make, held to the limits. Only the `selected` events can be
+    /// required.
     fn judge(
         &self,
         results: Vec<ScenarioResult>,
@@ -273,7 +277,8 @@ impl<'a> Verification<'a> {
         verdict
     }
 
-    /// Adds what the rules find in a system beside its guarantees, and tries the advice of all findings in memory.
+    /// Adds what the rules find in a system beside its guarantees, and tries the advice of all
+    /// findings in memory.
     fn add_predictions_and_advice(&self, run: &mut Run, cases: &[Case]) {
         // `cargo test` has a test for each guarantee, and none for the rest.
         if self.settings.flags.is_comparison() || self.settings.flags.is_cargo_test() {
@@ -396,7 +401,8 @@ fn crowded(verdict: &Verdict) -> Option<String> {
     let beside = verdict.beside_outages();
     let remark = || {
         format!(
-            "up to {beside} other scenarios ran at the same time, which makes RTOs longer; for exact figures, use --jobs 1"
+            "up to {beside} other scenarios ran at the same time, which makes RTOs longer; for \
+             exact figures, use --jobs 1"
         )
     };
     (beside > 0).then(remark)

@@ -1,4 +1,5 @@
-//! Tries the change of each rule on a copy, and keeps it if the finding is gone and nothing got worse.
+//! Tries the change of each rule on a copy, and keeps it if the finding is gone and nothing got
+//! worse.
 
 mod outside;
 mod request;

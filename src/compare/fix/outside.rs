@@ -1,4 +1,5 @@
-//! The deployments outside the given paths that read the same files. A change is judged on their objects; they never run.
+//! The deployments outside the given paths that read the same files. A change is judged on their
+//! objects; they never run.
 
 use super::tree::Tree;
 use crate::{
@@ -46,7 +47,8 @@ fn has(sources: &BTreeSet<PathBuf>, path: &Path) -> bool {
 }
 
 impl Outside {
-    /// Searches the Git repository of these deployments, or without one the folder that holds their files, if that is in `here`.
+    /// Searches the Git repository of these deployments, or without one the folder that holds their
+    /// files, if that is in `here`.
     pub(super) fn of(
         own: &[Deployment],
         here: &Path,
@@ -74,18 +76,17 @@ impl Outside {
             ..ChartOptions::default()
         };
         let loading = LoadOptions::new(charts, options.trust.clone());
-        let (all, not_searched) = match top
-            .map(|top| in_repository(&relative(here, &top), &loading))
-            .transpose()
-        {
-            Ok(all) => (all.unwrap_or_default(), None),
-            Err(error) => (
-                Vec::new(),
-                Some(format!(
-                    "Check the other deployments that read this file. They were not searched: {error}"
-                )),
-            ),
-        };
+        let (all, not_searched) =
+            match top.map(|top| in_repository(&relative(here, &top), &loading)).transpose() {
+                Ok(all) => (all.unwrap_or_default(), None),
+                Err(error) => (
+                    Vec::new(),
+                    Some(format!(
+                        "Check the other deployments that read this file. They were not searched: \
+                         {error}"
+                    )),
+                ),
+            };
         let given: BTreeSet<PathBuf> = own
             .iter()
             .flat_map(|one| one.same.iter().chain([&one.candidate]))

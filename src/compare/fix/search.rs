@@ -1,4 +1,5 @@
-//! The search for fixes: one finding after the other, each change tried on every deployment that reads its files.
+//! The search for fixes: one finding after the other, each change tried on every deployment that
+//! reads its files.
 
 use super::{
     outside::{Change, Outside},
@@ -291,8 +292,9 @@ impl Search<'_> {
         Ok(())
     }
 
-    /// Tries each change with the events of the open findings, and the last one with all. If that shows harm, or a finding again, the
-    /// changes since the last complete trial are taken back, and each is tried with all events.
+    /// Tries each change with the events of the open findings, and the last one with all. If that
+    /// shows harm, or a finding again, the changes since the last complete trial are taken back,
+    /// and each is tried with all events.
     async fn repair(&self, index: usize, progress: &mut Progress) -> Result<(), Problem> {
         let (mut given_up, most, required) = (
             BTreeSet::new(),
@@ -423,7 +425,8 @@ impl Search<'_> {
         Ok(applied)
     }
 
-    /// Guards, runs and rolls out a change on each deployment that reads its files. The inner error is why it is dropped.
+    /// Guards, runs and rolls out a change on each deployment that reads its files. The inner error
+    /// is why it is dropped.
     async fn test(
         &self,
         index: usize,
@@ -553,7 +556,8 @@ impl Search<'_> {
         Ok(Trial { is_partial: events.is_some(), ..trial })
     }
 
-    /// Rolls the change out over data. The old manifests are rendered already, with their own values.
+    /// Rolls the change out over data. The old manifests are rendered already, with their own
+    /// values.
     async fn roll_out(
         &self,
         target: &Target,

@@ -119,7 +119,8 @@ impl Tree {
         self.changes(new).map(of_file).collect()
     }
 
-    /// Replaces the originals by their versions in `new`: all of them, or none if any file has changed since it was read.
+    /// Replaces the originals by their versions in `new`: all of them, or none if any file has
+    /// changed since it was read.
     pub(super) fn write(&self, new: &Self) -> anyhow::Result<Vec<PathBuf>> {
         let mut staged = Vec::new();
         for (path, _, content) in self.changes(new) {

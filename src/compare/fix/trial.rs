@@ -26,7 +26,8 @@ pub(super) struct Trial {
     pub(super) is_partial: bool,
 }
 
-/// Makes findings of the hints that the files do not accept. A repair can turn a hint into a warning, and is no worse for that.
+/// Makes findings of the hints that the files do not accept. A repair can turn a hint into a
+/// warning, and is no worse for that.
 fn count_hints(details: &mut Details) {
     for finding in &mut details.findings {
         finding.is_hint &=
@@ -91,8 +92,9 @@ impl Trial {
         Ok(Self { is_partial: false, verdict: Verdict { scenarios, ..Verdict::default() }, ending })
     }
 
-    /// The findings that fail the run: errors, and the causes of losses at required events. Also what is predicted for a required event or
-    /// for one that ran: a run may miss it by luck, and the next `fix` would then change more.
+    /// The findings that fail the run: errors, and the causes of losses at required events. Also
+    /// what is predicted for a required event or for one that ran: a run may miss it by luck, and
+    /// the next `fix` would then change more.
     pub(super) fn failures(&self, required: &[Event]) -> Vec<Reported> {
         let (findings, survivals) = (self.verdict.findings(), self.verdict.survivals());
         let is_failed = |ids: &[usize]| {
@@ -126,7 +128,8 @@ impl Trial {
             .filter(fails)
             .map(|(_, reported)| reported.clone())
             .collect();
-        // Errors go first. A fault of the Sentinels can hold up an election for several times `failover-timeout`, in every trial that has it.
+        // Errors go first. A fault of the Sentinels can hold up an election for several times
+        // `failover-timeout`, in every trial that has it.
         failures.sort_by_key(|Reported { finding, .. }| {
             (
                 finding.severity != Severity::Error,
@@ -136,7 +139,8 @@ impl Trial {
         failures
     }
 
-    /// Why `after` is no improvement on this trial; `None` if the finding is gone and nothing got worse.
+    /// Why `after` is no improvement on this trial; `None` if the finding is gone and nothing got
+    /// worse.
     pub(super) fn objection(
         &self,
         after: &Self,
@@ -231,7 +235,8 @@ impl Trial {
         self
     }
 
-    /// For a trial of the upgrade: why the rollout endangers existing data, and what to do. Empty if it is safe.
+    /// For a trial of the upgrade: why the rollout endangers existing data, and what to do. Empty
+    /// if it is safe.
     pub(super) fn migration(&self, fixed: &Finding) -> Vec<String> {
         let mut results =
             self.verdict.events().filter(|(scenario, _)| !scenario.has_no_data_to_keep());

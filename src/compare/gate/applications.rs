@@ -1,4 +1,5 @@
-//! Decides whether applications run. Both versions get the same answer, and a change can neither turn them off nor, untrusted, on.
+//! Decides whether applications run. Both versions get the same answer, and a change can neither
+//! turn them off nor, untrusted, on.
 
 use super::request::Request;
 use crate::{

@@ -4,7 +4,8 @@ use anyhow::Context as _;
 use std::cell::Cell;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
-/// The Redis and Sentinel pods that may run at once. Runs get theirs in the order in which they ask.
+/// The Redis and Sentinel pods that may run at once. Runs get theirs in the order in which they
+/// ask.
 pub(super) struct PodBudget {
     total: usize,
     free: Semaphore,
@@ -47,7 +48,8 @@ impl PodBudget {
         Self { total, free: Semaphore::new(total), demand: Cell::new(0) }
     }
 
-    /// Waits for up to `wanted` pods. A run gets what the others leave, and at least half, so that both versions run side by side.
+    /// Waits for up to `wanted` pods. A run gets what the others leave, and at least half, so that
+    /// both versions run side by side.
     pub(super) async fn take(&self, wanted: usize) -> anyhow::Result<Share<'_>> {
         let demand = Demand::add(&self.demand, wanted.min(self.total));
         // The runs that start with this one must have asked too.

@@ -1,4 +1,5 @@
-//! Finds the files of a repository that shell commands may use, directly or through the scripts that they call.
+//! Finds the files of a repository that shell commands may use, directly or through the scripts
+//! that they call.
 //!
 //! Commands can change their folder, so a path matches by its end. A variable matches any name.
 
@@ -35,7 +36,8 @@ pub(super) struct Used {
     pub(super) data: BTreeSet<PathBuf>,
     /// The folders that `kubectl` may apply.
     pub(super) applied: BTreeSet<PathBuf>,
-    /// If the commands call any script, the shell scripts to which no name leads. A computed one might.
+    /// If the commands call any script, the shell scripts to which no name leads. A computed one
+    /// might.
     pub(super) unnamed_scripts: BTreeSet<PathBuf>,
 }
 
@@ -181,7 +183,8 @@ impl Mentions {
             || is_in_a_word && folder.join("kustomization.yaml").is_file()
     }
 
-    /// Whether an end of one of these lengths begins where the commands can be. `pod/$NAME` means no file of `src/pod`.
+    /// Whether an end of one of these lengths begins where the commands can be. `pod/$NAME` means
+    /// no file of `src/pod`.
     fn is_meant(&self, path: &Path, lengths: &[usize]) -> bool {
         lengths
             .iter()
@@ -269,7 +272,8 @@ pub(super) fn has_shebang(file: &Path) -> bool {
 mod tests {
     use super::*;
 
-    const MAKEFILE: &str = "TOOLS = ops\n.PHONY: lint restore\nlint:\n\tsh ops/lint.sh\n\nrestore: stop\n\t@$(TOOLS)/a.sh\nstop:\n\t./ops/b.sh\n";
+    const MAKEFILE: &str = "TOOLS = ops\n.PHONY: lint restore\nlint:\n\tsh \
+                            ops/lint.sh\n\nrestore: stop\n\t@$(TOOLS)/a.sh\nstop:\n\t./ops/b.sh\n";
 
     /// The files that `select` takes of those that the command uses.
     fn used(
@@ -355,7 +359,8 @@ mod tests {
             ("web/Makefile", "build:\n\tsh ../ops/lint.sh\n"),
             (
                 "package.json",
-                "{\n  \"scripts\": {\n    \"lint\": \"ops/lint.sh\",\n    \"db:restore\": \"sh ops/b.sh\"\n  }\n}\n",
+                "{\n  \"scripts\": {\n    \"lint\": \"ops/lint.sh\",\n    \"db:restore\": \"sh \
+                 ops/b.sh\"\n  }\n}\n",
             ),
             ("Taskfile.yml", "includes: {db: ./db/Taskfile.yml}\n"),
             ("db/Taskfile.yml", "tasks:\n  restore: ops/a.sh\n"),

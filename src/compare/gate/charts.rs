@@ -1,4 +1,5 @@
-//! Renders a chart in the ways that no deployment of the repository does: with its optional Redis, or with a file of values that nothing names.
+//! Renders a chart in the ways that no deployment of the repository does: with its optional Redis,
+//! or with a file of values that nothing names.
 
 use super::{diff::Diff, set::Set, side::Side, state::State};
 use crate::{
@@ -22,7 +23,8 @@ use std::{
 /// Values that are tried one by one to turn a Redis on.
 const MOST_SWITCHES: usize = 6;
 
-/// Adds the sets of both kinds. `read` gets the files of values that were used, and loses the files of a Redis that stays off.
+/// Adds the sets of both kinds. `read` gets the files of values that were used, and loses the files
+/// of a Redis that stays off.
 pub(super) async fn add_variants(
     sides: &mut [Side<'_>; 2],
     diff: &Diff,
@@ -157,7 +159,8 @@ async fn turn_redis_on(
     Ok(())
 }
 
-/// For each template or subchart with a Redis that rendered nothing, the keys of the values in its condition.
+/// For each template or subchart with a Redis that rendered nothing, the keys of the values in its
+/// condition.
 fn conditions(side: &Side<'_>, name: &str, chart: &Path) -> Vec<Vec<String>> {
     let root = side.version.root();
     let objects =
@@ -217,7 +220,8 @@ fn first_condition(template: &str) -> Vec<String> {
     lines.flat_map(|line| line.split(".Values.").skip(1)).map(key).collect()
 }
 
-/// The edited files that no release or template uses and that have the keys of a chart, each with that chart.
+/// The edited files that no release or template uses and that have the keys of a chart, each with
+/// that chart.
 fn values_files(
     side: &Side<'_>,
     diff: &Diff,

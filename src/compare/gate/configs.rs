@@ -27,7 +27,8 @@ pub(super) struct Unused {
     is_whole: bool,
 }
 
-/// Without a config file at the top, takes one that is about the whole change. That of the base comes first.
+/// Without a config file at the top, takes one that is about the whole change. That of the base
+/// comes first.
 pub(super) fn choose(
     asked: &mut Request<'_>,
     versions: &[Version; 2],
@@ -54,7 +55,8 @@ pub(super) fn choose(
     Unused { files, is_whole }
 }
 
-/// Whether the change is in the folder or the systems of a config file. Its `uses` and `accept` are not meant for other manifests.
+/// Whether the change is in the folder or the systems of a config file. Its `uses` and `accept` are
+/// not meant for other manifests.
 fn is_about(versions: &[Version; 2], config: &Path, changed: &[PathBuf]) -> bool {
     let mut paths = files_of_systems(&versions[1], config);
     paths.extend((!is_example(Path::new(""), config)).then(|| config.with_file_name("")));
@@ -103,7 +105,8 @@ impl Unused {
     }
 }
 
-/// The config file and the paths of its systems; nothing if it has only examples, or cannot be read in this version.
+/// The config file and the paths of its systems; nothing if it has only examples, or cannot be read
+/// in this version.
 fn files_of_systems(version: &Version, file: &Path) -> Vec<PathBuf> {
     let Ok(Config { systems, .. }) = Config::read(&version.top.join(file)) else {
         return Vec::new();
@@ -123,7 +126,8 @@ fn files_of_systems(version: &Version, file: &Path) -> Vec<PathBuf> {
     paths.chain([file.to_owned()]).collect()
 }
 
-/// The config of both versions. If only that of the base has an error, its copy keeps the keys that work.
+/// The config of both versions. If only that of the base has an error, its copy keeps the keys that
+/// work.
 ///
 /// # Errors
 /// The config file of the change cannot be used.
@@ -144,7 +148,8 @@ pub(super) fn read(
     if !file.exists() {
         write(&file, &json!({}))?;
         let mut old = asked.config(base.root())?;
-        // A new or moved config file must not get around the guarantees and the key `start` of another.
+        // A new or moved config file must not get around the guarantees and the key `start` of
+        // another.
         for other in unused.files.iter().filter(|other| !files_of_systems(base, other).is_empty()) {
             if !change.top.join(other).exists() {
                 changes.undecided.push(format!(
@@ -192,8 +197,9 @@ pub(super) fn read(
     Ok([old, new])
 }
 
-/// Declares for the base each built-in system that the change declares, if the same entry can be used there.
-/// Its guarantees are the same in both versions, so only those that the change breaks must block it.
+/// Declares for the base each built-in system that the change declares, if the same entry can be
+/// used there. Its guarantees are the same in both versions, so only those that the change breaks
+/// must block it.
 pub(super) fn backdate_built_ins(
     asked: &Request<'_>,
     versions: &[Version; 2],
@@ -252,7 +258,8 @@ pub(super) fn keys_in(file: &Path) -> Value {
         .unwrap_or(json!({}))
 }
 
-/// Lets a change start only the workloads that the `text` of the base's broken config file names, if that limits them.
+/// Lets a change start only the workloads that the `text` of the base's broken config file names,
+/// if that limits them.
 fn keep_start(text: &str, old: &mut Config, new: &Config) {
     if !old.systems.sources.is_empty() || !text.contains("start:") {
         return;
@@ -270,7 +277,8 @@ fn keep_start(text: &str, old: &mut Config, new: &Config) {
     }
 }
 
-/// The features that the `text` of the base's broken config file names, even by a misspelt key, and that no system has after the change.
+/// The features that the `text` of the base's broken config file names, even by a misspelt key, and
+/// that no system has after the change.
 fn dropped_features<'t>(text: &'t str, file: &Path, new: &Config) -> Vec<&'t str> {
     let words: Vec<&str> = words_of(text).filter(|word| !["", ":"].contains(word)).collect();
     let is_key = |word: &str| strsim::osa_distance(word.trim_matches(['{', ':']), "features") <= 1;

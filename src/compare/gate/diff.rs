@@ -15,7 +15,8 @@ pub(super) struct Diff {
     changed: BTreeSet<PathBuf>,
     /// Those that differ in more than comments and layout.
     pub(super) edited: BTreeSet<PathBuf>,
-    /// The objects that are written in them and differ, in both versions, and the claims and namespaces that they no longer lead to.
+    /// The objects that are written in them and differ, in both versions, and the claims and
+    /// namespaces that they no longer lead to.
     pub(super) objects: Vec<Object>,
 }
 

@@ -53,7 +53,8 @@ impl EarlyResults {
         is_new_regression
     }
 
-    /// Both results of each scenario that held before and is violated. No later result can excuse that, but for a repeat.
+    /// Both results of each scenario that held before and is violated. No later result can excuse
+    /// that, but for a repeat.
     pub(super) fn regressions(&self) -> Tried {
         let mut tried = Tried::default();
         for scenario in self.scenarios.values().filter(|scenario| scenario.is_regression()) {

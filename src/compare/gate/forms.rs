@@ -1,4 +1,5 @@
-//! The forms of a system's manifests, on which the events run: with its own values, and with those of each variant.
+//! The forms of a system's manifests, on which the events run: with its own values, and with those
+//! of each variant.
 
 use super::{
     gaps::Gap,
@@ -62,7 +63,8 @@ fn variant_names<'s>(side: &'s Side<'_>, names: &Names) -> BTreeSet<&'s String> 
     declared.into_iter().flat_map(BTreeMap::keys).collect()
 }
 
-/// The values files that a form uses without any other values, from the top of the repository. Its events test them as they are.
+/// The values files that a form uses without any other values, from the top of the repository. Its
+/// events test them as they are.
 pub(super) fn sole_values(side: &Side<'_>, systems: &[Names]) -> Vec<PathBuf> {
     let what = side.version.what(side.asked);
     let names = systems.iter().flat_map(|names| &names[side.version.side]);
@@ -72,7 +74,8 @@ pub(super) fn sole_values(side: &Side<'_>, systems: &[Names]) -> Vec<PathBuf> {
 }
 
 impl Form<'_> {
-    /// A version that does not declare the form renders it as the other does: a declaration neither adds nor removes a Redis.
+    /// A version that does not declare the form renders it as the other does: a declaration neither
+    /// adds nor removes a Redis.
     async fn set(&self, sides: &[Side<'_>; 2]) -> Result<Option<Set>, Problem> {
         let name = self
             .variant
@@ -103,7 +106,8 @@ impl Form<'_> {
         Ok((!is_dropped).then_some(set))
     }
 
-    /// The form of the `other` version, if this one has its files. Values of the change must not widen what the base reaches.
+    /// The form of the `other` version, if this one has its files. Values of the change must not
+    /// widen what the base reaches.
     fn borrowed(&self, side: &Side<'_>, other: &Side<'_>) -> Option<Selection> {
         let what = self.selection(side, other).filter(|what| has_files(side, what))?;
         Some(Selection { trust: what.trust.frozen(), ..what })

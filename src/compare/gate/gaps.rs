@@ -104,7 +104,8 @@ impl Gap {
         }
     }
 
-    /// Adds its finding, which leaves the change undecided if the gap may hide data and is not accepted.
+    /// Adds its finding, which leaves the change undecided if the gap may hide data and is not
+    /// accepted.
     pub(super) fn report(
         &self,
         system: &str,

@@ -111,7 +111,8 @@ fn looked_up(subject: &Subject, version: &Version) -> Vec<PathBuf> {
         files.extend(folders.iter().map(|folder| folder.join(name)));
     }
 
-    // A runbook may use any file of the tree. Built-in steps also read kustomizations, and overlays that they do not name.
+    // A runbook may use any file of the tree. Built-in steps also read kustomizations, and overlays
+    // that they do not name.
     let of_tree = || files_below(&home_under(&tree, version.root()), version.root());
     if has(Property::RunsRunbook) {
         files.extend(folders.first().map(|folder| folder.join("README.md")));

@@ -32,7 +32,8 @@ pub(super) struct Job {
 }
 
 impl Job {
-    /// All jobs of a set. Outside this machine each run may start a cluster, so there a set has only one.
+    /// All jobs of a set. Outside this machine each run may start a cluster, so there a set has
+    /// only one.
     pub(super) fn all_of(set: &Set, asked: &Request<'_>) -> Vec<Self> {
         match &set.rules {
             Some(rules) => of_scenarios(set, rules, asked),

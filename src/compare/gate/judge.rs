@@ -126,7 +126,8 @@ impl<'j> Judge<'j> {
     }
 }
 
-/// Why the change accepts an id for these manifests. An entry that the base already has was written for an earlier change.
+/// Why the change accepts an id for these manifests. An entry that the base already has was written
+/// for an earlier change.
 fn reason([old, new]: &[Config; 2], id: &str, manifests: Option<&str>) -> Option<String> {
     let covers = |path: &Path| {
         manifests.is_some_and(|name| {
@@ -153,7 +154,8 @@ fn names_of(set: &str, config: &Config) -> Vec<PathBuf> {
     names
 }
 
-/// Says which Rules of a system did not run. They block nothing if something else has tested the changed Redis.
+/// Says which Rules of a system did not run. They block nothing if something else has tested the
+/// changed Redis.
 fn add_untested_rules(
     set: &Set,
     [_, after, _]: &[Results; 3],
@@ -173,7 +175,8 @@ fn add_untested_rules(
         && asked.events.iter().all(|choice| matches!(choice, Choice::One(_)))
     {
         changes.leave_out(format!(
-            "--event leaves out the Rules of {name}, except scenarios with the tag of such an event"
+            "--event leaves out the Rules of {name}, except scenarios with the tag of such an \
+             event"
         ));
         return;
     }
@@ -194,7 +197,8 @@ fn add_untested_rules(
     }
 }
 
-/// The first Rules of a system may fail, unless the change may be the cause: it `alters_redis`, or the files of a built-in system.
+/// The first Rules of a system may fail, unless the change may be the cause: it `alters_redis`, or
+/// the files of a built-in system.
 fn compare(
     set: &Set,
     configs: &[Config; 2],
@@ -245,7 +249,8 @@ fn compare(
     }
 }
 
-/// Gives the results of several jobs the order of the features, and finds the guarantees of which only side checks ran in any job.
+/// Gives the results of several jobs the order of the features, and finds the guarantees of which
+/// only side checks ran in any job.
 fn join_jobs(verdict: &mut Verdict, all: impl Iterator<Item = Case>) {
     let mut cases = Vec::new();
     let mut results = Vec::new();
@@ -298,7 +303,8 @@ fn rename(before: &mut Verdict, followed: &[[Redis; 2]]) {
     }
 }
 
-/// The Compose services that have no stated use and, in both versions, at most an anonymous volume. `down` loses their data.
+/// The Compose services that have no stated use and, in both versions, at most an anonymous volume.
+/// `down` loses their data.
 fn without_volume(set: &Set, configs: &[Config; 2], followed: &[[Redis; 2]]) -> Vec<String> {
     let is_of_compose = set
         .states
@@ -356,7 +362,8 @@ fn add_losses(set: &Set, configs: &[Config; 2], changes: &mut Changes) {
     for Loss { finding, .. } in &set.losses {
         let says_it = |other: &Finding| {
             let is_as_severe = other.severity >= finding.severity || other.accepted.is_some();
-            // A client that fails in a run shows what follows from these, unless it may be that of another Redis.
+            // A client that fails in a run shows what follows from these, unless it may be that of
+            // another Redis.
             let is_effect = match finding.id.as_str() {
                 WAY_CLOSED => has_one_redis && category(&other.id) == Category::Client,
                 id => id == WORKLOAD_NOT_RESTARTED && other.id == id,

@@ -1,4 +1,5 @@
-//! Runs the manifests as they were before a change and as they are after it, and reports what got worse.
+//! Runs the manifests as they were before a change and as they are after it, and reports what got
+//! worse.
 
 mod applications;
 mod budget;

@@ -1,10 +1,12 @@
-//! Pairs the sets that a change removes with those that it adds, because a moved set still has its data.
+//! Pairs the sets that a change removes with those that it adds, because a moved set still has its
+//! data.
 
 use super::{set::Set, side::Side};
 use crate::manifest::inventory::Kind;
 use std::path::Path;
 
-/// How alike a removed and an added set are: by folder name, by content, by the names of their Redis. Higher is better.
+/// How alike a removed and an added set are: by folder name, by content, by the names of their
+/// Redis. Higher is better.
 fn likeness(gone: &Set, new: &Set, base: &Path) -> Option<[bool; 3]> {
     // Files that stay where they were, and that nothing applies any more, have not moved.
     let is_left_behind = || gone.applies_others && new.is_unpaired && base.join(&new.name).exists();
@@ -31,7 +33,8 @@ fn subjects(set: &Set, side: usize) -> Vec<&String> {
         .collect()
 }
 
-/// Merges each pair, the most alike first. If a guess between equally alike pairs could change the result, `undecided` says so.
+/// Merges each pair, the most alike first. If a guess between equally alike pairs could change the
+/// result, `undecided` says so.
 pub(super) fn paired(mut sets: Vec<Set>, base: &Path, undecided: &mut Vec<String>) -> Vec<Set> {
     let indices = || 0..sets.len();
     let mut pairs: Vec<_> = indices()
@@ -48,7 +51,10 @@ pub(super) fn paired(mut sets: Vec<Set>, base: &Path, undecided: &mut Vec<String
         };
         if let Some((_, from, to)) = pairs.iter().find(is_rival) {
             let [gone, new, from, to] = [gone, new, *from, *to].map(|set| &sets[set].name);
-            undecided.push(format!("cannot decide whether {gone} became {new} or {from} became {to}; move each in a separate change"));
+            undecided.push(format!(
+                "cannot decide whether {gone} became {new} or {from} became {to}; move each in a \
+                 separate change"
+            ));
         }
         (sets[new].states[0], sets[new].names[0]) =
             (sets[gone].states[0].take(), sets[gone].names[0].take());
@@ -89,7 +95,8 @@ pub(super) fn first_overlays([before, after]: &[Side<'_>; 2]) -> Vec<(String, St
     all
 }
 
-/// A first overlay with a Redis of the same namespace and name is applied over the data of its base.
+/// A first overlay with a Redis of the same namespace and name is applied over the data of its
+/// base.
 pub(super) fn pair_overlays(sets: &mut [Set], sides: &[Side<'_>; 2]) {
     for (overlay, base) in first_overlays(sides) {
         let found = [overlay, base]

@@ -1,4 +1,5 @@
-//! Verdicts that are known already: of the same manifests, programs and images. The state after one change is that before the next.
+//! Verdicts that are known already: of the same manifests, programs and images. The state after one
+//! change is that before the next.
 
 use super::{digest::digest, state::State, version::Version};
 use crate::{
@@ -51,7 +52,8 @@ impl VerdictCache {
         }
     }
 
-    /// Call it after the last run: each pull changes the images of the machine, and with them the names of the files.
+    /// Call it after the last run: each pull changes the images of the machine, and with them the
+    /// names of the files.
     pub(super) fn save(&self) {
         let verdicts = self.0.take();
         // Without them the next comparison takes longer, and that is all.
@@ -63,7 +65,8 @@ impl VerdictCache {
     }
 }
 
-/// Docker's images. A run prefers them to those of our cache, which learns of a new build only in that run.
+/// Docker's images. A run prefers them to those of our cache, which learns of a new build only in
+/// that run.
 pub(super) struct DockerImages {
     docker: Option<Docker>,
     /// Docker is asked once for each name.
@@ -104,7 +107,8 @@ impl DockerImages {
     }
 }
 
-/// Changes with the programs under `images:`. One of the repository counts with its folder, which it sees in its pod.
+/// Changes with the programs under `images:`. One of the repository counts with its folder, which
+/// it sees in its pod.
 pub(super) fn digest_of_programs(config: &Config, version: &Version, config_file: &Path) -> String {
     let mut installed = Vec::new();
     let mut contents = Vec::new();
@@ -137,7 +141,8 @@ pub(super) fn digest_of_programs(config: &Config, version: &Version, config_file
 
 /// Whether the `other` version has each bad result of this verdict too.
 ///
-/// A race may have decided one that a single run shows. In the cache, it would excuse a real one in the next change.
+/// A race may have decided one that a single run shows. In the cache, it would excuse a real one in
+/// the next change.
 pub(super) fn is_confirmed_by(verdict: &Results, other: &Results) -> bool {
     bad_results(verdict).is_subset(&bad_results(other))
 }
@@ -193,7 +198,8 @@ fn machine() -> impl Hash {
     (ENGINE, crate::base::build::VERSION, programs, tools, images())
 }
 
-/// What changes when another version of the program is installed. The archive of a CI cache keeps only whole seconds.
+/// What changes when another version of the program is installed. The archive of a CI cache keeps
+/// only whole seconds.
 fn identity(path: &Path) -> Option<(u64, i64)> {
     let about = fs::metadata(path).ok()?;
     Some((about.len(), about.mtime()))
@@ -264,7 +270,8 @@ mod tests {
     #[test]
     fn a_new_build_in_docker_gives_another_key() {
         let folder = tempfile::tempdir().expect("a folder");
-        let pod = "{apiVersion: v1, kind: Pod, metadata: {name: a}, spec: {containers: [{name: a, image: 'compose-build:shop.web'}]}}";
+        let pod = "{apiVersion: v1, kind: Pod, metadata: {name: a}, spec: {containers: [{name: a, \
+                   image: 'compose-build:shop.web'}]}}";
         let set = ManifestSet::parse(pod, Path::new("pod.yaml")).expect("a pod");
         for id in ["old", "new"] {
             let program = folder.path().join(id);

@@ -41,7 +41,8 @@ struct TimedJob {
     took: Duration,
 }
 
-/// Withdraws the regressions that do not repeat, quickest first. One that repeats decides the exit code, so it ends the search.
+/// Withdraws the regressions that do not repeat, quickest first. One that repeats decides the exit
+/// code, so it ends the search.
 pub(super) async fn repeat(
     runs: &Runs<'_>,
     judge: &Judge<'_>,
@@ -157,7 +158,8 @@ fn job_of_event(tried: &Tried, change: &Change) -> Option<TimedJob> {
 /// One job for each scenario that may have made the guarantee worse.
 fn jobs_of_guarantee(set: &Set, rules: &Rules, tried: &Tried, guarantee: &str) -> Vec<TimedJob> {
     let own = rules.scenarios_of(&[guarantee.to_owned()]);
-    // What the target cannot do shows nothing. A scenario with a cause passed only without a crashing container.
+    // What the target cannot do shows nothing. A scenario with a cause passed only without a
+    // crashing container.
     let mut suspects = scenarios_where(set, tried, 1, |_, result| match result.outcome {
         Outcome::Passed => result.cause.is_some(),
         Outcome::Unsupported { .. } => false,

@@ -222,7 +222,8 @@ mod tests {
     #[case("Makefile", "# c.sh\nexport A = a.sh\nUNUSED := $(shell c.sh)\nrestore:\n\tb.sh\n")]
     #[case(
         "package.json",
-        "{\"main\": \"c.sh\",\n \"scripts\": {\n  \"prerestore\": \"a.sh\",\n  \"restore\": \"b.sh\"\n }\n}"
+        "{\"main\": \"c.sh\",\n \"scripts\": {\n  \"prerestore\": \"a.sh\",\n  \"restore\": \
+         \"b.sh\"\n }\n}"
     )]
     fn only_the_named_target_runs(#[case] file: &str, #[case] text: &str) {
         let recipes = of_file(Path::new(file), text);

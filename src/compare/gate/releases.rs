@@ -1,4 +1,5 @@
-//! Renders both versions with the releases that the change can touch. A release whose declaration and files are equal is not pulled.
+//! Renders both versions with the releases that the change can touch. A release whose declaration
+//! and files are equal is not pulled.
 
 use super::{
     diff::{Diff, differing},
@@ -56,7 +57,8 @@ fn unrendered(sides: &[Side<'_>; 2], selected: &Names) -> Names {
         .collect()
 }
 
-/// The releases of each rendered deployment. Those that are only written so far have none; they save a round of rendering for each level.
+/// The releases of each rendered deployment. Those that are only written so far have none; they
+/// save a round of rendering for each level.
 fn listed(side: &Side<'_>) -> BTreeSet<(Option<String>, Listed)> {
     let rendered = side.releases().flat_map(|(name, releases)| {
         releases.declared.iter().map(|one| (Some(name.clone()), one.clone()))
@@ -64,7 +66,8 @@ fn listed(side: &Side<'_>) -> BTreeSet<(Option<String>, Listed)> {
     rendered.chain(side.graph.releases.iter().map(|one| (None, one.clone()))).collect()
 }
 
-/// The name of each written release, with the declaration and the cluster of each release that applies it.
+/// The name of each written release, with the declaration and the cluster of each release that
+/// applies it.
 fn nested(side: &mut Side<'_>) -> BTreeSet<(String, ObjectKey, String)> {
     let (written, mut all): (Vec<Listed>, _) =
         (side.graph.releases.iter().cloned().collect(), BTreeSet::new());
@@ -97,7 +100,8 @@ fn touched(sides: &mut [Side<'_>; 2], diff: &Diff) -> Names {
     names
 }
 
-/// The unchanged releases that show what the changed objects do: the clients of a changed Redis, or the Redis of a changed client, claim or policy.
+/// The unchanged releases that show what the changed objects do: the clients of a changed Redis, or
+/// the Redis of a changed client, claim or policy.
 fn neighbours(sides: &mut [Side<'_>; 2], diff: &Diff, selected: &Names) -> Names {
     let mut names = Names::new();
     if unrendered(sides, selected).is_empty() {
@@ -175,7 +179,8 @@ fn deleted_holders(sides: &mut [Side<'_>; 2]) -> Vec<Changed> {
     all
 }
 
-/// Those of the deployments with releases. A folder that names no Redis is not rendered until a Redis needs it, so its files count too.
+/// Those of the deployments with releases. A folder that names no Redis is not rendered until a
+/// Redis needs it, so its files count too.
 fn changed_objects([before, after]: &[Side<'_>; 2], diff: &Diff) -> Vec<Changed> {
     let mut all = Vec::new();
     for (name, _) in after.releases().filter(|(_, releases)| !releases.declared.is_empty()) {

@@ -11,7 +11,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// A longer edit of a kustomization may do more than the repair, and nothing shows what that does to the data.
+/// A longer edit of a kustomization may do more than the repair, and nothing shows what that does
+/// to the data.
 const MOST_LINES: usize = 3;
 
 const REPAIR_ALONE: &str = "repair the base in a change of its own";
@@ -133,7 +134,8 @@ fn is_repaired(set: &Set, sides: &[Side<'_>; 2], diff: &Diff) -> bool {
     }
 }
 
-/// Whether the texts differ either in punctuation and indentation, or in one word. The repair then needs the whole edit.
+/// Whether the texts differ either in punctuation and indentation, or in one word. The repair then
+/// needs the whole edit.
 fn corrects_a_typo(old: &str, new: &str) -> bool {
     let words = [old, new]
         .map(|text| text.split(|letter: char| !letter.is_alphanumeric() && letter != '#'));

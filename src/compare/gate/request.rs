@@ -54,7 +54,8 @@ impl Request<'_> {
         Ok(config)
     }
 
-    /// Adds each built-in system of the command line whose manifests are in the repository, as if the config file had it.
+    /// Adds each built-in system of the command line whose manifests are in the repository, as if
+    /// the config file had it.
     fn declare_built_ins(&self, config: &mut Config, root: &Root) {
         for system in self.what.names_given().iter().filter_map(|name| self.built_ins.find(name)) {
             let manifests = if !self.what.manifests.is_empty() {

@@ -77,7 +77,8 @@ impl Rules {
         equal().find(|new| new.id == old.id).or_else(|| equal().find(|new| !new.is_in(&self.old)))
     }
 
-    /// The id that the Rule of this scenario has after the change; `None` if it has no scenario left.
+    /// The id that the Rule of this scenario has after the change; `None` if it has no scenario
+    /// left.
     fn new_id(&self, old: &Entry) -> Option<&String> {
         let by_id = self.new.iter().find(|new| new.id == old.id);
         let by_name = || {
@@ -141,7 +142,8 @@ impl Rules {
         self.drafts[1].len()
     }
 
-    /// Gives each scenario one name in all three verdicts. `replaced` keeps only those that the change edits or removes.
+    /// Gives each scenario one name in all three verdicts. `replaced` keeps only those that the
+    /// change edits or removes.
     pub(super) fn align(&self, before: &mut Verdict, after: &mut Verdict, replaced: &mut Verdict) {
         replaced.scenarios.retain(|result| self.is_of_replaced(result));
         let has_moved = |result: &mut ScenarioResult| {
@@ -226,7 +228,8 @@ fn text_of<'e>(entries: impl Iterator<Item = &'e Entry>) -> Vec<String> {
     entries.flat_map(|entry| entry.scenario.expanded_text()).collect()
 }
 
-/// Names the results of each entry after its fingerprint, under the given id. A scenario may have one result for each Redis.
+/// Names the results of each entry after its fingerprint, under the given id. A scenario may have
+/// one result for each Redis.
 fn rename<'e>(
     results: &mut [ScenarioResult],
     entries: impl Iterator<Item = (&'e Entry, &'e String)>,

@@ -1,4 +1,5 @@
-//! The procedures of a system's runbook, and the files of the repository that they and other shell steps use.
+//! The procedures of a system's runbook, and the files of the repository that they and other shell
+//! steps use.
 
 use super::{
     called::{Used, used_by},

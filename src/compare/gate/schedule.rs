@@ -1,4 +1,5 @@
-//! Runs the jobs of the sets that differ, cheapest first, until all have ended or the answer is known.
+//! Runs the jobs of the sets that differ, cheapest first, until all have ended or the answer is
+//! known.
 
 use super::{
     early::EarlyResults,
@@ -23,7 +24,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 use tokio_util::sync::CancellationToken;
 
-/// Adds to `changes` what the change does to these sets. After an error or an interrupt, that is what the finished jobs show.
+/// Adds to `changes` what the change does to these sets. After an error or an interrupt, that is
+/// what the finished jobs show.
 pub(super) async fn test(
     runs: &Runs<'_>,
     all: &[Set],
@@ -168,7 +170,8 @@ impl<'s> Schedule<'s> {
         Self { runs, judge, sets, has_checked_files: false, announced: BTreeSet::new() }
     }
 
-    /// Runs the jobs that wait for no other. With `--fail-fast`, a new regression ends the round, and the interrupted jobs stay open.
+    /// Runs the jobs that wait for no other. With `--fail-fast`, a new regression ends the round,
+    /// and the interrupted jobs stay open.
     async fn run_round(&mut self, cancel: &CancellationToken) -> Result<(), Problem> {
         let stop = cancel.child_token();
         let jobs = self.next_jobs();
@@ -255,8 +258,9 @@ impl<'s> Schedule<'s> {
         !news.is_empty()
     }
 
-    /// Gives the results of each finished leader to its followers. One with other names or lines runs by itself if there is something
-    /// to report, so that its findings and their advice are its own.
+    /// Gives the results of each finished leader to its followers. One with other names or lines
+    /// runs by itself if there is something to report, so that its findings and their advice are
+    /// its own.
     fn share_results(&mut self) {
         for index in 0..self.sets.len() {
             let follower = &self.sets[index];

@@ -27,7 +27,8 @@ pub(super) struct Set {
     pub(super) is_unpaired: bool,
     /// It is a kustomization or has releases, so files can drop out of it and stay where they are.
     pub(super) applies_others: bool,
-    /// It is a built-in system that cannot run at the base, and the change edits the manifests that it had there.
+    /// It is a built-in system that cannot run at the base, and the change edits the manifests that
+    /// it had there.
     pub(super) edits_undeclared_built_in: bool,
     /// What the change takes away, even if the objects are equal.
     pub(super) losses: Vec<Loss>,
@@ -109,7 +110,8 @@ impl Set {
         self.needs_run() || !self.losses.is_empty()
     }
 
-    /// The workloads that are evident caches in both versions, and whose claims or snapshots the change alters.
+    /// The workloads that are evident caches in both versions, and whose claims or snapshots the
+    /// change alters.
     pub(super) fn caches_with_other_storage(&self) -> Vec<ObjectKey> {
         let [Some(before), Some(after)] = &self.states else { return Vec::new() };
         let differs = |key: &ObjectKey| {

@@ -30,7 +30,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// The sets with a Redis that the change may touch. What it alters and no run can show goes into `changes`.
+/// The sets with a Redis that the change may touch. What it alters and no run can show goes into
+/// `changes`.
 ///
 /// # Errors
 /// The change made manifests unreadable.
@@ -92,7 +93,8 @@ pub(super) async fn sets(
         .extend(empty.map(|set| format!("{} has no Redis that could be tested", set.name)));
     let mut sets = paired(sets, &sides[0].version.folder, &mut changes.undecided);
     pair_overlays(&mut sets, &sides);
-    // Files that are only grouped in another way, or that another deployment has taken over or left behind.
+    // Files that are only grouped in another way, or that another deployment has taken over or left
+    // behind.
     sets.retain(|set| {
         set.exists(0) == set.exists(1)
             || !set.is_unpaired
@@ -177,7 +179,8 @@ async fn set(sides: &mut [Side<'_>; 2], name: &str) -> Result<Set, Problem> {
     Ok(set)
 }
 
-/// Whether the path is there and the inventory makes nothing of it. Its files may be too broken to show a Redis.
+/// Whether the path is there and the inventory makes nothing of it. Its files may be too broken to
+/// show a Redis.
 fn is_out_of_sight(side: &Side<'_>, name: &str) -> bool {
     let own = normal(Path::new(name));
     let overlaps = |other: &Candidate| {
@@ -237,7 +240,8 @@ fn unseen(set: &Set, sets: &[Set], sides: &[Side<'_>; 2], diff: &Diff) -> Vec<St
     });
     if set.states.iter().all(Option::is_some) && builds[0] != builds[1] {
         all.push(format!(
-            "the Dockerfile or `build` of a Redis in {} changed, and no image is built here; test both images with `verify --from`",
+            "the Dockerfile or `build` of a Redis in {} changed, and no image is built here; test \
+             both images with `verify --from`",
             set.name
         ));
     }

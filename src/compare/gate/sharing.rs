@@ -1,4 +1,5 @@
-//! Finds the deployments that are equal in all that an event can depend on, so that they can share a run.
+//! Finds the deployments that are equal in all that an event can depend on, so that they can share
+//! a run.
 
 use super::{
     digest::digest,
@@ -18,7 +19,8 @@ use std::collections::{BTreeMap, BTreeSet};
 /// Stands for the namespace of a deployment that never refers to it.
 const ANY_NAMESPACE: &str = "any-namespace";
 
-/// An overlay that adds nothing for Redis is tested, reported and accepted as the kustomization below it.
+/// An overlay that adds nothing for Redis is tested, reported and accepted as the kustomization
+/// below it.
 pub(super) fn without_copies(mut sets: Vec<Set>, changes: &mut Changes) -> Vec<Set> {
     let mut is_copy = Vec::new();
     for set in &sets {
@@ -153,7 +155,8 @@ fn key_of_version(
     digest((objects, upgraded, clients, faults, servers))
 }
 
-/// An `is_idle` client neither runs nor restarts, so its size and the tag of its image decide nothing.
+/// An `is_idle` client neither runs nor restarts, so its size and the tag of its image decide
+/// nothing.
 fn normalised(object: &Object, namespace: Option<&str>, is_idle: bool) -> Object {
     let mut json = object.json.clone();
     let field = if object.kind() == "Namespace" { "/metadata/name" } else { "/metadata/namespace" };

@@ -1,4 +1,5 @@
-//! Splits a script into commands and words, well enough to find the paths in it. A variable becomes `*`.
+//! Splits a script into commands and words, well enough to find the paths in it. A variable becomes
+//! `*`.
 
 use regex::Regex;
 use std::sync::LazyLock;

@@ -29,7 +29,8 @@ pub(super) struct Side<'a> {
     pub(super) version: &'a mut Version,
     pub(super) asked: &'a Request<'a>,
     pub(super) config: Config,
-    /// For finding out which files there are, with the trust of the user. Rendering has that of the version.
+    /// For finding out which files there are, with the trust of the user. Rendering has that of the
+    /// version.
     pub(super) listing: LoadOptions,
     pub(super) survey: Survey,
     pub(super) graph: InputGraph,
@@ -213,7 +214,8 @@ impl<'a> Side<'a> {
         self.survey.candidates.iter().filter(is_touched).map(|(name, _)| name.clone()).collect()
     }
 
-    /// The folders that hold their own declaration, if a file beside that changed. With its first patch it takes over their deployments.
+    /// The folders that hold their own declaration, if a file beside that changed. With its first
+    /// patch it takes over their deployments.
     fn folders_with_changed_declaration(&self, diff: &Diff) -> BTreeSet<&Path> {
         let changed =
             self.inputs.values().flat_map(|inputs| &inputs.files).filter(|file| diff.changes(file));
@@ -234,7 +236,8 @@ impl<'a> Side<'a> {
             .collect()
     }
 
-    /// What the config file adds to every run. The programs of both versions may be those of the base.
+    /// What the config file adds to every run. The programs of both versions may be those of the
+    /// base.
     pub(super) fn settings(&self) -> String {
         let programs = self.config.images.iter().map(|(image, program)| {
             (image, program.strip_prefix(&self.version.top_of_base).unwrap_or(program))
@@ -306,7 +309,8 @@ impl<'a> Side<'a> {
     }
 }
 
-/// The variants of the config file, and the overlays that the steps name. The scenarios that use one report why it has no objects.
+/// The variants of the config file, and the overlays that the steps name. The scenarios that use
+/// one report why it has no objects.
 pub(super) async fn variants_of(subject: &Subject) -> BTreeMap<String, Option<Arc<ManifestSet>>> {
     let mut all = BTreeMap::new();
     if !subject.config.systems.sources.contains_key(&subject.system.name) {

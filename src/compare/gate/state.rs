@@ -1,4 +1,5 @@
-//! What Redis needs of a rendered deployment, in the form in which two versions are compared and run.
+//! What Redis needs of a rendered deployment, in the form in which two versions are compared and
+//! run.
 
 use super::{
     digest::digest,
@@ -39,7 +40,8 @@ pub(super) struct State {
     pub(super) surroundings: String,
     /// What Redis needs.
     pub(super) needed: ManifestSet,
-    /// What an upgrade starts from: that, the clients with their variables, and the Secrets that a chart may look up.
+    /// What an upgrade starts from: that, the clients with their variables, and the Secrets that a
+    /// chart may look up.
     pub(super) running: ManifestSet,
     /// What `verify` takes for it.
     pub(super) name: String,
@@ -68,7 +70,8 @@ pub(super) struct State {
     pub(super) redis: BTreeSet<String>,
     /// The claims that they mount.
     pub(super) claims: BTreeSet<String>,
-    /// Those that are caches by their own and all their clients' settings, each with whether it saves snapshots.
+    /// Those that are caches by their own and all their clients' settings, each with whether it
+    /// saves snapshots.
     pub(super) evident_caches: BTreeMap<ObjectKey, bool>,
     /// Objects that they need and the set does not have.
     pub(super) missing: BTreeSet<ObjectKey>,
@@ -157,7 +160,8 @@ impl State {
             }
         }
         let upgraded = subject.upgraded().await;
-        // Guarantees may judge any field, and a client that restarts in an upgrade may get another password than Redis has.
+        // Guarantees may judge any field, and a client that restarts in an upgrade may get another
+        // password than Redis has.
         let secrets =
             |set: &ManifestSet| set.of_kind("Secret").map(Object::hash).collect::<BTreeSet<_>>();
         let is_exact = candidate.is_none()
@@ -316,7 +320,8 @@ impl State {
             .collect()
     }
 
-    /// For each Redis workload, what decides its results: without the objects that only other servers need.
+    /// For each Redis workload, what decides its results: without the objects that only other
+    /// servers need.
     pub(super) fn by_redis(&self) -> BTreeMap<String, String> {
         let mut all = BTreeMap::<String, String>::new();
         for set in [&self.needed].into_iter().chain(&self.upgraded) {
@@ -335,8 +340,8 @@ impl State {
     }
 }
 
-/// The set without what each release of an application changes and no event uses: the image tags of clients, and version labels outside
-/// the pods that run.
+/// The set without what each release of an application changes and no event uses: the image tags of
+/// clients, and version labels outside the pods that run.
 fn without_versions(set: &ManifestSet, applications: &Applications) -> ManifestSet {
     let strip = |object: &Object| {
         let (mut json, client) = (

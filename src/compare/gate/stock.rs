@@ -1,4 +1,5 @@
-//! The objects that one version of a deployment puts into a cluster, each with the release that applies it.
+//! The objects that one version of a deployment puts into a cluster, each with the release that
+//! applies it.
 
 use super::side::{Rendered, Side};
 use crate::{
@@ -20,7 +21,8 @@ const HOLDERS: [&str; 2] = ["PersistentVolumeClaim", "Namespace"];
 pub(super) struct Stock {
     set: Arc<ManifestSet>,
     positions: HashMap<ObjectKey, usize>,
-    /// The claims and namespaces of the folders that are applied and not rendered, as they are written.
+    /// The claims and namespaces of the folders that are applied and not rendered, as they are
+    /// written.
     written: HashMap<ObjectKey, Object>,
     owned: Vec<Owned>,
     /// Each with its files, if it applies a folder.
@@ -100,7 +102,8 @@ impl Stock {
             .chain(self.written.values())
     }
 
-    /// The releases that apply an object. If none has rendered it, those are the innermost ones that have its file.
+    /// The releases that apply an object. If none has rendered it, those are the innermost ones
+    /// that have its file.
     fn owners(&self, object: &Object) -> Vec<&Owner> {
         let key = object.key();
         let rendering: Vec<&Owner> =
@@ -138,7 +141,8 @@ impl Stock {
         all
     }
 
-    /// Why the change to `after` deletes an object of this version, even if it then creates it again.
+    /// Why the change to `after` deletes an object of this version, even if it then creates it
+    /// again.
     pub(super) fn removal(
         &self,
         after: &Self,
@@ -159,7 +163,8 @@ impl Stock {
         let (owners, owners_now) =
             (self.owners(old), new.map(|new| after.owners(new)).unwrap_or_default());
         if owners.is_empty() {
-            // The files of a folder that gets its first declaration stay where they are. The release of a chart takes objects out of them.
+            // The files of a folder that gets its first declaration stay where they are. The
+            // release of a chart takes objects out of them.
             let has_left = new.is_none_or(|new| {
                 new.is_of_chart() && !old.is_of_chart() && !owners_now.is_empty()
             });

@@ -29,7 +29,8 @@ const MOST_NAMED: usize = 3;
 /// The name of a system in each version that has it.
 pub(super) type Names = [Option<String>; 2];
 
-/// The selected systems. One that the change renames is followed by its features or its manifests, and selected in both versions.
+/// The selected systems. One that the change renames is followed by its features or its manifests,
+/// and selected in both versions.
 pub(super) fn follow(sides: &mut [Side<'_>; 2]) -> Vec<Names> {
     let [old, new] = sides.each_ref().map(|side| &side.config.systems);
     let mut gone: Vec<&String> =
@@ -66,7 +67,8 @@ pub(super) fn follow(sides: &mut [Side<'_>; 2]) -> Vec<Names> {
     all
 }
 
-/// The systems that `--guarantee` means without a name. Rendering reports features that cannot be read.
+/// The systems that `--guarantee` means without a name. Rendering reports features that cannot be
+/// read.
 pub(super) fn with_guarantees(
     what: &Selection,
     config: &Config,
@@ -88,7 +90,8 @@ pub(super) fn with_guarantees(
     Ok(names)
 }
 
-/// Refuses a built-in system without manifests in the repository. Its examples are the same in both versions, so nothing could fail.
+/// Refuses a built-in system without manifests in the repository. Its examples are the same in both
+/// versions, so nothing could fail.
 pub(super) fn refuse_examples(
     asked: &Request<'_>,
     configs: &[Config; 2],
@@ -113,15 +116,17 @@ pub(super) fn refuse_examples(
             .find(|folder| version.folder.join(folder).is_dir());
         let folder = folder.unwrap_or_else(|| "DIR".to_owned());
         return Err(Problem::usage(format!(
-            "gate would compare the built-in examples of {name} with themselves. \
-             Add `systems: {{{name}: {{manifests: {folder}}}}}` to {} and commit it, or run `gate {name} --manifests {folder}`",
+            "gate would compare the built-in examples of {name} with themselves. Add `systems: \
+             {{{name}: {{manifests: {folder}}}}}` to {} and commit it, or run `gate {name} \
+             --manifests {folder}`",
             asked.config_file().display()
         )));
     }
     Ok(())
 }
 
-/// Refuses a `--guarantee` that no system has in either version. It may be in one that cannot be read, which is reported as such.
+/// Refuses a `--guarantee` that no system has in either version. It may be in one that cannot be
+/// read, which is reported as such.
 pub(super) fn check_guarantees(sides: &[Side<'_>; 2], systems: &[Names]) -> Result<(), Problem> {
     let mut all = Vec::new();
     for names in systems {
@@ -347,7 +352,8 @@ fn note_other_manifests([before, after]: &[Side<'_>; 2], names: &Names, changes:
     }
 }
 
-/// Fails if `verify` cannot read the documents of a system after the change, unless it failed in the same way before.
+/// Fails if `verify` cannot read the documents of a system after the change, unless it failed in
+/// the same way before.
 pub(super) fn check_documents(sides: &[Side<'_>; 2], changes: &mut Changes) -> Result<(), Problem> {
     let [old, new] = sides.each_ref().map(document_errors);
     for error in new {

@@ -172,7 +172,8 @@ impl JobRun<'_> {
         self.cache(key, results, other.as_ref().map_or(&nothing, |other| &other.results));
     }
 
-    /// Timing does not decide the events of a single Redis. Any other bad result must show in the `other` version too.
+    /// Timing does not decide the events of a single Redis. Any other bad result must show in the
+    /// `other` version too.
     fn cache(&self, key: &str, results: &Results, other: &Results) {
         let may_race = self
             .set
@@ -294,7 +295,8 @@ impl JobRun<'_> {
             return Ok(Results::default());
         };
         let running = [old, new].map(|state| state.running.hashes());
-        // If the objects stay, the other events try the changed clients. Without those, the upgrade must.
+        // If the objects stay, the other events try the changed clients. Without those, the upgrade
+        // must.
         let is_needed =
             old.hashes != new.hashes || running[0] != running[1] || self.is_only_upgrade();
         let has_redis_in_both = !old.redis.is_empty() && !new.redis.is_empty();
@@ -361,7 +363,8 @@ impl JobRun<'_> {
 
     fn what(&self, version: &Version) -> Selection {
         let form = self.set.states[version.side].as_ref().and_then(|state| state.form.clone());
-        // Fingerprints select the scenarios of a system, because the id of a Rule may differ between the versions.
+        // Fingerprints select the scenarios of a system, because the id of a Rule may differ
+        // between the versions.
         let guarantees = if self.is_repeat || self.job.scenarios.is_some() {
             Vec::new()
         } else {
@@ -394,7 +397,8 @@ impl JobRun<'_> {
         Options { flags, comparison }
     }
 
-    /// The name of a verdict in the cache. Of the limits, the failover time of an operator decides it, and the trust decides what may run.
+    /// The name of a verdict in the cache. Of the limits, the failover time of an operator decides
+    /// it, and the trust decides what may run.
     fn key(&self, side: usize, content: impl Hash, options: &Options) -> String {
         let Runs { configs, asked, programs, .. } = self.runs;
         digest((
@@ -467,7 +471,8 @@ impl JobRun<'_> {
 
 async fn load_of_events(state: &State, events: usize) -> Load {
     let pods = state.rendered.subject.weight().await;
-    // `verify` counts the pods of a set as fewer, but their Sentinels and probes use the processors even while an event waits.
+    // `verify` counts the pods of a set as fewer, but their Sentinels and probes use the processors
+    // even while an event waits.
     let pods_per_job = if state.is_single(None) { 1 } else { pods.min(PODS_OF_AN_EVENT) };
     Load { pods: pods * events, pods_per_job }
 }
@@ -483,7 +488,8 @@ fn without_unchanged(mut verdicts: [Results; 3], set: &Set) -> [Results; 3] {
     verdicts
 }
 
-/// Replaces each place in the temporary file of the old manifests, whose name and lines tell a reader nothing.
+/// Replaces each place in the temporary file of the old manifests, whose name and lines tell a
+/// reader nothing.
 fn name_the_base(report: &mut Value, file: &str) {
     const BASE: &str = "the base of the change";
     if report["file"] == file {
@@ -506,7 +512,8 @@ fn name_the_base(report: &mut Value, file: &str) {
     }
 }
 
-/// Whether a result belongs to this set. A folder may hold other deployments, or have the name of a system.
+/// Whether a result belongs to this set. A folder may hold other deployments, or have the name of a
+/// system.
 fn is_of(state: &State, result: &ScenarioResult) -> bool {
     let has_its_name = normal(result.system.as_ref()) == normal(state.name.as_ref());
     let is_of_a_path = result.survival.is_some() || is_generic(&result.guarantee);

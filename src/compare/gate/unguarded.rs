@@ -1,6 +1,7 @@
 //! Finds the scenarios that run in neither version, although the change edits what they check.
 //!
-//! Only a gap that a tool or another wording would close counts. What the target cannot do blocks nothing.
+//! Only a gap that a tool or another wording would close counts. What the target cannot do blocks
+//! nothing.
 
 use super::{
     digest::digest,
@@ -41,7 +42,8 @@ enum Checked {
     Deployment,
 }
 
-/// Those of the results of the changed manifests that have no verdict on something that the change edits.
+/// Those of the results of the changed manifests that have no verdict on something that the change
+/// edits.
 pub(super) fn results<'r>(set: &Set, after: &'r [ScenarioResult]) -> Vec<&'r ScenarioResult> {
     let [Some(old), Some(new)] = &set.states else { return Vec::new() };
     let mut unguarded = Vec::new();
@@ -125,7 +127,8 @@ fn checked_by_steps(case: &Case, result: &ScenarioResult) -> Vec<Checked> {
 }
 
 impl Checked {
-    /// Equal in both versions unless the change edits this part, in the manifests or in a variant that the scenario names.
+    /// Equal in both versions unless the change edits this part, in the manifests or in a variant
+    /// that the scenario names.
     fn digests(&self, state: &State, case: &Case) -> Vec<String> {
         let files = |name: &Path| {
             state

@@ -1,4 +1,5 @@
-//! Names the edited files that define a Redis and that no deployment reads, such as those of Terraform. It never lets a change pass.
+//! Names the edited files that define a Redis and that no deployment reads, such as those of
+//! Terraform. It never lets a change pass.
 
 use super::{diff::Diff, gaps::Gap, runbook, set::Set, side::Side, state::State, version::Version};
 use crate::{
@@ -65,7 +66,8 @@ pub(super) fn report(
             let file = relative(&version.folder, &version.top.join(file));
             let name = file.display().to_string();
             let reason = format!(
-                "{name} configures a Redis that no deployment here renders; add --values if a chart needs them, or test the result with `verify --from`"
+                "{name} configures a Redis that no deployment here renders; add --values if a \
+                 chart needs them, or test the result with `verify --from`"
             );
             Gap::of_file(file, reason).report(
                 &name,
@@ -77,7 +79,8 @@ pub(super) fn report(
     }
 }
 
-/// What a file says about a Redis server. One for `--env-file` does so by the variables that a Redis service beside it uses.
+/// What a file says about a Redis server. One for `--env-file` does so by the variables that a
+/// Redis service beside it uses.
 fn definitions(side: &Side<'_>, file: &Path) -> BTreeSet<String> {
     let (top, name) = (&side.version.top, file.file_name().unwrap_or_default().to_string_lossy());
     let has = |words: &[&str]| name.split(['.', '-', '_']).any(|word| words.contains(&word));
@@ -110,9 +113,11 @@ fn definitions(side: &Side<'_>, file: &Path) -> BTreeSet<String> {
     parts
 }
 
-/// Names the edited sources of built Compose services. Both versions run the one image that Docker has.
+/// Names the edited sources of built Compose services. Both versions run the one image that Docker
+/// has.
 ///
-/// An edited Dockerfile or `build` leaves the change undecided. Other sources get a warning, because nearly every change edits one.
+/// An edited Dockerfile or `build` leaves the change undecided. Other sources get a warning,
+/// because nearly every change edits one.
 pub(super) fn report_builds(set: &Set, sides: &[Side<'_>; 2], diff: &Diff, changes: &mut Changes) {
     let [Some(base), Some(state)] = &set.states else { return };
     let version = &*sides[1].version;
@@ -144,7 +149,8 @@ pub(super) fn report_builds(set: &Set, sides: &[Side<'_>; 2], diff: &Diff, chang
 
         let file = relative(&version.folder, &version.top.join(file));
         let reason = format!(
-            "the change to {} was not tested, because both versions of {} get the same image; run `docker compose build`, then `verify`",
+            "the change to {} was not tested, because both versions of {} get the same image; run \
+             `docker compose build`, then `verify`",
             file.display(),
             service.subject()
         );
@@ -176,7 +182,8 @@ fn uses_applications(state: &State) -> bool {
     state.rendered.subject.runs_applications() || state.cases().iter().any(uses_one)
 }
 
-/// Whether a shell step, or a script that it calls, names the service or its container, as `docker compose exec web` does.
+/// Whether a shell step, or a script that it calls, names the service or its container, as
+/// `docker compose exec web` does.
 fn is_named_by_script(service: &Object, state: &State, version: &Version) -> bool {
     if !state.has_guarantees {
         return false;

@@ -17,10 +17,12 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// Extensions of files that count as data, unless a command names them. Scripts in features and runbooks are compared with those of the base.
+/// Extensions of files that count as data, unless a command names them. Scripts in features and
+/// runbooks are compared with those of the base.
 const DATA: [&str; 7] = ["yaml", "yml", "json", "conf", "acl", "feature", "md"];
 
-/// Confines both versions, and gives the change the base's config for everything that reaches this machine.
+/// Confines both versions, and gives the change the base's config for everything that reaches this
+/// machine.
 pub(super) fn confine(
     versions: &mut [Version; 2],
     asked: &Request<'_>,
@@ -129,7 +131,8 @@ fn names_only(start: &Value, allowed: &[String]) -> bool {
     }
 }
 
-/// Gives shell steps the base's version of every file that they might run. A file that a set requires stays, and then no shell step runs.
+/// Gives shell steps the base's version of every file that they might run. A file that a set
+/// requires stays, and then no shell step runs.
 pub(super) fn hold_back_programs(
     [base, change]: &mut [Version; 2],
     changed: &[PathBuf],
@@ -176,7 +179,8 @@ pub(super) fn hold_back_programs(
     }
 
     let Some(first) = outdated.first() else { return Ok(()) };
-    // The verdict is not that of the merged files, so the next change must not find it in the cache.
+    // The verdict is not that of the merged files, so the next change must not find it in the
+    // cache.
     for state in
         sets.iter_mut().flat_map(|set| &mut set.states[1]).filter(|state| state.has_guarantees)
     {

@@ -1,4 +1,5 @@
-//! The one use under which both versions of a Redis are judged: the stated one of the base, else the stricter one.
+//! The one use under which both versions of a Redis are judged: the stated one of the base, else
+//! the stricter one.
 
 use super::set::Set;
 use crate::{
@@ -58,7 +59,10 @@ impl Uses {
                     .map(|kind| kind.map_or("unstated".into(), |kind| kind.to_string()));
                 let judged = judged
                     .map_or("a Redis that must keep its data".into(), |kind| format!("a {kind}"));
-                uses.restated.push(format!("the use of {key} changes from {from} to {to}; this change is judged for {judged}"));
+                uses.restated.push(format!(
+                    "the use of {key} changes from {from} to {to}; this change is judged for \
+                     {judged}"
+                ));
             }
         }
         uses.are_all_caches = !after.is_empty()
@@ -90,8 +94,10 @@ mod tests {
         #[case] is_reported: bool,
     ) {
         let sets = ["a", name].map(|name| {
-            let pod =
-                format!("apiVersion: v1\nkind: Pod\nmetadata: {{name: {name}}}\nspec: {{containers: [{{name: redis, image: redis}}]}}");
+            let pod = format!(
+                "apiVersion: v1\nkind: Pod\nmetadata: {{name: {name}}}\nspec: {{containers: \
+                 [{{name: redis, image: redis}}]}}"
+            );
             ManifestSet::parse(&pod, "a.yaml").unwrap()
         });
         let configs = stated.map(|uses| {

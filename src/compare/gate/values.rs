@@ -1,4 +1,5 @@
-//! Moves a new finding from a template that the change does not touch to the Helm value that it edits.
+//! Moves a new finding from a template that the change does not touch to the Helm value that it
+//! edits.
 
 use super::{set::Set, version::Version};
 use crate::{

@@ -48,7 +48,8 @@ impl Version {
         below: &Path,
         trust: &Trust,
     ) -> Result<Self, VersionError> {
-        // Compose names a project after its folder, without these signs. So both copies give the name that the repository gives.
+        // Compose names a project after its folder, without these signs. So both copies give the
+        // name that the repository gives.
         let name = compose::project_name(
             &repository.top.file_name().unwrap_or_default().to_string_lossy(),
         );
@@ -90,7 +91,8 @@ impl Version {
         }
     }
 
-    /// A path from this version's folder, as it is from the top of the repository; `None` if it is outside.
+    /// A path from this version's folder, as it is from the top of the repository; `None` if it is
+    /// outside.
     pub(super) fn in_repository(&self, path: &Path) -> Option<PathBuf> {
         Some(normal(&self.folder.join(path)).strip_prefix(&self.top).ok()?.to_owned())
     }

@@ -184,7 +184,8 @@ impl Verdict {
         self.engine().exit(strict)
     }
 
-    /// The exit code that these events ask for: a loss fails, and so does an event that was not tried.
+    /// The exit code that these events ask for: a loss fails, and so does an event that was not
+    /// tried.
     #[must_use]
     pub fn exit_with(&self, strict: bool, required: &[survival::Event]) -> Ending {
         self.engine()

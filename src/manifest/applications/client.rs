@@ -7,11 +7,15 @@ use crate::manifest::{
 };
 
 /// The images of servers that take no address of a Redis from their variables.
-const NO_CLIENTS: &str = "adminer caddy cassandra certbot clickhouse-server cloudflared couchdb elasticsearch haproxy httpd influxdb kafka \
-    kibana mailhog mailpit mariadb meilisearch memcached minio mongo mongodb mysql nats neo4j nginx opensearch pgadmin4 pgbouncer \
-    pgvector phpmyadmin postgis postgres postgresql prometheus qdrant rabbitmq timescaledb traefik typesense watchtower zookeeper";
+const NO_CLIENTS: &str = "adminer caddy cassandra certbot clickhouse-server cloudflared couchdb \
+                          elasticsearch haproxy httpd influxdb kafka kibana mailhog mailpit \
+                          mariadb meilisearch memcached minio mongo mongodb mysql nats neo4j \
+                          nginx opensearch pgadmin4 pgbouncer pgvector phpmyadmin postgis \
+                          postgres postgresql prometheus qdrant rabbitmq timescaledb traefik \
+                          typesense watchtower zookeeper";
 
-/// What shows that a container uses Redis, besides the variables of an env file. The weakest comes first.
+/// What shows that a container uses Redis, besides the variables of an env file. The weakest comes
+/// first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Evidence {
     Nothing,

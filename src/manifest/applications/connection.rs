@@ -1,4 +1,5 @@
-//! Makes a connection of what a container is configured with: how to try it, and what the manifests show to be wrong with it.
+//! Makes a connection of what a container is configured with: how to try it, and what the manifests
+//! show to be wrong with it.
 
 use super::{
     client::{Bundled, Client},
@@ -68,7 +69,8 @@ pub(crate) struct Connection {
     /// All its clients only form the Cluster, and use no data.
     pub(crate) is_of_setup: bool,
     pub(super) bundled: Option<Bundled>,
-    /// It has a fault, and only an env file that it shares with a client suggests that it uses Redis.
+    /// It has a fault, and only an env file that it shares with a client suggests that it uses
+    /// Redis.
     pub(crate) is_assumed: bool,
     /// Set if it exists only between an upgrade and the next restart of that end.
     pub(crate) outdated: Option<Outdated>,
@@ -507,7 +509,8 @@ impl Connection {
     }
 }
 
-/// Whether an address in a mounted file may be a default that the client replaces, or has no use for.
+/// Whether an address in a mounted file may be a default that the client replaces, or has no use
+/// for.
 fn may_be_unused_default(network: &Network<'_>, client: &Client<'_>) -> bool {
     let service = client.container.workload.object;
     let has_variable =

@@ -1,4 +1,5 @@
-//! Finds where a host name leads from a workload, as the DNS of Kubernetes or of Docker Compose would.
+//! Finds where a host name leads from a workload, as the DNS of Kubernetes or of Docker Compose
+//! would.
 
 use crate::{
     base::products,
@@ -17,9 +18,11 @@ use std::{
     collections::{HashMap, HashSet},
 };
 
-/// The kinds of custom resources that create Services of a Redis, besides those that are named after a server.
+/// The kinds of custom resources that create Services of a Redis, besides those that are named
+/// after a server.
 const MAKERS: [&str; 2] = ["helm", "application"];
-/// The assumption about a missing host that resembles no name of a Redis. It is dropped if no client reaches that Redis.
+/// The assumption about a missing host that resembles no name of a Redis. It is dropped if no
+/// client reaches that Redis.
 pub(super) const NOT_ELSEWHERE: &str =
     "the application uses this host and no other files deploy it";
 

@@ -178,7 +178,8 @@ fn password_of_data_source<'s>(address: &Setting, settings: &'s [Setting]) -> Op
     below.take_while(|other| other.name != address.name).find(|other| other.name == name)
 }
 
-/// How it is known that a client has no password. A URL has a place for one, and a bare host has none.
+/// How it is known that a client has no password. A URL has a place for one, and a bare host has
+/// none.
 pub(super) fn absence(configured: &Configured<'_>, client: &Client<'_>) -> Source {
     let is_complete = configured.address.is_url || configured.password.is_some();
     Source::written_if(
@@ -198,7 +199,8 @@ fn is_open(redis: &Redis) -> bool {
         && config.unknown("requirepass").is_none()
 }
 
-/// The words of each `user` line that Redis starts with; `None` if the manifests do not show them all.
+/// The words of each `user` line that Redis starts with; `None` if the manifests do not show them
+/// all.
 fn users(set: &Index<'_>, redis: &Redis) -> Option<Vec<Vec<String>>> {
     let (id, config) = (&redis.server.id, &redis.server.config);
     let lines = |config: &Config| {
@@ -220,7 +222,8 @@ fn users(set: &Index<'_>, redis: &Redis) -> Option<Vec<Vec<String>>> {
     lines(&Config::of_text(&file.content)).filter(|users| !users.is_empty())
 }
 
-/// Why the rules of an ACL user refuse a password, if they do. Hashed and templated passwords may be any.
+/// Why the rules of an ACL user refuse a password, if they do. Hashed and templated passwords may
+/// be any.
 fn refusal(rules: &[String], password: Option<&str>) -> Option<&'static str> {
     let admits = |rule: &String| match (rule.strip_prefix('>'), password) {
         (Some(its), Some(password)) => {

@@ -1,6 +1,8 @@
-//! What the applications of a set do with each Redis: their connections, its use, and the restore of its backup.
+//! What the applications of a set do with each Redis: their connections, its use, and the restore
+//! of its backup.
 //!
-//! It reads the whole set as it is written. A stand-in for a missing Secret would decide whether a password fits.
+//! It reads the whole set as it is written. A stand-in for a missing Secret would decide whether a
+//! password fits.
 
 mod client;
 mod connection;
@@ -64,7 +66,8 @@ pub(crate) struct Applications {
     clients: BTreeSet<ObjectKey>,
     /// The workloads that only use Redis. Nothing that a test needs comes from their images.
     users: HashSet<ObjectKey>,
-    /// By Redis workload: the namespaces, Services and policies that decide whether its connections work.
+    /// By Redis workload: the namespaces, Services and policies that decide whether its connections
+    /// work.
     surroundings: BTreeMap<ObjectKey, BTreeMap<ObjectKey, Object>>,
     passwords: BTreeSet<String>,
     /// [`Usage::unknown_policy`] by namespace.
@@ -98,7 +101,8 @@ pub(crate) struct Usage {
     pub(crate) undecided_links: Vec<UndecidedLink>,
     /// What does not matter for its use is a hint.
     pub(crate) hides_findings: bool,
-    /// `None` also if it only looks like a Redis for development, and a client or the user says what it is for.
+    /// `None` also if it only looks like a Redis for development, and a client or the user says
+    /// what it is for.
     pub(crate) development: Option<Development>,
     /// Its findings are only compared with others, so their advice is not worked out.
     pub(crate) needs_no_advice: bool,
@@ -113,7 +117,8 @@ impl Usage {
         self.purpose.as_ref().is_some_and(|purpose| purpose.origin == Origin::Stated)
     }
 
-    /// Whether the user or a setting of a client says that it is a cache, which grows until it is full.
+    /// Whether the user or a setting of a client says that it is a cache, which grows until it is
+    /// full.
     pub(crate) fn is_written_cache(&self) -> bool {
         self.purpose
             .as_ref()
@@ -405,7 +410,8 @@ impl Applications {
         self.users.contains(workload)
     }
 
-    /// One sentence about the objects that neither Redis nor its clients need; `None` if there are none.
+    /// One sentence about the objects that neither Redis nor its clients need; `None` if there are
+    /// none.
     pub(crate) fn unrelated(&self, set: &ManifestSet, roles: &Roles) -> Option<String> {
         roles.servers().next()?;
         let index = Index::of(set);
@@ -416,7 +422,8 @@ impl Applications {
         )
     }
 
-    /// One workload for each connection to this Redis, with the objects that decide whether it works.
+    /// One workload for each connection to this Redis, with the objects that decide whether it
+    /// works.
     pub(crate) fn clients_of<'a>(&'a self, set: &'a Index<'a>, redis: &Redis) -> Vec<&'a Object> {
         let key = &redis.server.id.workload;
         let clients = self
@@ -497,7 +504,8 @@ impl Applications {
     }
 }
 
-/// Whether a container has the tools to configure Redis or to label its pods, or may be a server itself.
+/// Whether a container has the tools to configure Redis or to label its pods, or may be a server
+/// itself.
 fn may_set_redis_up(set: &Index<'_>, container: &Container<'_>) -> bool {
     let mut text = format!(
         "{}{}{}",
@@ -539,7 +547,8 @@ struct Sharers {
     evident: HashSet<String>,
 }
 
-/// An env file that several workloads share shows that one of them uses Redis, and not that each does.
+/// An env file that several workloads share shows that one of them uses Redis, and not that each
+/// does.
 fn compare_bundles(all: &mut [Connection]) {
     let keys = |one: &Connection| {
         let bundles = one.bundled.iter().flat_map(|bundled| &bundled.bundles);
@@ -596,7 +605,8 @@ fn compare_clients(network: &Network<'_>, all: &mut Vec<Connection>) {
         if connection.has_fault(FaultKind::Host) {
             let redis = connection.redis.iter().flat_map(|key| network.redis_behind(key));
             let mut unused = redis.filter(|redis| !reached.contains(&redis.server.id.workload));
-            // A replica has no clients of its own, and a Redis without a Service may have it in other files.
+            // A replica has no clients of its own, and a Redis without a Service may have it in
+            // other files.
             let is_named = |redis: &Redis| {
                 !redis.server.services.is_empty()
                     || network

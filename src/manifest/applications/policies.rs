@@ -85,7 +85,8 @@ pub(super) fn access(
     }
 }
 
-/// By namespace, why a run may drop traffic between servers that production allows: it enforces only the standard policies.
+/// By namespace, why a run may drop traffic between servers that production allows: it enforces
+/// only the standard policies.
 pub(super) fn enforced_in_part(set: &Index<'_>, roles: &Roles) -> HashMap<String, String> {
     let mut reasons = HashMap::new();
     for workload in roles.servers().filter_map(|server| Workload::of(set.get(&server.id.workload)?))
@@ -123,7 +124,8 @@ pub(super) fn undecided_links(
     links
 }
 
-/// The replicas and Sentinels that may connect into each namespace: their own, and one that the name of their master has.
+/// The replicas and Sentinels that may connect into each namespace: their own, and one that the
+/// name of their master has.
 fn followers_by_namespace(roles: &Roles) -> HashMap<&str, Vec<&Server>> {
     let replicas = roles
         .redis
@@ -174,7 +176,8 @@ fn not_let_out(policy: &Object, destination: &str) -> Access {
     Access::Blocked { why, place: policy.place_of(Direction::Egress.rules()) }
 }
 
-/// Points at the kustomization that adds the label, or at the client's label that differs from it, or else at the policy.
+/// Points at the kustomization that adds the label, or at the client's label that differs from it,
+/// or else at the policy.
 fn not_admitted(policy: &Object, client: &Workload<'_>, port: u16) -> Access {
     let mut selectors = Vec::new();
     for (rule, _) in policy.items_at("/spec/ingress") {
@@ -217,7 +220,8 @@ fn not_admitted(policy: &Object, client: &Workload<'_>, port: u16) -> Access {
     Access::Blocked { why, place }
 }
 
-/// Which pod selectors of these namespaces' policies match. Workloads with equal results are the same to the policies.
+/// Which pod selectors of these namespaces' policies match. Workloads with equal results are the
+/// same to the policies.
 pub(super) fn class(set: &Index<'_>, client: &Workload<'_>, server: &Workload<'_>) -> Vec<bool> {
     let policies = [client, server]
         .into_iter()

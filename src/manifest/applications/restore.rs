@@ -27,7 +27,8 @@ pub(crate) struct Restore {
     pub(crate) converts: bool,
 }
 
-/// The workloads that mount each claim, by namespace and name. The claim of a StatefulSet's pod is there without its ordinal too.
+/// The workloads that mount each claim, by namespace and name. The claim of a StatefulSet's pod is
+/// there without its ordinal too.
 pub(super) fn by_claim<'s>(
     set: &Index<'s>,
 ) -> HashMap<(&'s str, &'s str), Vec<(Workload<'s>, &'s str)>> {

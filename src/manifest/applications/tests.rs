@@ -6,19 +6,23 @@ use rstest::rstest;
 /// A Redis in namespace `shop`, whose Service is `redis`.
 fn redis(arguments: &str) -> String {
     format!(
-        "apiVersion: v1\nkind: Service\nmetadata: {{name: redis, namespace: shop}}\nspec: {{selector: {{app: redis}}, ports: [{{port: 6379}}]}}\n---\n{}",
+        "apiVersion: v1\nkind: Service\nmetadata: {{name: redis, namespace: shop}}\nspec: \
+         {{selector: {{app: redis}}, ports: [{{port: 6379}}]}}\n---\n{}",
         workload("redis", "shop", &format!("image: 'redis:7', args: [{arguments}]"))
     )
 }
 
 fn workload(name: &str, namespace: &str, container: &str) -> String {
     format!(
-        "apiVersion: apps/v1\nkind: Deployment\nmetadata: {{name: {name}, namespace: {namespace}}}\nspec:\n  selector: {{matchLabels: {{app: {name}}}}}\n  \
-         template:\n    metadata: {{labels: {{app: {name}}}}}\n    spec: {{containers: [{{name: main, {container}}}]}}\n---\n"
+        "apiVersion: apps/v1\nkind: Deployment\nmetadata: {{name: {name}, namespace: \
+         {namespace}}}\nspec:\n  selector: {{matchLabels: {{app: {name}}}}}\n  template:\n    \
+         metadata: {{labels: {{app: {name}}}}}\n    spec: {{containers: [{{name: main, \
+         {container}}}]}}\n---\n"
     )
 }
 
-/// `variables` are pairs such as `A=b`, separated by spaces. The value `?` comes from a Secret that is in no file.
+/// `variables` are pairs such as `A=b`, separated by spaces. The value `?` comes from a Secret that
+/// is in no file.
 fn application(name: &str, namespace: &str, variables: &str) -> String {
     let variable = |pair: &str| match pair.split_once('=').expect("a pair") {
         (name, "?") => {
@@ -165,7 +169,8 @@ fn a_short_name_is_looked_up_in_the_namespace_of_the_client(
 #[case::addresses("[{from: [{ipBlock: {cidr: 10.0.0.0/8}}]}]", "partly unknown")]
 fn a_policy_decides_by_the_labels_of_the_client(#[case] ingress: &str, #[case] expected: &str) {
     let policy = format!(
-        "apiVersion: networking.k8s.io/v1\nkind: NetworkPolicy\nmetadata: {{name: p, namespace: shop}}\nspec: {{podSelector: {{}}, ingress: {ingress}}}"
+        "apiVersion: networking.k8s.io/v1\nkind: NetworkPolicy\nmetadata: {{name: p, namespace: \
+         shop}}\nspec: {{podSelector: {{}}, ingress: {ingress}}}"
     );
     assert_eq!(
         summaries(&(redis("") + &application("web", "shop", "REDIS_HOST=redis") + &policy)),
@@ -253,9 +258,10 @@ fn a_shared_config_map_alone_makes_no_client(
             &format!("image: '{image}', envFrom: [{{configMapRef: {{name: all}}}}]"),
         )
     };
-    let rest = "{apiVersion: v1, kind: ConfigMap, metadata: {name: all, namespace: shop}, data: {REDIS_HOST: redis}}\n---\n\
-        {apiVersion: networking.k8s.io/v1, kind: NetworkPolicy, metadata: {name: p, namespace: shop}, \
-        spec: {podSelector: {}, ingress: [{from: [{podSelector: {matchLabels: {app: web}}}]}]}}";
+    let rest = "{apiVersion: v1, kind: ConfigMap, metadata: {name: all, namespace: shop}, data: \
+                {REDIS_HOST: redis}}\n---\n{apiVersion: networking.k8s.io/v1, kind: \
+                NetworkPolicy, metadata: {name: p, namespace: shop}, spec: {podSelector: {}, \
+                ingress: [{from: [{podSelector: {matchLabels: {app: web}}}]}]}}";
     let connections =
         usage(&(redis("") + &sharing(name, image) + &sharing("web", "example.org/web:1") + rest))
             .connections;
@@ -368,7 +374,8 @@ fn a_container_that_only_forms_the_cluster_is_no_application(
     #[case] is_of_setup: bool,
 ) {
     let container = format!(
-        "image: 'redis:7', env: [{{name: REDIS_HOST, value: redis}}], command: [sh, -c, '{script}']"
+        "image: 'redis:7', env: [{{name: REDIS_HOST, value: redis}}], command: [sh, -c, \
+         '{script}']"
     );
     let yaml = [redis("--cluster-enabled, 'yes'"), workload("join", "shop", &container)].concat();
     let connections = usage(&yaml).connections;

@@ -1,4 +1,5 @@
-//! The connections during an upgrade. A container reads its variables once, so a workload that is not restarted keeps the old ones.
+//! The connections during an upgrade. A container reads its variables once, so a workload that is
+//! not restarted keeps the old ones.
 
 use super::{Applications, Connection, Dial, Login, connection::Outdated};
 use crate::manifest::{
@@ -21,7 +22,8 @@ pub(crate) fn changed_configuration(old: &ManifestSet, new: &ManifestSet) -> BTr
     &differing(old, Index::of(new)) | &differing(new, Index::of(old))
 }
 
-/// Whether its annotations ask Reloader or Wave to restart a workload when these ConfigMaps and Secrets change.
+/// Whether its annotations ask Reloader or Wave to restart a workload when these ConfigMaps and
+/// Secrets change.
 pub(crate) fn is_reloaded(workload: &Object, changed: &BTreeSet<String>) -> bool {
     let mut annotations = ["/metadata/annotations", "/spec/template/metadata/annotations"]
         .into_iter()
@@ -39,7 +41,8 @@ fn variables(set: &Index<'_>, workload: &Workload<'_>) -> Vec<Variable> {
     workload.containers().flat_map(|container| set.environment(&container)).collect()
 }
 
-/// By subject, the workloads whose pods go on running, and how it is known that they keep their settings.
+/// By subject, the workloads whose pods go on running, and how it is known that they keep their
+/// settings.
 fn not_restarted<'n>(
     old: &ManifestSet,
     new: &'n ManifestSet,
@@ -84,7 +87,8 @@ impl Dial {
             == (&other.hosts, &other.via, other.database, other.tls, &other.login_towards(self))
     }
 
-    /// Its login for the Redis of the `new` dial. A password that only one version shows is taken to be the same in both.
+    /// Its login for the Redis of the `new` dial. A password that only one version shows is taken
+    /// to be the same in both.
     fn login_towards(&self, new: &Self) -> Login {
         let is_unknown =
             self.login == Login::Ours || new.login == Login::Ours && self.login != Login::Anonymous;
@@ -93,7 +97,8 @@ impl Dial {
 }
 
 impl Applications {
-    /// Those of the `new` set, with a further connection wherever one end may still have the `old` settings.
+    /// Those of the `new` set, with a further connection wherever one end may still have the `old`
+    /// settings.
     pub(crate) fn of_upgrade(old: &ManifestSet, new: &ManifestSet) -> Self {
         let (before, mut after, running) =
             (Self::of_set(old), Self::of_set(new), not_restarted(old, new));
@@ -126,7 +131,8 @@ impl Applications {
         after
     }
 
-    /// The old connections that the `running` clients keep, although the manifests give them others.
+    /// The old connections that the `running` clients keep, although the manifests give them
+    /// others.
     fn of_old_clients(
         &self,
         before: &Self,
@@ -232,7 +238,8 @@ impl Applications {
         self.connections.iter().filter_map(early).collect()
     }
 
-    /// The workloads with a connection, the Services that they dial, and the ConfigMaps and Secrets of their variables.
+    /// The workloads with a connection, the Services that they dial, and the ConfigMaps and Secrets
+    /// of their variables.
     pub(crate) fn client_objects(&self, set: &ManifestSet) -> BTreeSet<ObjectKey> {
         let (index, clients) = (
             Index::of(set),
@@ -264,19 +271,22 @@ mod tests {
     const SET: &str = "
 {apiVersion: v1, kind: Secret, metadata: {name: login}, stringData: {REDIS_PASSWORD: first}}
 ---
-{apiVersion: v1, kind: Service, metadata: {name: redis}, spec: {selector: {app: redis}, ports: [{port: 6379}]}}
+{apiVersion: v1, kind: Service, metadata: {name: redis}, spec: {selector: {app: redis}, ports: \
+                       [{port: 6379}]}}
 ---
 apiVersion: v1
 kind: Pod
 metadata: {name: redis, labels: {app: redis}}
-spec: {containers: [{name: redis, image: redis, args: [--requirepass, $(REDIS_PASSWORD)], envFrom: [{secretRef: {name: login}}]}]}
+spec: {containers: [{name: redis, image: redis, args: [--requirepass, $(REDIS_PASSWORD)], envFrom: \
+                       [{secretRef: {name: login}}]}]}
 ---
 apiVersion: apps/v1
 kind: Deployment
 metadata: {name: web, annotations: {a: b}}
 spec:
   template:
-    spec: {containers: [{name: web, image: 'web:1', env: [{name: REDIS_HOST, value: redis}], envFrom: [{secretRef: {name: login}}]}]}
+    spec: {containers: [{name: web, image: 'web:1', env: [{name: REDIS_HOST, value: redis}], \
+                       envFrom: [{secretRef: {name: login}}]}]}
 ";
 
     #[rstest::rstest]

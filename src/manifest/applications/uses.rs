@@ -359,7 +359,8 @@ pub(super) fn infer(hints: &[Vec<Purpose>], redis: &Redis) -> Option<Purpose> {
         .filter(|purpose| purpose.kind != Use::Cache)
         .min_by_key(|purpose| (!purpose.is_written(), purpose.kind != Use::Queue));
     let own = of_redis(redis);
-    // One client that may need its data outweighs those that do not, unless the Redis itself looks like a cache.
+    // One client that may need its data outweighs those that do not, unless the Redis itself looks
+    // like a cache.
     let is_only_cache = hints.iter().all(|hints| !hints.is_empty())
         || own.as_ref().is_some_and(|own| own.kind == Use::Cache);
     needed.or(all().next().filter(|_| is_only_cache)).cloned().or(own)

@@ -1,4 +1,5 @@
-//! Finds the workloads that `--run-applications` starts: those that use a Redis, and those that they need.
+//! Finds the workloads that `--run-applications` starts: those that use a Redis, and those that
+//! they need.
 
 use super::{Applications, FaultKind, Use, client::Client, destination::Network};
 use crate::manifest::{
@@ -121,7 +122,8 @@ impl Workers {
     }
 }
 
-/// The names of the applications that seem to take work from a Redis: by their name, or because that Redis is a queue.
+/// The names of the applications that seem to take work from a Redis: by their name, or because
+/// that Redis is a queue.
 pub(crate) fn likely_workers(set: &ManifestSet) -> Vec<String> {
     let (roles, applications) = (Roles::of(set), Applications::of_set(set));
     let queues = roles
@@ -196,7 +198,8 @@ fn links(set: &Index<'_>, roles: &Roles) -> BTreeMap<ObjectKey, Links> {
     set.all.workloads().filter_map(of).collect()
 }
 
-/// The other workloads whose Services its settings name, and those that a Compose service depends on.
+/// The other workloads whose Services its settings name, and those that a Compose service depends
+/// on.
 fn backends<'s>(set: &Index<'s>, dns: &Dns<'s>, workload: &Workload<'_>) -> Keys {
     let mut texts = Vec::new();
     for container in workload.containers() {
@@ -248,18 +251,22 @@ mod tests {
             (
                 "worker",
                 80,
-                "{name: BROKER_URL, value: 'redis://redis'}, {name: DATABASE, value: 'postgres://db.default.svc/a'}",
+                "{name: BROKER_URL, value: 'redis://redis'}, {name: DATABASE, value: \
+                 'postgres://db.default.svc/a'}",
             ),
             ("db", 5432, ""),
             ("blog", 80, "{name: REDIS_URL, value: 'redis://redis.example.com'}"),
         ];
         let pods = pods.map(|(name, port, env)| {
             format!(
-                "{{apiVersion: v1, kind: Pod, metadata: {{name: {name}, labels: {{app: {name}}}}}, spec: {{containers: [{{name: a, image: {name}, env: [{env}]}}]}}}}
----\n{{apiVersion: v1, kind: Service, metadata: {{name: {name}}}, spec: {{selector: {{app: {name}}}, ports: [{{port: {port}}}]}}}}\n---\n"
+                "{{apiVersion: v1, kind: Pod, metadata: {{name: {name}, labels: {{app: \
+                 {name}}}}}, spec: {{containers: [{{name: a, image: {name}, env: [{env}]}}]}}}}
+---\n{{apiVersion: v1, kind: Service, metadata: {{name: {name}}}, spec: {{selector: {{app: \
+                 {name}}}, ports: [{{port: {port}}}]}}}}\n---\n"
             )
         });
-        let job = "{apiVersion: batch/v1, kind: Job, metadata: {name: migrate}, spec: {template: {spec: {containers: [{name: a, image: a, args: [db]}]}}}}";
+        let job = "{apiVersion: batch/v1, kind: Job, metadata: {name: migrate}, spec: {template: \
+                   {spec: {containers: [{name: a, image: a, args: [db]}]}}}}";
         ManifestSet::parse(&(pods.concat() + job), "shop.yaml").expect("manifests")
     }
 

@@ -133,7 +133,8 @@ impl Candidate {
         Self { paths, has_default_override, ..Self::of(Kind::Compose, Path::new("")) }
     }
 
-    /// The path that distinguishes it from others. Of Compose files that is the last one, unless Docker Compose adds that by itself.
+    /// The path that distinguishes it from others. Of Compose files that is the last one, unless
+    /// Docker Compose adds that by itself.
     pub(crate) fn path(&self) -> &Path {
         match self.paths.as_slice() {
             [first, _] if self.has_default_override => first,

@@ -7,7 +7,8 @@ use serde_json::Value;
 use sha2::{Digest as _, Sha256};
 use std::collections::{BTreeSet, HashSet};
 
-/// A hash of what Redis needs, without its clients but for their faults, and without the namespace and the labels that an overlay gives to everything.
+/// A hash of what Redis needs, without its clients but for their faults, and without the namespace
+/// and the labels that an overlay gives to everything.
 pub(super) fn fingerprint(index: &Index<'_>, roles: &Roles, untested: &[Untested]) -> String {
     let servers: HashSet<_> = roles.servers().map(|server| &server.id.workload).collect();
     let clients: HashSet<_> = roles

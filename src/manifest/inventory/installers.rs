@@ -1,4 +1,5 @@
-//! Finds the commands in scripts, CI jobs and instructions that install a Redis for which the repository has no manifests.
+//! Finds the commands in scripts, CI jobs and instructions that install a Redis for which the
+//! repository has no manifests.
 
 use super::is_foreign;
 use crate::{

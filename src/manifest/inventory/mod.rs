@@ -1,4 +1,5 @@
-//! Finds the deployments with a Redis below a path. `list`, `check`, `verify`, `fix` and `gate` all start here.
+//! Finds the deployments with a Redis below a path. `list`, `check`, `verify`, `fix` and `gate` all
+//! start here.
 
 mod candidate;
 mod fingerprint;
@@ -61,7 +62,8 @@ pub(crate) struct Inventory {
     pub(crate) remarks: Vec<String>,
     /// For each path without a Redis, what was looked at.
     pub(crate) without_redis: Vec<String>,
-    /// The sets that were read and have no Redis. Plain files are among them only if the path has no deployment for Kubernetes.
+    /// The sets that were read and have no Redis. Plain files are among them only if the path has
+    /// no deployment for Kubernetes.
     pub(crate) others: Vec<ManifestSet>,
     /// Those that the user gave.
     pub(crate) paths: Vec<PathBuf>,
@@ -383,7 +385,8 @@ impl Deployment {
     }
 }
 
-/// What may be a deployment in a repository, before anything is rendered, with every kustomization but bases.
+/// What may be a deployment in a repository, before anything is rendered, with every kustomization
+/// but bases.
 pub(crate) fn in_repository(
     top: &Path,
     options: &LoadOptions,
@@ -404,8 +407,9 @@ pub struct Found {
     pub home: PathBuf,
 }
 
-/// The kustomizations except for bases, the charts and their environments, the Docker Compose files, and the folders with a Redis or a
-/// release in a file of their own. Kustomizations, charts and releases may turn out to have none.
+/// The kustomizations except for bases, the charts and their environments, the Docker Compose
+/// files, and the folders with a Redis or a release in a file of their own. Kustomizations, charts
+/// and releases may turn out to have none.
 ///
 /// # Errors
 /// A folder cannot be read.

@@ -1,4 +1,5 @@
-//! Groups the paths of a command line. Plain manifests that need each other are one deployment, as with `kubectl apply -f A -f B`.
+//! Groups the paths of a command line. Plain manifests that need each other are one deployment, as
+//! with `kubectl apply -f A -f B`.
 
 use super::{Candidate, Kind, projects};
 use crate::{
@@ -110,8 +111,8 @@ pub(super) fn groups(paths: &[PathBuf], options: &LoadOptions) -> Vec<Vec<PathBu
     groups
 }
 
-/// For each path that has a rival, the paths that can be applied beside it, and then itself: the last path names a deployment.
-/// Without rivals, all paths.
+/// For each path that has a rival, the paths that can be applied beside it, and then itself: the
+/// last path names a deployment. Without rivals, all paths.
 fn alternatives(named: &[NamedPath]) -> Vec<Vec<&NamedPath>> {
     let mut groups = Vec::new();
     for own in named.iter().filter(|own| named.iter().any(|other| own.is_rival_of(other))) {
@@ -158,7 +159,8 @@ fn joined(mut paths: Vec<&NamedPath>) -> Vec<PathBuf> {
         return Vec::new();
     }
 
-    // A shell pattern names unrelated files too. An unrelated folder was named for a Redis that it does not have.
+    // A shell pattern names unrelated files too. An unrelated folder was named for a Redis that it
+    // does not have.
     let needed: BTreeSet<ObjectKey> = index.relevant(&roles).map(Object::key).collect();
     paths.retain(|one| !one.is_folder || !one.keys.is_disjoint(&needed));
     let workload = |redis: usize| roles.redis[redis].server.id.workload.clone();

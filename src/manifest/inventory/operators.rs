@@ -9,7 +9,8 @@ use crate::{
 };
 use std::{collections::BTreeSet, path::Path};
 
-/// The objects of the charts, kustomizations and folders below `top` that define the group or give rights to it.
+/// The objects of the charts, kustomizations and folders below `top` that define the group or give
+/// rights to it.
 pub(crate) async fn around_group(
     top: &Path,
     group: &str,

@@ -146,7 +146,8 @@ impl File {
         }
     }
 
-    /// Whether its workloads are only parts: they lack the selector, and also their pods' labels or all images.
+    /// Whether its workloads are only parts: they lack the selector, and also their pods' labels or
+    /// all images.
     pub(super) fn is_patch(&self) -> bool {
         let is_partial = |workload: Workload<'_>| {
             let lacks_labels =
@@ -199,7 +200,8 @@ pub(crate) fn is_example(top: &Path, file: &Path) -> bool {
     below.split(['/', '.', '-', '_']).any(|word| EXAMPLES.contains(&word))
 }
 
-/// Takes out the broken files that define nothing that a Redis needs, and returns why each cannot be read.
+/// Takes out the broken files that define nothing that a Redis needs, and returns why each cannot
+/// be read.
 pub(super) fn remove_unrelated(files: &mut Vec<File>) -> Vec<String> {
     if !files.iter().any(|file| file.read.is_err() && file.is_bystander()) {
         return Vec::new();
@@ -276,7 +278,8 @@ impl<'a> Grouping<'a> {
         owners.get(key).map_or(&[], Vec::as_slice)
     }
 
-    /// Makes one candidate of a folder if its files belong together, and otherwise looks at its parts.
+    /// Makes one candidate of a folder if its files belong together, and otherwise looks at its
+    /// parts.
     fn folder(&mut self, folder: &Path, files: &'a [File]) {
         if files.iter().all(File::is_bystander) {
             return;
@@ -330,7 +333,8 @@ impl<'a> Grouping<'a> {
         }
     }
 
-    /// Makes a candidate of each file with a Redis or a release, with what it needs of the files beside it.
+    /// Makes a candidate of each file with a Redis or a release, with what it needs of the files
+    /// beside it.
     fn files(&mut self, files: &[&'a File]) {
         let (leading, mut others): (Vec<&File>, Vec<&File>) = files
             .iter()
@@ -391,7 +395,8 @@ impl<'a> Grouping<'a> {
             owners.into_iter().filter(|file| Some(shared(file)) == most).collect::<Vec<_>>()
         };
         let owners: Vec<Vec<&File>> = missing.map(nearest).collect();
-        // Each environment may have its own version of an object. Its file then names the candidate.
+        // Each environment may have its own version of an object. Its file then names the
+        // candidate.
         let alternatives = owners.iter().find(|owners| owners.len() > 1);
         for chosen in alternatives
             .map_or_else(|| vec![None], |files| files.iter().copied().map(Some).collect())
@@ -439,7 +444,8 @@ fn needed<'f>(file: &File, beside: Vec<&'f File>) -> Vec<&'f File> {
     beside.into_iter().filter(|other| used.contains(files::normal(&other.path).as_path())).collect()
 }
 
-/// Whether the files are alternatives: two of them define the same Redis or release, or two folders the same object of one.
+/// Whether the files are alternatives: two of them define the same Redis or release, or two folders
+/// the same object of one.
 fn collide(files: &[&File]) -> bool {
     let needed = LazyCell::new(|| {
         files.iter().flat_map(|file| &file.part().missing).collect::<BTreeSet<_>>()

@@ -76,7 +76,8 @@ fn beside<'f>(fragment: &Path, services: &Services<'f>) -> Vec<&'f PathBuf> {
         .collect()
 }
 
-/// The files that a fragment is most likely given after: its base, then the only file beside it that defines a service which the base lacks.
+/// The files that a fragment is most likely given after: its base, then the only file beside it
+/// that defines a service which the base lacks.
 fn bases<'f>(
     fragment: &PathBuf,
     services: &Services<'f>,
@@ -103,7 +104,8 @@ fn bases<'f>(
     bases
 }
 
-/// The nearest default file. Before one in a folder above comes a complete file beside the fragment that has one of its services.
+/// The nearest default file. Before one in a folder above comes a complete file beside the fragment
+/// that has one of its services.
 fn base_of<'f>(
     fragment: &PathBuf,
     services: &Services<'f>,
@@ -130,7 +132,8 @@ fn base_of<'f>(
         .or_else(|| folders.find_map(default_in))
 }
 
-/// The paths of a command line, with Compose files merged as by `-f A -f B`. A default file in another folder starts a project of its own.
+/// The paths of a command line, with Compose files merged as by `-f A -f B`. A default file in
+/// another folder starts a project of its own.
 pub(super) fn merged(paths: &[PathBuf], root: &Root) -> Vec<Vec<PathBuf>> {
     let (mut groups, mut project) = (Vec::<Vec<PathBuf>>::new(), None::<usize>);
     for path in paths {

@@ -113,7 +113,8 @@ impl<'t> Rendered<'t> {
         !self.shared.contains(&files::normal(folder))
     }
 
-    /// Those that may have a Redis. In `top` itself they are named by their files, because the folder stands for all that it holds.
+    /// Those that may have a Redis. In `top` itself they are named by their files, because the
+    /// folder stands for all that it holds.
     pub(super) fn candidates(
         &self,
         top: &Path,

@@ -1,4 +1,5 @@
-//! Loads a repaired copy of manifests that do not build, so that one error does not hide all others. It changes none of the user's files.
+//! Loads a repaired copy of manifests that do not build, so that one error does not hide all
+//! others. It changes none of the user's files.
 
 use super::{Candidate, Deployment, Kind};
 use crate::{
@@ -24,7 +25,8 @@ pub(crate) enum OnBuildError {
 }
 
 impl Deployment {
-    /// The deployment from a copy, with the places of the originals, if known repairs make it build. Otherwise it keeps its error.
+    /// The deployment from a copy, with the places of the originals, if known repairs make it
+    /// build. Otherwise it keeps its error.
     pub(crate) async fn repaired(self, on_error: OnBuildError, options: &LoadOptions) -> Self {
         let is_known = || {
             self.loaded

@@ -6,8 +6,8 @@ use crate::manifest::{
 };
 use std::{collections::BTreeMap, path::PathBuf, sync::Arc};
 
-/// Keeps the first of the deployments that give the same Redis, and names the others in it. Copies that share no file with it stay: each has
-/// its own lines to correct.
+/// Keeps the first of the deployments that give the same Redis, and names the others in it. Copies
+/// that share no file with it stay: each has its own lines to correct.
 pub(super) fn without_copies(found: Vec<Deployment>) -> Vec<Deployment> {
     let (mut kept, mut known) = (Vec::<Deployment>::new(), BTreeMap::<_, Vec<usize>>::new());
     for deployment in found {
@@ -31,7 +31,8 @@ fn stands_for(first: &Deployment, variant: &Deployment) -> bool {
     own.is_empty() || own == circumstances(first)
 }
 
-/// What decides the findings of each Redis beside its objects. One for development has only hints, and is left out.
+/// What decides the findings of each Redis beside its objects. One for development has only hints,
+/// and is left out.
 fn circumstances(deployment: &Deployment) -> Vec<impl PartialEq + use<>> {
     let Ok((set, _)) = &deployment.loaded else { return Vec::new() };
     let index = Index::of(set);

@@ -71,7 +71,8 @@ impl Scan {
         Self { candidates: vec![candidate], is_named: true, ..Self::default() }
     }
 
-    /// With `is_whole`, the folder itself is a candidate if all its objects can be applied together.
+    /// With `is_whole`, the folder itself is a candidate if all its objects can be applied
+    /// together.
     pub(super) fn of(
         top: &Path,
         is_whole: bool,
@@ -187,7 +188,8 @@ impl Scan {
         Ok(scan)
     }
 
-    /// A folder that cannot be read may hold a Redis, unless a Compose service mounts it: containers write their data as other users.
+    /// A folder that cannot be read may hold a Redis, unless a Compose service mounts it:
+    /// containers write their data as other users.
     fn add_closed(&mut self, closed: Vec<PathBuf>, projects: &[PathBuf], options: &LoadOptions) {
         let mounted: Vec<PathBuf> = projects
             .iter()
@@ -210,7 +212,8 @@ impl Scan {
         }
     }
 
-    /// Makes one candidate of the only kustomization or chart and the files beside it, unless those have a Redis of their own.
+    /// Makes one candidate of the only kustomization or chart and the files beside it, unless those
+    /// have a Redis of their own.
     fn merge(&mut self, top: &Path, plain: &[File], root: &Root) -> Result<bool, ManifestError> {
         let mut own = self.candidates.iter_mut().filter(|candidate| candidate.role == Role::Own);
         let (Some(only), None) = (own.next(), own.next()) else { return Ok(false) };

@@ -1,4 +1,5 @@
-//! The candidates of one version of a repository, of which `gate` loads only those that a change can touch.
+//! The candidates of one version of a repository, of which `gate` loads only those that a change
+//! can touch.
 
 use super::{
     Candidate, Deployment, Kind, OnBuildError, candidate::Role, load_all, named, scan::Scan,
@@ -41,7 +42,8 @@ impl Survey {
         Ok(())
     }
 
-    /// Adds those at the paths of a command line. Paths that are one deployment come under the last one.
+    /// Adds those at the paths of a command line. Paths that are one deployment come under the last
+    /// one.
     pub(crate) fn add_paths(
         &mut self,
         paths: &[PathBuf],
@@ -134,7 +136,8 @@ impl Candidate {
             .filter(|_| self.kind == Kind::Chart && self.chart_of_values(options.root()).is_none())
     }
 
-    /// Whether a part of it is in another repository, so that its files cannot show that it has no Redis.
+    /// Whether a part of it is in another repository, so that its files cannot show that it has no
+    /// Redis.
     pub(crate) fn has_remote_part(&self, options: &LoadOptions) -> bool {
         self.roots(options).iter().any(|folder| {
             let about = files::read_text(&folder.join("Chart.yaml"), options.root())

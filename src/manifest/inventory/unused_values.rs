@@ -1,4 +1,5 @@
-//! Names the values for a chart that are no environment of it, such as its examples. They are not tested unless the user gives them.
+//! Names the values for a chart that are no environment of it, such as its examples. They are not
+//! tested unless the user gives them.
 
 use super::rendered::Rendered;
 use crate::{
@@ -35,7 +36,8 @@ pub(super) fn among(
     unread.map(|file| files::normal(file)).filter(|file| !used.contains(file)).collect()
 }
 
-/// One remark on those that have the keys of one of these charts. It names one for production, if there is any.
+/// One remark on those that have the keys of one of these charts. It names one for production, if
+/// there is any.
 pub(super) fn remark(charts: &[PathBuf], unused: &[PathBuf], root: &Root) -> Option<String> {
     let read = |file: &Path| {
         files::read_text(file, root).ok().and_then(|text| yaml::embedded(&text)).unwrap_or_default()
@@ -56,6 +58,7 @@ pub(super) fn remark(charts: &[PathBuf], unused: &[PathBuf], root: &Root) -> Opt
     let first = all.iter().min_by_key(|file| !file.to_string_lossy().contains("prod"))?.display();
     let more = if all.len() > 1 { format!(" and {} more", all.len() - 1) } else { String::new() };
     Some(format!(
-        "a chart's default values were tested in the place of {first}{more}; to test such a file, add --values {first}"
+        "a chart's default values were tested in the place of {first}{more}; to test such a file, \
+         add --values {first}"
     ))
 }

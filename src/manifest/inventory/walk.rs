@@ -17,7 +17,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// Folders with other people's code, with input for tests, or with manifests that are no longer deployed.
+/// Folders with other people's code, with input for tests, or with manifests that are no longer
+/// deployed.
 const FOREIGN: [&str; 11] = [
     "node_modules",
     "site-packages",

@@ -1,4 +1,5 @@
-//! Fills in what the API server fills in, as far as controllers, `kubectl get` or a step would look at it.
+//! Fills in what the API server fills in, as far as controllers, `kubectl get` or a step would look
+//! at it.
 
 use super::{
     json::{has, list, map, number, text},

@@ -5,7 +5,8 @@ pub(crate) fn decode(bytes: Vec<u8>) -> Result<String, u64> {
     let (unit, mark): (fn([u8; 2]) -> u16, usize) = match bytes.as_slice() {
         [0xff, 0xfe, ..] => (u16::from_le_bytes, 2),
         [0xfe, 0xff, ..] => (u16::from_be_bytes, 2),
-        // Without a mark: manifests begin with an ASCII character, which is half of zeros in UTF-16.
+        // Without a mark: manifests begin with an ASCII character, which is half of zeros in
+        // UTF-16.
         [1..=0x7f, 0, ..] => (u16::from_le_bytes, 0),
         [0, 1..=0x7f, ..] => (u16::from_be_bytes, 0),
         _ => {

@@ -99,7 +99,8 @@ pub enum ManifestError {
         /// The chart's folder.
         chart: PathBuf,
     },
-    /// A chart or kustomization that cannot be fetched or rendered here. Nothing is known of its Redis.
+    /// A chart or kustomization that cannot be fetched or rendered here. Nothing is known of its
+    /// Redis.
     #[error("{place}: {words}")]
     Release {
         /// The chart, or the line that names it.
@@ -140,8 +141,9 @@ pub enum ManifestError {
 }
 
 impl ManifestError {
-    /// Whether kustomize or kubectl refuses what is written, which breaks the guarantees of the set. Otherwise nothing is known of them: the
-    /// input cannot be read, or this machine lacks a program.
+    /// Whether kustomize or kubectl refuses what is written, which breaks the guarantees of the
+    /// set. Otherwise nothing is known of them: the input cannot be read, or this machine lacks a
+    /// program.
     #[must_use]
     pub fn is_a_finding(&self) -> bool {
         matches!(self, Self::Kustomize { .. } | Self::NotAnObject { .. })

@@ -59,7 +59,8 @@ impl Object {
         self.metadata("namespace")
     }
 
-    /// Whether it is a network policy that Kubernetes does not define, such as one of Cilium or Calico.
+    /// Whether it is a network policy that Kubernetes does not define, such as one of Cilium or
+    /// Calico.
     pub(crate) fn is_plugin_policy(&self) -> bool {
         self.kind().ends_with("NetworkPolicy")
             && self.group().contains('.')
@@ -85,7 +86,8 @@ impl Object {
         self.at(pointer).and_then(Value::as_str)
     }
 
-    /// The items of the list at a JSON pointer, each with its own pointer; none where there is no list.
+    /// The items of the list at a JSON pointer, each with its own pointer; none where there is no
+    /// list.
     pub fn items_at<'o>(
         &'o self,
         pointer: &str,
@@ -109,7 +111,8 @@ impl Object {
         self.place.clone()
     }
 
-    /// SHA-256, in hexadecimal, of the object with its keys sorted: equal for equal objects however they were written.
+    /// SHA-256, in hexadecimal, of the object with its keys sorted: equal for equal objects however
+    /// they were written.
     #[doc(hidden)]
     #[must_use]
     pub fn hash(&self) -> String {
@@ -123,7 +126,8 @@ impl Object {
 mod tests {
     use crate::manifest::ManifestSet;
 
-    const POD: &str = "apiVersion: v1\nkind: Pod\nmetadata:\n  name: a\nspec:\n  containers:\n  - name: first\n    image: redis\n  - name: second\n    image: busybox\n";
+    const POD: &str = "apiVersion: v1\nkind: Pod\nmetadata:\n  name: a\nspec:\n  containers:\n  - \
+                       name: first\n    image: redis\n  - name: second\n    image: busybox\n";
 
     #[test]
     fn a_field_that_is_not_written_is_placed_on_what_is_above_it() {

@@ -65,7 +65,8 @@ fn limited(from: impl Read) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// What a folder holds, its sub-folders included; hidden folders are left out, linked ones are not entered.
+/// What a folder holds, its sub-folders included; hidden folders are left out, linked ones are not
+/// entered.
 #[derive(Debug, Default)]
 pub(in crate::manifest) struct Tree {
     /// `.yaml`, `.yml` and `.json`, sorted.
@@ -104,7 +105,8 @@ pub(in crate::manifest) fn walk_into(
                     folders.push(path);
                 }
             } else if is_manifest_name(&path) && takes(&path, false) {
-                // Only a link can lead elsewhere; the locks of editors are hidden ones that lead nowhere.
+                // Only a link can lead elsewhere; the locks of editors are hidden ones that lead
+                // nowhere.
                 let is_file = match std::fs::metadata(path.under(root)) {
                     Ok(about) => about.is_file(),
                     Err(_) if entry.file_name().to_string_lossy().starts_with('.') => false,

@@ -1,4 +1,5 @@
-//! Asks git which files it ignores, and which commit holds them. Outside a repository, and without git, there are none.
+//! Asks git which files it ignores, and which commit holds them. Outside a repository, and without
+//! git, there are none.
 
 use super::{files::is_manifest_name, guard::real};
 use crate::base::root::{Root, Under as _};
@@ -19,7 +20,8 @@ pub(crate) struct Revision {
 }
 
 impl Revision {
-    /// Of the repository that `path` is in, if it tracks any of the files. Files outside it do not count.
+    /// Of the repository that `path` is in, if it tracks any of the files. Files outside it do not
+    /// count.
     pub(crate) fn of(path: &Path, files: &BTreeSet<PathBuf>) -> Option<Self> {
         let path = real(path);
         let top = path.ancestors().find(|above| above.join(".git").exists())?;
@@ -63,9 +65,11 @@ impl Revision {
         if files.is_disjoint(&tracked) {
             return None;
         }
-        // The first entry names the branch. Without it git has failed, which must not pass for "no changes".
+        // The first entry names the branch. Without it git has failed, which must not pass for "no
+        // changes".
         let status = list(
-            "status --porcelain --branch --untracked-files=no --no-renames --ignore-submodules=dirty",
+            "status --porcelain --branch --untracked-files=no --no-renames \
+             --ignore-submodules=dirty",
         );
         let (_branch, changes) = status.split_first()?;
         let concerns_files = |change: &Vec<u8>| {

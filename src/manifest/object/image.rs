@@ -41,7 +41,8 @@ pub struct ImageRef {
     pub registry: String,
     /// `library/redis` for `redis` on Docker's own registry.
     pub repository: String,
-    /// Without the colon; `None` where none is written, which means `latest` unless there is a digest.
+    /// Without the colon; `None` where none is written, which means `latest` unless there is a
+    /// digest.
     pub tag: Option<String>,
     /// `sha256:…`.
     pub digest: Option<String>,
@@ -98,7 +99,8 @@ impl ImageRef {
         self.tag.as_deref()?.split(['.', '-']).next()?.parse().ok()
     }
 
-    /// A private registry may have a copy of the official image, or an image of its own with the same name.
+    /// A private registry may have a copy of the official image, or an image of its own with the
+    /// same name.
     fn has_official_tag(&self) -> bool {
         self.tag.as_deref().map_or(self.digest.is_some(), |tag| {
             tag.starts_with("alpine") || matches!(self.major(), Some(3..=20))

@@ -103,7 +103,8 @@ impl<'s> Index<'s> {
         self.named(&key.kind, &key.namespace, &key.name)
     }
 
-    /// The objects beside `of` that a value names, given their kinds and the pointers to their names.
+    /// The objects beside `of` that a value names, given their kinds and the pointers to their
+    /// names.
     pub(in crate::manifest) fn referred_to(
         &self,
         of: &Object,
@@ -120,7 +121,8 @@ impl<'s> Index<'s> {
         self.kinds.get(&(kind, namespace)).map_or(&[], Vec::as_slice)
     }
 
-    /// The workloads that a Service, budget or policy may select: those with the rarest label that it asks for.
+    /// The workloads that a Service, budget or policy may select: those with the rarest label that
+    /// it asks for.
     pub(crate) fn candidates(&self, selector: &'s Object) -> &[Workload<'s>] {
         let pointer = match selector.kind() {
             "Service" if map(&selector.json, "/spec/selector").is_empty() => return &[],

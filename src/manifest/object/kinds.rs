@@ -1,6 +1,7 @@
 //! Which kinds live in no namespace.
 
-/// Built-in kinds, and those of wide-spread extensions, that a cluster holds once and not once a namespace.
+/// Built-in kinds, and those of wide-spread extensions, that a cluster holds once and not once a
+/// namespace.
 const CLUSTER_SCOPED: &[&str] = &[
     "APIService",
     "CSIDriver",

@@ -4,7 +4,8 @@ use super::{files, yaml};
 use crate::base::root::Root;
 use std::{fs, path::Path, sync::Arc};
 
-/// The content of a file without its comments and, for YAML, its layout; `None` if there is no such file.
+/// The content of a file without its comments and, for YAML, its layout; `None` if there is no such
+/// file.
 pub(crate) fn meaning(file: &Path) -> Option<Vec<u8>> {
     let has_slashes = file.extension().is_some_and(|own| {
         ["tf", "tfvars", "jsonnet", "libsonnet", "cue"].iter().any(|known| own == *known)

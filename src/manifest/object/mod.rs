@@ -1,4 +1,5 @@
-//! Kubernetes objects as data: reading YAML, finding and editing fields, and what an API server refuses. It knows no Redis.
+//! Kubernetes objects as data: reading YAML, finding and editing fields, and what an API server
+//! refuses. It knows no Redis.
 
 pub(crate) mod defaults;
 pub(super) mod edit;

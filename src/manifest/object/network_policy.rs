@@ -1,4 +1,5 @@
-//! What NetworkPolicies allow. Predictions, the explanations of steps and the local target's packet filter all ask here.
+//! What NetworkPolicies allow. Predictions, the explanations of steps and the local target's packet
+//! filter all ask here.
 
 pub(crate) use super::plugin_policy::labels::{NAMESPACE_NAME, Pod};
 pub use super::plugin_policy::traffic::Direction;
@@ -106,7 +107,8 @@ impl<'a> Pod<'a> {
         .collect()
     }
 
-    /// A network plugin's own policy that may select it. Such a policy can allow or deny any of its connections in this direction.
+    /// A network plugin's own policy that may select it. Such a policy can allow or deny any of its
+    /// connections in this direction.
     pub(crate) fn plugin_policy<'s>(
         &self,
         set: &Index<'s>,
@@ -236,7 +238,8 @@ pub(crate) fn protocol(port: &Value) -> &'static str {
     }
 }
 
-/// The numbers that a port of a rule stands for. A name is looked up in the spec of the pod that is connected to.
+/// The numbers that a port of a rule stands for. A name is looked up in the spec of the pod that is
+/// connected to.
 pub(crate) fn port_ranges(port: &Value, destination: &Value) -> Vec<RangeInclusive<u16>> {
     match &port["port"] {
         Value::Null => vec![0..=u16::MAX],
@@ -289,7 +292,8 @@ pub(crate) enum Decision<'a> {
     Unknown(String),
 }
 
-/// Decides a TCP connection from the manifests: by the server's policies for `Ingress`, by the client's for `Egress`.
+/// Decides a TCP connection from the manifests: by the server's policies for `Ingress`, by the
+/// client's for `Egress`.
 pub(crate) fn decide<'a>(
     set: &'a Index<'_>,
     direction: Direction,
@@ -352,7 +356,8 @@ fn decide_by_standard_policies<'a>(
     decision
 }
 
-/// The network plugin's own policy, at either end, that may drop a connection between the pods of two workloads.
+/// The network plugin's own policy, at either end, that may drop a connection between the pods of
+/// two workloads.
 pub(crate) fn left_to_plugin<'a>(
     set: &'a Index<'a>,
     client: &Workload<'a>,
@@ -392,9 +397,9 @@ pub(crate) fn added_by_kustomization(
 }
 
 /// The advice for such a label. The API server refuses a change to the selector of a workload.
-pub(crate) const FIX_FOR_ADDED_LABEL: &str = "Add the labels with kustomize's `labels`, without `includeSelectors`, so that they stay out of \
-    the policy. First copy them into the selectors and pod labels of deployed workloads and into the selectors of their Services: \
-    the selector of a workload cannot change.";
+pub(crate) const FIX_FOR_ADDED_LABEL: &str = "Add the labels with kustomize's `labels`, without `includeSelectors`, so that they stay out \
+     of the policy. First copy them into the selectors and pod labels of deployed workloads and \
+     into the selectors of their Services: the selector of a workload cannot change.";
 
 #[cfg(test)]
 mod tests {
@@ -403,7 +408,8 @@ mod tests {
     use rstest::rstest;
 
     const PODS: &str = "
-{apiVersion: v1, kind: Pod, metadata: {name: web, namespace: a, labels: {app: web}}, spec: {containers: [{name: c}]}}
+{apiVersion: v1, kind: Pod, metadata: {name: web, namespace: a, labels: {app: web}}, spec: \
+                        {containers: [{name: c}]}}
 ---
 {apiVersion: v1, kind: Pod, metadata: {name: redis, namespace: a, labels: {app: redis}},
  spec: {containers: [{name: c, ports: [{name: redis, containerPort: 6379}]}]}}
@@ -411,7 +417,8 @@ mod tests {
 
     fn policy(group: &str, kind: &str, namespace: &str, fields: &str) -> String {
         format!(
-            "---\n{{apiVersion: {group}/v1, kind: {kind}, metadata: {{name: {group}, namespace: {namespace}}}, {fields}}}\n"
+            "---\n{{apiVersion: {group}/v1, kind: {kind}, metadata: {{name: {group}, namespace: \
+             {namespace}}}, {fields}}}\n"
         )
     }
 
@@ -494,13 +501,15 @@ mod tests {
     )]
     #[case(
         CILIUM,
-        "spec: {ingress: [], endpointSelector: {matchExpressions: [{key: app, operator: In, values: [db]}]}}",
+        "spec: {ingress: [], endpointSelector: {matchExpressions: [{key: app, operator: In, \
+         values: [db]}]}}",
         UNRELATED
     )]
     #[case(CILIUM, "spec: {egress: [], endpointSelector: {}}", UNRELATED)]
     #[case(
         CILIUM,
-        "spec: {ingress: [{fromEndpoints: [{matchLabels: {app: web}}], toPorts: [{ports: [{port: '6379'}]}]}]}",
+        "spec: {ingress: [{fromEndpoints: [{matchLabels: {app: web}}], toPorts: [{ports: [{port: \
+         '6379'}]}]}]}",
         ADMITS
     )]
     #[case(
@@ -515,7 +524,8 @@ mod tests {
     )]
     #[case(
         CILIUM,
-        "spec: {ingress: [{fromEndpoints: [{matchLabels: {io.cilium.k8s.policy.serviceaccount: b}}]}]}",
+        "spec: {ingress: [{fromEndpoints: [{matchLabels: {io.cilium.k8s.policy.serviceaccount: \
+         b}}]}]}",
         MAY_ADMIT
     )]
     #[case(

@@ -1,4 +1,5 @@
-//! Turns documents into objects as the API server would see them: lists opened, namespaces filled in, the last of two equals kept.
+//! Turns documents into objects as the API server would see them: lists opened, namespaces filled
+//! in, the last of two equals kept.
 
 use super::{
     json::{controller, text},
@@ -8,7 +9,8 @@ use crate::manifest::{ManifestError, ManifestSet, Object, ObjectKey, Place};
 use serde_json::{Value, json};
 use std::collections::{BTreeSet, HashMap};
 
-/// What an API server writes into an object; `kubectl get -o yaml` exports it, and an apply does not set it.
+/// What an API server writes into an object; `kubectl get -o yaml` exports it, and an apply does
+/// not set it.
 const OF_THE_SERVER: &[&str] = &[
     "/status",
     "/metadata/creationTimestamp",
@@ -20,8 +22,9 @@ const OF_THE_SERVER: &[&str] = &[
     "/metadata/annotations/kubectl.kubernetes.io~1last-applied-configuration",
 ];
 
-/// The object as its sender decides it. An API server reads over line breaks in a Secret's base64, which a block scalar brings along, and keeps
-/// none of them: taken out here, so that code that decodes or redacts a Secret meets only the one form.
+/// The object as its sender decides it. An API server reads over line breaks in a Secret's base64,
+/// which a block scalar brings along, and keeps none of them: taken out here, so that code that
+/// decodes or redacts a Secret meets only the one form.
 fn as_sent(mut json: Value) -> Value {
     for pointer in OF_THE_SERVER {
         pointer::remove(&mut json, pointer);
@@ -89,7 +92,8 @@ impl ManifestSet {
         Ok(())
     }
 
-    /// Gives each object the namespace that apply would give it, and keeps the last of two with the same key.
+    /// Gives each object the namespace that apply would give it, and keeps the last of two with the
+    /// same key.
     pub(in crate::manifest) fn settle(&mut self) {
         let defined: BTreeSet<String> = self
             .objects
@@ -120,7 +124,8 @@ impl ManifestSet {
         self.keep_the_last();
     }
 
-    /// Leaves out what a controller of the set creates, such as the pods that `kubectl get all` exports beside their Deployment.
+    /// Leaves out what a controller of the set creates, such as the pods that `kubectl get all`
+    /// exports beside their Deployment.
     fn leave_out_the_owned(&mut self) {
         if self.objects.iter().all(|object| object.at("/metadata/ownerReferences").is_none()) {
             return;
@@ -138,7 +143,8 @@ impl ManifestSet {
                 namespace: object.namespace().into(),
                 name: name.into(),
             };
-            // The ReplicaSet between a pod and its Deployment may not be in the set; it has the Deployment's name and a hash.
+            // The ReplicaSet between a pod and its Deployment may not be in the set; it has the
+            // Deployment's name and a hash.
             let deployment = name
                 .rsplit_once('-')
                 .filter(|_| kind == "ReplicaSet")
@@ -163,7 +169,8 @@ impl ManifestSet {
         }
     }
 
-    /// The remarks on the definitions of an object that another one replaces. The released set has no other field for them.
+    /// The remarks on the definitions of an object that another one replaces. The released set has
+    /// no other field for them.
     pub(crate) fn replaced_definitions(
         &self,
         key: &ObjectKey,
@@ -172,8 +179,8 @@ impl ManifestSet {
         self.remarks.iter().filter(move |(_, words)| words.starts_with(&start))
     }
 
-    /// Keeps the last of objects with the same key, as a cluster does, and none of a sub-folder, which may be an old copy; said only where they
-    /// differ.
+    /// Keeps the last of objects with the same key, as a cluster does, and none of a sub-folder,
+    /// which may be an old copy; said only where they differ.
     fn keep_the_last(&mut self) {
         let keys: Vec<_> =
             self.objects.iter().map(|object| (object.group(), object.borrowed_key())).collect();

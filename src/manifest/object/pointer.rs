@@ -120,9 +120,11 @@ pub(in crate::manifest) fn field<'v>(value: &'v Value, key: &str) -> Option<&'v 
     None
 }
 
-/// Puts a value at a pointer, making the maps above it where they are missing; `-` as last token appends to a list.
+/// Puts a value at a pointer, making the maps above it where they are missing; `-` as last token
+/// appends to a list.
 ///
-/// Gives `false`, and changes nothing, where the pointer leads through something that is neither map nor list, or where the value is there already.
+/// Gives `false`, and changes nothing, where the pointer leads through something that is neither
+/// map nor list, or where the value is there already.
 pub fn set(root: &mut Value, pointer: &str, value: Value) -> bool {
     if get(root, pointer) == Some(&value) {
         return false;
@@ -132,7 +134,8 @@ pub fn set(root: &mut Value, pointer: &str, value: Value) -> bool {
         if here.is_null() {
             *here = Value::Object(serde_json::Map::new());
         }
-        // Below something that is made here the rest can be made too: a way that ends has changed nothing.
+        // Below something that is made here the rest can be made too: a way that ends has changed
+        // nothing.
         let next = match here {
             Value::Object(map) => Some(map.entry(unescape(token)).or_insert(Value::Null)),
             Value::Array(items) => {

@@ -36,7 +36,8 @@ impl Quantity {
         Self::of(value).ok().filter(|limit| limit.nanos > 0)
     }
 
-    /// In whole units (bytes for memory and storage), rounded up; 0 for negative amounts, `u64::MAX` beyond it.
+    /// In whole units (bytes for memory and storage), rounded up; 0 for negative amounts,
+    /// `u64::MAX` beyond it.
     #[must_use]
     pub fn units(self) -> u64 {
         u64::try_from(
@@ -45,14 +46,16 @@ impl Quantity {
         .unwrap_or(u64::MAX)
     }
 
-    /// In thousandths (millicores for CPU), rounded up; 0 for negative amounts, `u64::MAX` beyond it.
+    /// In thousandths (millicores for CPU), rounded up; 0 for negative amounts, `u64::MAX` beyond
+    /// it.
     #[must_use]
     pub fn millis(self) -> u64 {
         let nanos = self.nanos.max(0);
         u64::try_from(nanos / 1_000_000 + i128::from(nanos % 1_000_000 > 0)).unwrap_or(u64::MAX)
     }
 
-    /// How many times `unit` it is, rounded up, as `resourceFieldRef` counts; `unit` must not be zero.
+    /// How many times `unit` it is, rounded up, as `resourceFieldRef` counts; `unit` must not be
+    /// zero.
     #[must_use]
     pub fn in_units_of(self, unit: Self) -> i128 {
         self.nanos.div_euclid(unit.nanos) + i128::from(self.nanos.rem_euclid(unit.nanos) > 0)

@@ -117,10 +117,11 @@ pub(crate) fn of_word(word: &str) -> Option<&'static Resource> {
 }
 
 /// Further kinds of Kubernetes and of wide-spread extensions.
-const OTHER_KINDS: &str = "Application AuthorizationPolicy Certificate CiliumNetworkPolicy DestinationRule ExternalSecret Gateway \
-    HelmRelease HTTPRoute IngressRoute IngressRouteTCP Issuer Kustomization Lease PeerAuthentication Redis RedisCluster RedisFailover \
-    RedisReplication RedisSentinel ReplicationController Rollout Route ScaledObject SealedSecret SecretStore TCPRoute TLSRoute \
-    VerticalPodAutoscaler VirtualService VolumeSnapshot";
+const OTHER_KINDS: &str = "Application AuthorizationPolicy Certificate CiliumNetworkPolicy DestinationRule \
+     ExternalSecret Gateway HelmRelease HTTPRoute IngressRoute IngressRouteTCP Issuer \
+     Kustomization Lease PeerAuthentication Redis RedisCluster RedisFailover RedisReplication \
+     RedisSentinel ReplicationController Rollout Route ScaledObject SealedSecret SecretStore \
+     TCPRoute TLSRoute VerticalPodAutoscaler VirtualService VolumeSnapshot";
 
 /// Whether the word names a kind that is known to exist.
 pub(crate) fn is_kind(word: &str) -> bool {

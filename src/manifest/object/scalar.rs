@@ -1,4 +1,5 @@
-//! Resolves plain YAML scalars as kubectl's parser does, which follows YAML 1.1: `yes` is a boolean, `0400` is 256.
+//! Resolves plain YAML scalars as kubectl's parser does, which follows YAML 1.1: `yes` is a
+//! boolean, `0400` is 256.
 
 use serde_json::{Number, Value};
 
@@ -50,7 +51,8 @@ fn number(text: &str) -> Option<Value> {
     Some(value.unwrap_or_else(|| Value::String(text.to_owned())))
 }
 
-/// A float as it is after the way through JSON: `1.0` comes out as `1`; `None` where it is too large.
+/// A float as it is after the way through JSON: `1.0` comes out as `1`; `None` where it is too
+/// large.
 fn float(value: f64) -> Option<Value> {
     const EXACT: f64 = 9_007_199_254_740_992.0;
     if value.fract() == 0.0 && value.abs() <= EXACT {
@@ -63,7 +65,8 @@ fn float(value: f64) -> Option<Value> {
     Number::from_f64(value).map(Value::Number)
 }
 
-/// Sign, then a prefix (`0x`, `0b`, `0o`, or a bare `0` for octal), then digits; as Go's `ParseInt(text, 0, 64)`.
+/// Sign, then a prefix (`0x`, `0b`, `0o`, or a bare `0` for octal), then digits; as Go's
+/// `ParseInt(text, 0, 64)`.
 fn integer(plain: &str) -> Option<Value> {
     let (negative, digits) = match plain.as_bytes().first()? {
         b'-' => (true, &plain[1..]),
@@ -91,7 +94,8 @@ mod tests {
     use rstest::rstest;
     use serde_json::json;
 
-    // Each row was put to `kubectl annotate --local -o json`, which prints an object as kubectl reads it.
+    // Each row was put to `kubectl annotate --local -o json`, which prints an object as kubectl
+    // reads it.
     #[rstest]
     #[case("0400", json!(256))]
     #[case("0o400", json!(256))]

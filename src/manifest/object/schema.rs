@@ -1,4 +1,5 @@
-//! Decodes an object into its Kubernetes type as a strict API server does: unknown fields are noted, wrong types are placed.
+//! Decodes an object into its Kubernetes type as a strict API server does: unknown fields are
+//! noted, wrong types are placed.
 
 use super::pointer;
 use crate::manifest::Quantity;
@@ -323,7 +324,8 @@ pub(in crate::manifest) fn decode_object(
         .map(|(_, _, decode)| decode(value))
 }
 
-/// Whether objects of this kind can have a field at the pointer; `None` for a kind that is not among the API server's own.
+/// Whether objects of this kind can have a field at the pointer; `None` for a kind that is not
+/// among the API server's own.
 pub(crate) fn has_field(api_version: &str, kind: &str, at: &str) -> Option<bool> {
     let mut object = Value::Null;
     let mut leaf = String::new();
@@ -351,7 +353,8 @@ pub(in crate::manifest) fn meant_kind(api_version: &str, kind: &str) -> Option<&
         .map(|(_, name, _)| *name)
 }
 
-/// Whether the API server has a kind that is not decoded, but in another version: `extensions/v1beta1`, or `v1` where `apps/v1` is meant.
+/// Whether the API server has a kind that is not decoded, but in another version:
+/// `extensions/v1beta1`, or `v1` where `apps/v1` is meant.
 pub(in crate::manifest) fn is_served_elsewhere(api_version: &str, kind: &str) -> bool {
     const RETIRED: &[&str] = &[
         "extensions",

@@ -1,9 +1,11 @@
-//! Whether labels match a selector, as controllers, Services, budgets, policies and the scheduler decide it.
+//! Whether labels match a selector, as controllers, Services, budgets, policies and the scheduler
+//! decide it.
 
 use super::json::{labels, list, map, text};
 use serde_json::{Map, Value};
 
-/// Whether a label selector (`matchLabels`, `matchExpressions`) matches; an empty one matches everything, none (null) nothing.
+/// Whether a label selector (`matchLabels`, `matchExpressions`) matches; an empty one matches
+/// everything, none (null) nothing.
 #[must_use]
 pub fn matches(selector: &Value, labels: &Map<String, Value>) -> bool {
     !selector.is_null()
@@ -23,7 +25,8 @@ pub fn holds(wanted: &Map<String, Value>, labels: &Map<String, Value>) -> bool {
     wanted.iter().all(|(key, value)| labels.get(key) == Some(value))
 }
 
-/// One requirement: `{key, operator, values}`. `Gt` and `Lt` compare whole numbers; selectors of nodes alone may have them.
+/// One requirement: `{key, operator, values}`. `Gt` and `Lt` compare whole numbers; selectors of
+/// nodes alone may have them.
 #[must_use]
 pub fn meets(requirement: &Value, labels: &Map<String, Value>) -> bool {
     let label = labels.get(text(requirement, "/key"));
@@ -41,7 +44,8 @@ pub fn meets(requirement: &Value, labels: &Map<String, Value>) -> bool {
     }
 }
 
-/// Whether a pod or its template has an anti-affinity or a spread constraint that selects its own labels.
+/// Whether a pod or its template has an anti-affinity or a spread constraint that selects its own
+/// labels.
 pub(crate) fn is_spread(pod: &Value) -> bool {
     spreading_terms(pod).any(|term| matches(&term["labelSelector"], labels(pod)))
 }

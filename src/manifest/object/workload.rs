@@ -60,7 +60,8 @@ impl<'s> Workload<'s> {
         json::labels(self.object.at(self.template).unwrap_or(&Value::Null))
     }
 
-    /// The labels of its pods, with those that its controller adds and the manifests decide. Each pod of a StatefulSet has its own.
+    /// The labels of its pods, with those that its controller adds and the manifests decide. Each
+    /// pod of a StatefulSet has its own.
     pub(crate) fn pod_labels(&self) -> Vec<Map<String, Value>> {
         const MOST_PODS: u64 = 256;
         let name = self.object.name();
@@ -86,7 +87,8 @@ impl<'s> Workload<'s> {
         labels
     }
 
-    /// How many pods it asks for: 1 where nothing is written, and for a pod and each run of a job; `None` for one a node.
+    /// How many pods it asks for: 1 where nothing is written, and for a pod and each run of a job;
+    /// `None` for one a node.
     #[must_use]
     pub fn replicas(&self) -> Option<u64> {
         match self.object.kind() {
@@ -102,7 +104,8 @@ impl<'s> Workload<'s> {
         !matches!(self.object.kind(), "Job" | "CronJob")
     }
 
-    /// A Job of this name that runs its pods, as `kubectl create job --from` makes one of a CronJob. Its fields keep their places.
+    /// A Job of this name that runs its pods, as `kubectl create job --from` makes one of a
+    /// CronJob. Its fields keep their places.
     pub(crate) fn as_job(&self, name: &str) -> Object {
         let (object, root) =
             (self.object, self.template.strip_suffix("/spec/template").unwrap_or_default());
@@ -127,7 +130,8 @@ impl<'s> Workload<'s> {
         Object { json, places: places.collect(), place: object.place.clone() }
     }
 
-    /// Its containers in order, those that run first (`initContainers`) first; a side car among them is not `init`.
+    /// Its containers in order, those that run first (`initContainers`) first; a side car among
+    /// them is not `init`.
     pub fn containers(&self) -> impl Iterator<Item = Container<'s>> + use<'s> {
         let workload = *self;
         let of = move |field: &str, init: bool| {

@@ -1,4 +1,5 @@
-//! Gives objects without a namespace the one that `kubectl apply -n` would: as the user states it, or as the servers show it.
+//! Gives objects without a namespace the one that `kubectl apply -n` would: as the user states it,
+//! or as the servers show it.
 
 use super::{
     roles::{Call, Server},
@@ -12,7 +13,8 @@ use std::collections::BTreeSet;
 
 const DEFAULT: &str = "default";
 const FIELD: &str = "/metadata/namespace";
-/// Among the places of an object whose namespace was inferred: the host name or the object that shows it.
+/// Among the places of an object whose namespace was inferred: the host name or the object that
+/// shows it.
 const INFERRED_FROM: &str = "/inferred-namespace";
 /// Among the places of an object that shows the namespace, because a server needs it there.
 const NEEDED: &str = "/needed-in-namespace";
@@ -59,8 +61,9 @@ impl ManifestSet {
         }
     }
 
-    /// Moves the objects without a namespace into the only one in which the servers look for their own Services,
-    /// or in which they need one of these objects. A kustomization has its own field for the latter.
+    /// Moves the objects without a namespace into the only one in which the servers look for their
+    /// own Services, or in which they need one of these objects. A kustomization has its own field
+    /// for the latter.
     pub(crate) fn infer_namespace(&mut self, is_kustomized: bool) {
         let in_hosts = self.namespace_in_hosts();
         let needed =
@@ -80,7 +83,8 @@ impl ManifestSet {
         let remedy = "state it with --release-namespace";
         let of_host = || {
             format!(
-                "the namespace of Redis is in no file, so {namespace} is assumed from this host name; {remedy}"
+                "the namespace of Redis is in no file, so {namespace} is assumed from this host \
+                 name; {remedy}"
             )
         };
         let text = self.unstated_namespace().unwrap_or_else(of_host);
@@ -96,8 +100,9 @@ impl ManifestSet {
             lacking.iter().map(|object| format!("{} {}", object.kind(), object.name())).collect();
         let (verb, them) = if names.len() == 1 { ("states", "it") } else { ("state", "them") };
         Some(format!(
-            "{} {verb} no namespace and the servers need {them} in {namespace}, so `kubectl apply -n {namespace}` is assumed; \
-             add `namespace: {namespace}` to {them}, or pass --release-namespace",
+            "{} {verb} no namespace and the servers need {them} in {namespace}, so `kubectl apply \
+             -n {namespace}` is assumed; add `namespace: {namespace}` to {them}, or pass \
+             --release-namespace",
             names.join(", ")
         ))
     }
@@ -109,7 +114,8 @@ impl ManifestSet {
             .find_map(|object| Some((object.namespace(), object.places.get(INFERRED_FROM)?)))
     }
 
-    /// The positions of the objects without a namespace that servers need in their stated one, each with that. All must agree.
+    /// The positions of the objects without a namespace that servers need in their stated one, each
+    /// with that. All must agree.
     fn needed_elsewhere(&self) -> Vec<(usize, String)> {
         let unplaced: Vec<(usize, &Object)> = self
             .objects
@@ -192,7 +198,8 @@ impl ManifestSet {
             return None;
         }
 
-        // A client may mean another Redis, or be wrong. So may a single Redis, which has no peer to look for.
+        // A client may mean another Redis, or be wrong. So may a single Redis, which has no peer to
+        // look for.
         let index = Index::of(self);
         let roles = Roles { clients: Vec::new(), exporters: Vec::new(), ..Roles::of_index(&index) };
         let servers = || roles.servers().filter(|server| server.id.workload.namespace == DEFAULT);
@@ -214,7 +221,8 @@ impl ManifestSet {
         let is_taken = unplaced
             .iter()
             .any(|object| index.named(object.kind(), namespace, object.name()).is_some());
-        // A client that is applied with the servers expects them in `default`. Their own names may be left from a tutorial.
+        // A client that is applied with the servers expects them in `default`. Their own names may
+        // be left from a tutorial.
         let is_expected_in_default = named_namespaces(unplaced.iter().copied(), &services)
             .iter()
             .any(|(other, _)| *other == DEFAULT);
@@ -228,7 +236,8 @@ impl ManifestSet {
         Some(((*namespace).to_owned(), place.clone()))
     }
 
-    /// Whether no object declares this namespace, and `default`, a declared one or one in a client's address is spelt nearly like it.
+    /// Whether no object declares this namespace, and `default`, a declared one or one in a
+    /// client's address is spelt nearly like it.
     fn is_misspelt(&self, namespace: &str, services: &BTreeSet<&str>) -> bool {
         let mut known: BTreeSet<&str> =
             self.objects.iter().map(Object::namespace).chain([DEFAULT]).collect();
@@ -335,7 +344,8 @@ fn search<'v>(value: &'v Value, services: &BTreeSet<&str>) -> Vec<(&'v str, Stri
     found
 }
 
-/// The namespace in `SERVICE.NAMESPACE.svc` or `POD.SERVICE.NAMESPACE`. Two labels alone may be a file, such as `redis.conf`.
+/// The namespace in `SERVICE.NAMESPACE.svc` or `POD.SERVICE.NAMESPACE`. Two labels alone may be a
+/// file, such as `redis.conf`.
 fn namespace_of<'h>(host: &'h str, services: &BTreeSet<&str>) -> Option<&'h str> {
     let is_pod = |label: &str| {
         label.rsplit_once('-').is_some_and(|(_, ordinal)| ordinal.parse::<u32>().is_ok())
@@ -367,8 +377,9 @@ mod tests {
     use proptest::prelude::*;
 
     const OWN: &str = "redis-0.redis.shop.svc.cluster.local";
-    const CLIENT: &str = "{apiVersion: v1, kind: Pod, metadata: {name: web}, \
-        spec: {containers: [{name: a, image: web, env: [{name: REDIS_HOST, value: redis.blog.svc}]}]}}";
+    const CLIENT: &str = "{apiVersion: v1, kind: Pod, metadata: {name: web}, spec: {containers: \
+                          [{name: a, image: web, env: [{name: REDIS_HOST, value: \
+                          redis.blog.svc}]}]}}";
 
     #[rstest::rstest]
     #[case::a_full_name(OWN, "", None, "shop")]
@@ -423,7 +434,8 @@ spec:
     metadata: {{labels: {{app: redis}}}}
     spec: {{containers: [{{name: redis, image: redis, env: [{{name: PEER, value: '{host}'}}]}}]}}
 ---
-{{apiVersion: v1, kind: Service, metadata: {{name: redis}}, spec: {{selector: {{app: redis}}, ports: [{{port: 6379}}]}}}}
+{{apiVersion: v1, kind: Service, metadata: {{name: redis}}, spec: {{selector: {{app: redis}}, \
+             ports: [{{port: 6379}}]}}}}
 ---
 {more}"
         );
@@ -447,11 +459,13 @@ spec:
     metadata: {labels: {app: redis}}
     spec:
       initContainers: [{name: wait, image: redis, command: [redis-cli, -h, asked, ping]}]
-      containers: [{name: redis, image: redis, args: [--replicaof, primary, '6379'], envFrom: [{secretRef: {name: login}}]}]
-      volumes: [{name: a, configMap: {name: conf}}, {name: b, persistentVolumeClaim: {claimName: data}}]
+      containers: [{name: redis, image: redis, args: [--replicaof, primary, '6379'], envFrom: \
+                          [{secretRef: {name: login}}]}]
+      volumes: [{name: a, configMap: {name: conf}}, {name: b, persistentVolumeClaim: {claimName: \
+                          data}}]
 ";
-    const OTHER: &str = "{apiVersion: v1, kind: Pod, metadata: {name: other}, \
-        spec: {containers: [{name: a, image: redis, envFrom: [{secretRef: {name: login}}]}]}}";
+    const OTHER: &str = "{apiVersion: v1, kind: Pod, metadata: {name: other}, spec: {containers: \
+                         [{name: a, image: redis, envFrom: [{secretRef: {name: login}}]}]}}";
 
     fn beside_stated(kind: &str, name: &str, more: &str) -> ManifestSet {
         let spec = if kind == "Service" {
@@ -460,7 +474,8 @@ spec:
             ""
         };
         let text = format!(
-            "{STATED}---\n{{apiVersion: v1, kind: {kind}, metadata: {{name: {name}}}{spec}}}\n---\n{more}"
+            "{STATED}---\n{{apiVersion: v1, kind: {kind}, metadata: {{name: \
+             {name}}}{spec}}}\n---\n{more}"
         );
         let mut set = ManifestSet::default();
         set.read_in(&text, "a.yaml".as_ref()).expect("manifests");

@@ -33,7 +33,8 @@ impl ManifestSet {
             .collect()
     }
 
-    /// Those of them that run once with the tools of Redis, and name this Redis or may form its Cluster. They name no outside host.
+    /// Those of them that run once with the tools of Redis, and name this Redis or may form its
+    /// Cluster. They name no outside host.
     pub(crate) fn setting_redis_up(&self, roles: &Roles) -> Vec<&Object> {
         let is_cluster = roles.redis.iter().any(Redis::is_cluster);
         let index = Index::of(self);
@@ -74,7 +75,8 @@ fn is_exporter(container: &Container<'_>, roles: &Roles) -> bool {
 }
 
 impl Object {
-    /// Whether it is a workload, or a custom resource with an image or a chart, of which a controller may make pods.
+    /// Whether it is a workload, or a custom resource with an image or a chart, of which a
+    /// controller may make pods.
     pub(crate) fn starts_pods(&self) -> bool {
         if is_built_in(self.api_version()) || products::mentions_any_server(self.kind()) {
             return Workload::of(self).is_some();

@@ -1,4 +1,5 @@
-//! Picks out what any file says about a Redis server, so that a change to it is not passed over. It renders nothing.
+//! Picks out what any file says about a Redis server, so that a change to it is not passed over. It
+//! renders nothing.
 
 use super::untested::is_of_an_operator;
 use crate::{
@@ -86,7 +87,8 @@ fn has_settings(text: &str) -> bool {
         .any(|(name, _)| SETTINGS.contains(&name))
 }
 
-/// Whether a text that cannot be parsed looks like a manifest of a Redis. One that only names its address does not.
+/// Whether a text that cannot be parsed looks like a manifest of a Redis. One that only names its
+/// address does not.
 pub(in crate::manifest) fn is_about_redis(path: &Path, text: &str) -> bool {
     let is_manifest = ["kind", "apiVersion"]
         .iter()
@@ -233,7 +235,8 @@ fn is_of_redis(object: &Object) -> bool {
     }
 }
 
-/// All of a release of Redis, or else the values of a Redis within it. A release of a folder is tested as that folder.
+/// All of a release of Redis, or else the values of a Redis within it. A release of a folder is
+/// tested as that folder.
 fn release(object: &Object) -> Vec<String> {
     let spec = &object.json["spec"];
     let is_folder = spec["path"].is_string() && spec["patches"].is_null()
@@ -286,7 +289,8 @@ mod tests {
     use super::*;
     use proptest::{prelude::*, sample::select};
 
-    const RELEASE: &str = "{apiVersion: helm.toolkit.fluxcd.io/v2, kind: HelmRelease, metadata: {name: a}, spec: {chart: {spec: {chart: CHART}}, values: VALUES}}";
+    const RELEASE: &str = "{apiVersion: helm.toolkit.fluxcd.io/v2, kind: HelmRelease, metadata: \
+                           {name: a}, spec: {chart: {spec: {chart: CHART}}, values: VALUES}}";
 
     #[rstest::rstest]
     #[case::a_release_of_redis("r.yaml", &RELEASE.replace("CHART", "redis").replace("VALUES", "{persistence: X}"), true)]

@@ -1,13 +1,16 @@
-//! Whether a deployment tool deletes the claim of a Redis at an upgrade. A run never does, so it cannot show that.
+//! Whether a deployment tool deletes the claim of a Redis at an upgrade. A run never does, so it
+//! cannot show that.
 
 use super::roles::{Redis, Volume};
 use crate::manifest::{ManifestSet, Object, ObjectKey, Removal, pointer};
 
-/// Rendered manifests no longer show their tool. So `gate` leaves its answer on the old workload: a sentence, or nothing if the claim stays.
+/// Rendered manifests no longer show their tool. So `gate` leaves its answer on the old workload: a
+/// sentence, or nothing if the claim stays.
 const ANSWER: &str = "/metadata/annotations/redis-conformance.local~1claim-deletion";
 
 impl Redis {
-    /// Says which object the change deletes with the data, and why. `set` has this Redis, and `removal` knows the tool.
+    /// Says which object the change deletes with the data, and why. `set` has this Redis, and
+    /// `removal` knows the tool.
     pub(crate) fn claim_deletion(
         &self,
         set: &ManifestSet,

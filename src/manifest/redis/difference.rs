@@ -57,7 +57,8 @@ impl ManifestSet {
         found
     }
 
-    /// The index of the Redis in this set that becomes the one at `index` of the `new` set; `None` if that one is added.
+    /// The index of the Redis in this set that becomes the one at `index` of the `new` set; `None`
+    /// if that one is added.
     pub(crate) fn counterpart(&self, new: &Self, index: usize) -> Option<usize> {
         *Roles::of(self).counterparts(&Roles::of(new)).get(index)?
     }
@@ -66,7 +67,8 @@ impl ManifestSet {
 type Likeness<'f> = &'f dyn Fn(&Redis, &Redis) -> bool;
 
 impl Roles {
-    /// For each `new` Redis, the index of the one that becomes it. A Redis is followed by its name, its data, its Services and its clients.
+    /// For each `new` Redis, the index of the one that becomes it. A Redis is followed by its name,
+    /// its data, its Services and its clients.
     pub(crate) fn counterparts(&self, new: &Self) -> Vec<Option<usize>> {
         let has_its_data = |old: &Redis, new: &Redis| match (&old.data.volume, &new.data.volume) {
             (Volume::Claim { name, .. }, Volume::Claim { name: other, .. }) => {
@@ -165,12 +167,15 @@ mod tests {
             (if tie == "data" { role } else { name }, if tie == "service" { role } else { name });
         let variable = if tie == "client" { role } else { name }.to_uppercase();
         format!(
-            "---\n{{apiVersion: v1, kind: Pod, metadata: {{name: {name}, labels: {{app: {name}}}}}, spec: {{
+            "---\n{{apiVersion: v1, kind: Pod, metadata: {{name: {name}, labels: {{app: \
+             {name}}}}}, spec: {{
   containers: [{{name: redis, image: redis, volumeMounts: [{{name: data, mountPath: /data}}]}}],
   volumes: [{{name: data, persistentVolumeClaim: {{claimName: {claim}}}}}]}}}}
----\n{{apiVersion: v1, kind: Service, metadata: {{name: {service}}}, spec: {{selector: {{app: {name}}}, ports: [{{port: 6379}}]}}}}
+---\n{{apiVersion: v1, kind: Service, metadata: {{name: {service}}}, spec: {{selector: {{app: \
+             {name}}}, ports: [{{port: 6379}}]}}}}
 ---\n{{apiVersion: v1, kind: Pod, metadata: {{name: web-{role}}}, spec: {{
-  containers: [{{name: web, image: web, env: [{{name: {variable}_URL, value: 'redis://{service}:6379'}}]}}]}}}}\n"
+  containers: [{{name: web, image: web, env: [{{name: {variable}_URL, value: \
+             'redis://{service}:6379'}}]}}]}}}}\n"
         )
     }
 
@@ -187,12 +192,12 @@ mod tests {
 
     #[test]
     fn a_new_field_and_a_missing_object_are_named() {
-        let before = set(
-            "apiVersion: v1\nkind: PersistentVolumeClaim\nmetadata: {name: c, namespace: ns}\nspec: {accessModes: [ReadWriteOnce]}\n---\napiVersion: v1\nkind: ConfigMap\nmetadata: {name: m, namespace: ns}\n",
-        );
-        let after = set(
-            "apiVersion: v1\nkind: PersistentVolumeClaim\nmetadata: {name: c, namespace: ns}\nspec: {accessModes: [ReadWriteOnce], storageClassName: fast}\n",
-        );
+        let before = set("apiVersion: v1\nkind: PersistentVolumeClaim\nmetadata: {name: c, \
+                          namespace: ns}\nspec: {accessModes: [ReadWriteOnce]}\n---\napiVersion: \
+                          v1\nkind: ConfigMap\nmetadata: {name: m, namespace: ns}\n");
+        let after = set("apiVersion: v1\nkind: PersistentVolumeClaim\nmetadata: {name: c, \
+                         namespace: ns}\nspec: {accessModes: [ReadWriteOnce], storageClassName: \
+                         fast}\n");
         let listed: Vec<String> =
             before.differences(&after).iter().map(ToString::to_string).collect();
         assert_eq!(

@@ -1,4 +1,5 @@
-//! Follows what the manifests declare around a Redis to its other end, and lists what has none. It judges no start script.
+//! Follows what the manifests declare around a Redis to its other end, and lists what has none. It
+//! judges no start script.
 
 use super::{
     roles::{Monitor, Redis, Roles, Sentinel},
@@ -26,10 +27,12 @@ const CLAIM: &str = "PersistentVolumeClaim";
 pub(crate) enum LooseEnd<'s> {
     /// Redis reads no config file, and no pod has this ConfigMap, which holds one.
     SpareConfig { holder: &'s Object, key: &'s str },
-    /// Its pod needs an object that no file has, or a key that the object lacks. `similar` is a name that a file has.
+    /// Its pod needs an object that no file has, or a key that the object lacks. `similar` is a
+    /// name that a file has.
     Missing { reference: Reference, similar: Option<&'s str> },
-    /// No Service leads to it, and its pod has no client. `meant` selects it at another port, or has its port and selects no pod.
-    /// `is_needed` is false if the set has other programs, and none of them has a variable about Redis.
+    /// No Service leads to it, and its pod has no client. `meant` selects it at another port, or
+    /// has its port and selects no pod. `is_needed` is false if the set has other programs, and
+    /// none of them has a variable about Redis.
     NoService { meant: Option<&'s Object>, is_needed: bool },
 }
 
@@ -48,7 +51,8 @@ pub(crate) struct Ends<'s> {
     idle_services: OnceLock<HashMap<&'s str, &'s Object>>,
     /// Whether a program that is no server has a variable about Redis.
     has_client: OnceLock<bool>,
-    /// The texts of custom resources. An operator or a release may make or use an object of such a name.
+    /// The texts of custom resources. An operator or a release may make or use an object of such a
+    /// name.
     of_custom_resources: OnceLock<HashSet<&'s str>>,
 }
 
@@ -148,7 +152,8 @@ impl<'s> Ends<'s> {
         Some(LooseEnd::Missing { reference, similar })
     }
 
-    /// Many objects are made outside the files on purpose, Secrets above all. One counts only if something shows that it belongs here.
+    /// Many objects are made outside the files on purpose, Secrets above all. One counts only if
+    /// something shows that it belongs here.
     fn missing_object(&self, owner: &'s Object, reference: Reference) -> Option<LooseEnd<'s>> {
         let name = reference.to.name.as_str();
         let kind =
@@ -350,7 +355,8 @@ fn may_have_service(set: &Index<'_>, client: &Object, name: &str) -> bool {
 }
 
 impl Sentinel {
-    /// Its first monitor, if each one names a host of these files that nothing has. A script or another image may fill in any host.
+    /// Its first monitor, if each one names a host of these files that nothing has. A script or
+    /// another image may fill in any host.
     pub(crate) fn stray_monitor(&self, set: &Index<'_>) -> Option<&Monitor> {
         let (namespace, workload) = (
             self.server.id.workload.namespace.as_str(),
@@ -387,7 +393,8 @@ mod tests {
 {apiVersion: v1, kind: Secret, metadata: {name: login}, stringData: {user: shop}}
 ---
 {apiVersion: v1, kind: Pod, metadata: {name: redis},
- spec: {containers: [{name: c, image: redis, env: [{name: P, valueFrom: {secretKeyRef: {name: login, key: password}}}]}]}}
+ spec: {containers: [{name: c, image: redis, env: [{name: P, valueFrom: {secretKeyRef: {name: \
+                       login, key: password}}}]}]}}
 ";
 
     #[rstest::rstest]
@@ -403,8 +410,8 @@ mod tests {
         let mut yaml = SET.to_owned();
         for (number, source) in sources.iter().enumerate() {
             yaml += &format!(
-                "---\napiVersion: external-secrets.io/v1\nkind: ExternalSecret\nmetadata: {{name: e{number}}}\n\
-                 spec: {{target: {{name: login, creationPolicy: Merge}}, {source}}}\n"
+                "---\napiVersion: external-secrets.io/v1\nkind: ExternalSecret\nmetadata: {{name: \
+                 e{number}}}\nspec: {{target: {{name: login, creationPolicy: Merge}}, {source}}}\n"
             );
         }
         let set = ManifestSet::parse(&yaml, "a.yaml").expect("manifests");

@@ -1,4 +1,5 @@
-//! The libraries that keep jobs in Redis, and how commands, settings and dependency files name them.
+//! The libraries that keep jobs in Redis, and how commands, settings and dependency files name
+//! them.
 
 use crate::{
     base::trust::Trust,
@@ -87,7 +88,8 @@ pub(in crate::manifest) fn named_by(words: &[String]) -> Option<&'static JobLibr
     ALL.iter().find(|library| library.words.iter().any(has))
 }
 
-/// The first one that a dependency file in this folder names. A file that cannot be read shows nothing.
+/// The first one that a dependency file in this folder names. A file that cannot be read shows
+/// nothing.
 pub(in crate::manifest) fn in_folder(
     folder: &Path,
     trust: &Trust,

@@ -1,4 +1,5 @@
-//! Finds the Redis in a set of objects: who is who, which objects it needs, and stand-ins for what the files lack.
+//! Finds the Redis in a set of objects: who is who, which objects it needs, and stand-ins for what
+//! the files lack.
 
 mod apply_namespace;
 mod beside;

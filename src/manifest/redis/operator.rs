@@ -1,4 +1,5 @@
-//! An operator among manifests: the objects that install it, what its resource needs, and the objects that it makes.
+//! An operator among manifests: the objects that install it, what its resource needs, and the
+//! objects that it makes.
 
 use crate::manifest::{
     Index, ManifestSet, Object, ObjectKey, Roles, Workload,
@@ -7,7 +8,8 @@ use crate::manifest::{
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
-/// The annotation of an object that an operator makes, with `KIND/NAME` of its resource. Such an object is awaited, not applied.
+/// The annotation of an object that an operator makes, with `KIND/NAME` of its resource. Such an
+/// object is awaited, not applied.
 const MADE_FOR: &str = "/metadata/annotations/redis-conformance.io~1made-for";
 pub(crate) const CRD: &str = "CustomResourceDefinition";
 
@@ -23,7 +25,8 @@ impl Object {
     }
 }
 
-/// The Secrets, ConfigMaps, claims and accounts that an object names anywhere. The fields of a custom resource are not known.
+/// The Secrets, ConfigMaps, claims and accounts that an object names anywhere. The fields of a
+/// custom resource are not known.
 pub(crate) fn named_by<'o>(
     object: &'o Object,
     all: &'o [Object],
@@ -37,7 +40,8 @@ pub(crate) fn named_by<'o>(
     })
 }
 
-/// The objects that install the operator of a resource: the definitions of its group, the workloads that may read them, and their rights.
+/// The objects that install the operator of a resource: the definitions of its group, the workloads
+/// that may read them, and their rights.
 pub(crate) fn installation(resource: &Object, all: &[Object]) -> Vec<Object> {
     let bindings = |workload: &Workload<'_>| {
         let account = workload
@@ -115,7 +119,8 @@ pub(crate) fn export(resource: &Object, live: &[Value]) -> Vec<Object> {
         objects: live.iter().filter(is_owned).map(manifest).collect(),
         remarks: Vec::new(),
     };
-    // The operator moves other labels from pod to pod. The live Service says which pods it leads to.
+    // The operator moves other labels from pod to pod. The live Service says which pods it leads
+    // to.
     let labels: Vec<_> = set.workloads().flat_map(|workload| workload.labels().clone()).collect();
     for service in set.objects.iter_mut().filter(|object| object.kind() == "Service") {
         if let Some(selector) =
@@ -130,7 +135,8 @@ pub(crate) fn export(resource: &Object, live: &[Value]) -> Vec<Object> {
     set.objects
 }
 
-/// Lets a container on the port of Redis, such as Dragonfly, count as one. Its settings are read from the running server.
+/// Lets a container on the port of Redis, such as Dragonfly, count as one. Its settings are read
+/// from the running server.
 fn name_unknown_servers(set: &mut ManifestSet) {
     let known: Vec<ObjectKey> = Roles::of_index(&Index::of(set))
         .servers()

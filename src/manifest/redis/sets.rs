@@ -1,4 +1,5 @@
-//! Finds the Redis that replicate or shard with each other, and those of them that are configured alike.
+//! Finds the Redis that replicate or shard with each other, and those of them that are configured
+//! alike.
 
 use super::roles::{Command, Redis, Script, Server, Volume};
 use crate::{
@@ -8,7 +9,8 @@ use crate::{
 use serde_json::{Value, json};
 use std::mem::discriminant;
 
-/// A Cluster needs three masters, so a smaller workload is one part of a Cluster of several workloads.
+/// A Cluster needs three masters, so a smaller workload is one part of a Cluster of several
+/// workloads.
 const SMALLEST_CLUSTER: u64 = 3;
 /// Settings that give each server its own address and files.
 const OWN_SETTINGS: [&str; 8] = [
@@ -65,7 +67,8 @@ impl Index<'_> {
 }
 
 impl Roles {
-    /// The indices of the Redis of each set, a master before its replicas. A Redis is alone unless the manifests show its peers.
+    /// The indices of the Redis of each set, a master before its replicas. A Redis is alone unless
+    /// the manifests show its peers.
     pub(crate) fn sets(&self, index: &Index<'_>) -> Vec<Vec<usize>> {
         let mut creations = Vec::new();
         if self.redis.iter().any(Redis::is_cluster) {
@@ -105,7 +108,8 @@ impl Roles {
         })
     }
 
-    /// The workloads whose fixed `replicaof` names a workload that has one too, each with that workload.
+    /// The workloads whose fixed `replicaof` names a workload that has one too, each with that
+    /// workload.
     pub(crate) fn chained_replicas(&self) -> Vec<(String, String)> {
         let chain = |redis: &Redis| {
             let followed = self.fixed_master(redis)?;
@@ -124,7 +128,8 @@ impl Roles {
             .then_some(master)
     }
 
-    /// The end of the chain of `replicaof`; `None` if a host leads to several Redis, or the chain is a circle.
+    /// The end of the chain of `replicaof`; `None` if a host leads to several Redis, or the chain
+    /// is a circle.
     fn top_master(&self, mut own: usize) -> Option<usize> {
         for _ in 0..self.redis.len() {
             let redis = &self.redis[own];
@@ -257,7 +262,8 @@ impl Redis {
         settings
     }
 
-    /// The `spec` of its workload without names, and without the fields that the settings and the volume stand for.
+    /// The `spec` of its workload without names, and without the fields that the settings and the
+    /// volume stand for.
     fn common_spec(&self, object: &Object) -> Value {
         let mut json = object.json.clone();
         for field in ["args", "command", "env", "envFrom", "name", "ports", "volumeMounts"] {
@@ -302,10 +308,12 @@ mod tests {
                 "---\napiVersion: v1\nmetadata: {{name: r{number}, labels: {{app: r{number}}}}}\n"
             );
             text += &format!(
-                "{head}kind: Pod\nspec: {{containers: [{{name: a, image: 'redis:7', command: [sh, -c, '{script}']}}]}}\n"
+                "{head}kind: Pod\nspec: {{containers: [{{name: a, image: 'redis:7', command: [sh, \
+                 -c, '{script}']}}]}}\n"
             );
             text += &format!(
-                "{head}kind: Service\nspec: {{selector: {{app: r{number}}}, ports: [{{port: 6379}}]}}\n"
+                "{head}kind: Service\nspec: {{selector: {{app: r{number}}}, ports: [{{port: \
+                 6379}}]}}\n"
             );
         }
         ManifestSet::parse(&text, "a.yaml").expect("manifests")

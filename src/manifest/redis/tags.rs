@@ -1,4 +1,5 @@
-//! What the tag of an image tells without the image: data format, settings, bundled modules, and whether it was withdrawn.
+//! What the tag of an image tells without the image: data format, settings, bundled modules, and
+//! whether it was withdrawn.
 //!
 //! `docs/reference/versions.md` has the sources.
 
@@ -10,7 +11,8 @@ enum Product {
     Valkey,
 }
 
-/// The versions of a product from one on, until the next row. The last row says nothing of later versions.
+/// The versions of a product from one on, until the next row. The last row says nothing of later
+/// versions.
 struct Row {
     product: Product,
     since: (u32, u32),
@@ -31,33 +33,37 @@ const VERSIONS: &[Row] = &[
         Product::Redis,
         (7, 2),
         11,
-        "cluster-announce-human-nodename locale-collate set-max-listpack-entries set-max-listpack-value",
+        "cluster-announce-human-nodename locale-collate set-max-listpack-entries \
+         set-max-listpack-value",
     ),
     row(
         Product::Redis,
         (7, 4),
         12,
-        "aof-rewrite-cpulist bgsave-cpulist bio-cpulist hide-user-data-from-log max-new-connections-per-cycle \
-        max-new-tls-connections-per-cycle server-cpulist",
+        "aof-rewrite-cpulist bgsave-cpulist bio-cpulist hide-user-data-from-log \
+         max-new-connections-per-cycle max-new-tls-connections-per-cycle server-cpulist",
     ),
     row(
         Product::Redis,
         (8, 2),
         12,
-        "cluster-compatibility-sample-ratio cluster-slot-stats-enabled replica-full-sync-buffer-limit vset-force-single-threaded-execution",
+        "cluster-compatibility-sample-ratio cluster-slot-stats-enabled \
+         replica-full-sync-buffer-limit vset-force-single-threaded-execution",
     ),
     row(
         Product::Redis,
         (8, 6),
         13,
-        "aof-load-corrupt-tail-max-size cluster-slot-migration-handoff-max-lag-bytes cluster-slot-migration-write-pause-timeout \
-        key-memory-histograms lookahead stream-idmp-duration stream-idmp-maxsize tls-auth-clients-user",
+        "aof-load-corrupt-tail-max-size cluster-slot-migration-handoff-max-lag-bytes \
+         cluster-slot-migration-write-pause-timeout key-memory-histograms lookahead \
+         stream-idmp-duration stream-idmp-maxsize tls-auth-clients-user",
     ),
     row(
         Product::Redis,
         (8, 8),
         14,
-        "array-slice-size array-sparse-kmax array-sparse-kmin slowlog-entry-max-argc slowlog-entry-max-string-len",
+        "array-slice-size array-sparse-kmax array-sparse-kmin slowlog-entry-max-argc \
+         slowlog-entry-max-string-len",
     ),
     row(Product::Redis, (8, 10), 15, ""),
     row(Product::Valkey, (7, 2), 11, ""),
@@ -69,19 +75,23 @@ const VERSIONS: &[Row] = &[
 const EARLY_SETTINGS: &[((u32, u32), &str)] = &[
     (
         (6, 0),
-        "aclfile acllog-max-len io-threads io-threads-do-reads lazyfree-lazy-user-del masteruser repl-diskless-load tls-port user",
+        "aclfile acllog-max-len io-threads io-threads-do-reads lazyfree-lazy-user-del masteruser \
+         repl-diskless-load tls-port user",
     ),
     (
         (6, 2),
-        "acl-pubsub-default cluster-allow-replica-migration lazyfree-lazy-user-flush maxmemory-eviction-tenacity proc-title-template \
-        replica-announced sanitize-dump-payload set-proc-title",
+        "acl-pubsub-default cluster-allow-replica-migration lazyfree-lazy-user-flush \
+         maxmemory-eviction-tenacity proc-title-template replica-announced sanitize-dump-payload \
+         set-proc-title",
     ),
     (
         (7, 0),
-        "aof-timestamp-enabled appenddirname busy-reply-threshold cluster-announce-hostname cluster-port cluster-preferred-endpoint-type \
-        enable-debug-command enable-module-command enable-protected-configs hash-max-listpack-entries hash-max-listpack-value \
-        latency-tracking list-max-listpack-size maxmemory-clients repl-diskless-sync-max-replicas shutdown-on-sigint shutdown-on-sigterm \
-        shutdown-timeout zset-max-listpack-entries zset-max-listpack-value",
+        "aof-timestamp-enabled appenddirname busy-reply-threshold cluster-announce-hostname \
+         cluster-port cluster-preferred-endpoint-type enable-debug-command enable-module-command \
+         enable-protected-configs hash-max-listpack-entries hash-max-listpack-value \
+         latency-tracking list-max-listpack-size maxmemory-clients \
+         repl-diskless-sync-max-replicas shutdown-on-sigint shutdown-on-sigterm shutdown-timeout \
+         zset-max-listpack-entries zset-max-listpack-value",
     ),
 ];
 /// The same for the options of `sentinel` lines.
@@ -94,19 +104,20 @@ const NEW_COMMANDS: &[((u32, u32), &str)] = &[
     ((6, 0), "ACL HELLO LPOS"),
     (
         (6, 2),
-        "BLMOVE COPY FAILOVER GEOSEARCH GEOSEARCHSTORE GETDEL GETEX HRANDFIELD LMOVE RESET SMISMEMBER XAUTOCLAIM ZDIFF ZDIFFSTORE ZINTER \
-        ZMSCORE ZRANDMEMBER ZRANGESTORE ZUNION",
+        "BLMOVE COPY FAILOVER GEOSEARCH GEOSEARCHSTORE GETDEL GETEX HRANDFIELD LMOVE RESET \
+         SMISMEMBER XAUTOCLAIM ZDIFF ZDIFFSTORE ZINTER ZMSCORE ZRANDMEMBER ZRANGESTORE ZUNION",
     ),
     (
         (7, 0),
-        "BLMPOP BZMPOP EVALSHA_RO EVAL_RO EXPIRETIME FCALL FCALL_RO FUNCTION LCS LMPOP PEXPIRETIME SINTERCARD SORT_RO SPUBLISH SSUBSCRIBE \
-        SUNSUBSCRIBE ZINTERCARD ZMPOP",
+        "BLMPOP BZMPOP EVALSHA_RO EVAL_RO EXPIRETIME FCALL FCALL_RO FUNCTION LCS LMPOP \
+         PEXPIRETIME SINTERCARD SORT_RO SPUBLISH SSUBSCRIBE SUNSUBSCRIBE ZINTERCARD ZMPOP",
     ),
     ((7, 2), "MYSHARDID NO-TOUCH SETINFO WAITAOF"),
     ((7, 4), "HEXPIRE HEXPIREAT HEXPIRETIME HPERSIST HPEXPIRE HPEXPIREAT HPEXPIRETIME HPTTL HTTL"),
     (
         (8, 0),
-        "HGETDEL HGETEX HSETEX VADD VCARD VDIM VEMB VGETATTR VINFO VISMEMBER VLINKS VRANDMEMBER VREM VSETATTR VSIM",
+        "HGETDEL HGETEX HSETEX VADD VCARD VDIM VEMB VGETATTR VINFO VISMEMBER VLINKS VRANDMEMBER \
+         VREM VSETATTR VSIM",
     ),
     ((8, 2), "SLOT-STATS XACKDEL XDELEX"),
 ];
@@ -122,7 +133,8 @@ fn first_version_with(command: &str) -> Option<(u32, u32)> {
 /// The last RDB version that Redis and Valkey share.
 const LAST_COMMON_RDB: u32 = 11;
 
-/// From this major version on, the entry point of the official Redis image loads every module in [`MODULE_FOLDER`].
+/// From this major version on, the entry point of the official Redis image loads every module in
+/// [`MODULE_FOLDER`].
 const MODULES_SINCE: u32 = 8;
 const MODULE_FOLDER: &str = "/usr/local/lib/redis/modules";
 const MODULE_COMMANDS: [&str; 8] =
@@ -135,7 +147,8 @@ const MODULES: &[(&str, &[&str])] = &[
     ("rejson.so", &[]),
 ];
 
-/// Owners on Docker Hub that keep only `latest`, each with the owner that has copies of the other tags.
+/// Owners on Docker Hub that keep only `latest`, each with the owner that has copies of the other
+/// tags.
 const WITHDRAWN: &[(&str, &str)] = &[("bitnami", "bitnamilegacy")];
 
 /// Whether one image reads the data files of another.
@@ -150,14 +163,16 @@ pub(crate) enum Readable {
 }
 
 impl ImageRef {
-    /// The settings that came after Redis 7.0, each with the first version that is known to have it.
+    /// The settings that came after Redis 7.0, each with the first version that is known to have
+    /// it.
     pub(crate) fn later_settings() -> impl Iterator<Item = (&'static str, (u32, u32))> {
         VERSIONS
             .iter()
             .flat_map(|row| row.new_settings.split_whitespace().map(|name| (name, row.since)))
     }
 
-    /// The oldest and the newest version that the tag may stand for. `7` is any 7.x, and `latest` any version.
+    /// The oldest and the newest version that the tag may stand for. `7` is any 7.x, and `latest`
+    /// any version.
     pub(crate) fn versions(&self) -> [(u32, u32); 2] {
         let version = self.tag.as_deref().and_then(|tag| tag.split('-').next()).unwrap_or_default();
         let mut numbers = version.split('.').map_while(|number| number.parse::<u32>().ok());
@@ -177,7 +192,8 @@ impl ImageRef {
             .filter(move |row| is_known && row.product == product && row.since <= version)
     }
 
-    /// Whether it reads the files of `old` with its default settings; `None` if the tags do not tell.
+    /// Whether it reads the files of `old` with its default settings; `None` if the tags do not
+    /// tell.
     pub(crate) fn reads_files_of(&self, old: &Self) -> Option<Readable> {
         let is_beyond = |image: &Self, version| {
             image.rows((u32::MAX, 0)).next_back().is_some_and(|last| last.since < version)
@@ -241,7 +257,8 @@ impl ImageRef {
         }
     }
 
-    /// Whether it may have a command that a plain Redis 7.0 lacks. `is_known` says that some Redis has one of this name.
+    /// Whether it may have a command that a plain Redis 7.0 lacks. `is_known` says that some Redis
+    /// has one of this name.
     pub(crate) fn may_add_command(&self, name: &str, is_known: bool) -> bool {
         let newest = self.versions()[1];
         let last_in_table = if self.family() == Some(Family::Valkey) { (7, 2) } else { (8, 2) };
@@ -263,7 +280,8 @@ impl ImageRef {
         first_version_with(name).is_some_and(|since| since > self.versions()[1])
     }
 
-    /// Whether it is an official Redis, and the setting came after every version that its tag may stand for.
+    /// Whether it is an official Redis, and the setting came after every version that its tag may
+    /// stand for.
     pub(crate) fn lacks_setting(&self, name: &str) -> bool {
         let newest = self.versions()[1];
         let has_it = |names: &str| names.split_whitespace().any(|new| new == name);
@@ -292,7 +310,8 @@ impl ImageRef {
         })
     }
 
-    /// Whether it has a setting that a plain Redis of an earlier version behind the same tag refuses.
+    /// Whether it has a setting that a plain Redis of an earlier version behind the same tag
+    /// refuses.
     pub(crate) fn adds_setting(&self, name: &str) -> bool {
         let [oldest, newest] = self.versions();
         self.rows(newest)
@@ -304,7 +323,8 @@ impl ImageRef {
                 .any(|prefix| name.starts_with(prefix))
     }
 
-    /// The copy of an image whose tag was withdrawn. A mirror may still have the tag, and a digest needs none.
+    /// The copy of an image whose tag was withdrawn. A mirror may still have the tag, and a digest
+    /// needs none.
     pub(crate) fn withdrawn_to(&self) -> Option<Self> {
         let is_on_hub = ["docker.io", "registry-1.docker.io", "registry.hub.docker.com"]
             .contains(&self.registry.as_str());

@@ -64,8 +64,14 @@ pub(in crate::manifest) fn of_operators(set: &ManifestSet) -> Vec<Untested> {
         is_of_an_operator(object) && !set.objects.iter().any(|other| is_owned_by(object, other))
     });
     let resources = resources.map(|object| {
-        let command = format!("redis-conformance verify {} --target kind --with OPERATOR", object.place.file.display());
-        let reason = format!("it is made by an operator, which needs a cluster; with the operator's manifests or chart, run: {command}");
+        let command = format!(
+            "redis-conformance verify {} --target kind --with OPERATOR",
+            object.place.file.display()
+        );
+        let reason = format!(
+            "it is made by an operator, which needs a cluster; with the operator's manifests or \
+             chart, run: {command}"
+        );
         Untested { needs_operator: true, ..Untested::of(object, object.place.clone(), reason) }
     });
     resources.chain(set.objects.iter().filter_map(of_another_controller)).collect()
@@ -123,11 +129,15 @@ pub(in crate::manifest) fn unknown_servers(index: &Index<'_>, roles: &Roles) -> 
     let known: HashSet<_> =
         known.chain(roles.clients.iter().map(|client| &client.id)).map(|id| &id.workload).collect();
     let is_known = |key| known.contains(&key) || proxies.contains(&key);
-    let untested = suspects.filter(|container| !is_known(container.workload.object.key())).map(|container| {
-        let (object, image) = (container.workload.object, json::text(container.json, "/image"));
-        let reason = format!("{image} may be a Redis server, but its image is unknown; if it is one, name the server in `command`");
-        Untested::of(object, object.place_of(&format!("{}/image", container.pointer)), reason)
-    });
+    let untested =
+        suspects.filter(|container| !is_known(container.workload.object.key())).map(|container| {
+            let (object, image) = (container.workload.object, json::text(container.json, "/image"));
+            let reason = format!(
+                "{image} may be a Redis server, but its image is unknown; if it is one, name the \
+                 server in `command`"
+            );
+            Untested::of(object, object.place_of(&format!("{}/image", container.pointer)), reason)
+        });
     untested.collect()
 }
 
@@ -140,10 +150,16 @@ pub(crate) fn unknowable(index: &Index<'_>, roles: &Roles) -> Vec<Untested> {
         }
         object.obstacle().map(|(place, reason)| Untested::of(object, place, reason))
     });
-    let hidden =
-        roles.redis.iter().filter(|redis| redis.is_wholly_unknown() && redis.server.config.outside.is_none()).filter_map(|redis| {
+    let hidden = roles
+        .redis
+        .iter()
+        .filter(|redis| redis.is_wholly_unknown() && redis.server.config.outside.is_none())
+        .filter_map(|redis| {
             let (_, Unknown { why, place }) = redis.unknown_settings().into_iter().next()?;
-            let reason = format!("its settings are unknown, because {why}; `verify` reads them from the running server");
+            let reason = format!(
+                "its settings are unknown, because {why}; `verify` reads them from the running \
+                 server"
+            );
             Some(Untested::of(index.get(&redis.server.id.workload)?, place, reason))
         });
     let mut all: Vec<Untested> = with_obstacle.chain(hidden).collect();
@@ -176,14 +192,22 @@ impl Object {
     /// Why no run of this workload would show what it does when it is deployed, and where.
     pub(crate) fn obstacle(&self) -> Option<(Place, String)> {
         self.compose_obstacle().or_else(|| {
-            let (has_placeholder, mut texts) = (|text: &str| text.contains("${") || text.contains("{{"), Vec::new());
+            let (has_placeholder, mut texts) =
+                (|text: &str| text.contains("${") || text.contains("{{"), Vec::new());
             // Validating an object takes much longer than this.
             json::every_text(&self.json, &mut texts);
             texts.into_iter().find(|text| has_placeholder(text))?;
             let is_placeholder = |at: &str| self.str_at(at).is_some_and(has_placeholder);
-            let refusal = self.refusals().into_iter().find(|refusal| is_placeholder(&refusal.pointer))?;
+            let refusal =
+                self.refusals().into_iter().find(|refusal| is_placeholder(&refusal.pointer))?;
             let field = pointer::dotted(&self.json, &refusal.pointer);
-            Some((refusal.place, format!("{field} has a placeholder; fill it in as your deployment does, and give the result")))
+            Some((
+                refusal.place,
+                format!(
+                    "{field} has a placeholder; fill it in as your deployment does, and give the \
+                     result"
+                ),
+            ))
         })
     }
 }

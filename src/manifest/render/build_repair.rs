@@ -13,8 +13,10 @@ use crate::{
 use serde_json::Value;
 use std::{path::PathBuf, sync::Arc};
 
-const REPLACES: &str = "The generator replaces the object of the same name. Check that it has all its keys, with the values that are deployed.";
-const OTHER_VALUES: &str = "The two definitions may differ in their values: keep the one that is deployed, and remove the other.";
+const REPLACES: &str = "The generator replaces the object of the same name. Check that it has all \
+                        its keys, with the values that are deployed.";
+const OTHER_VALUES: &str = "The two definitions may differ in their values: keep the one that is \
+                            deployed, and remove the other.";
 
 /// A change of one file that removes a build error.
 #[derive(Clone, Debug)]
@@ -27,7 +29,8 @@ pub(crate) struct BuildRepair {
     pub(crate) change: String,
     /// How they can do harm.
     pub(crate) risk: Option<&'static str>,
-    /// They may change the value of a Secret. So they serve only a copy, and `change` leaves the choice to the user.
+    /// They may change the value of a Secret. So they serve only a copy, and `change` leaves the
+    /// choice to the user.
     pub(crate) is_for_copy_only: bool,
 }
 
@@ -106,7 +109,8 @@ impl BuildRepair {
             ["append", "dir", "dbfilename", "mount", "volume", "claim", "subpath", "/data"]
                 .iter()
                 .any(|word| line.to_lowercase().contains(word));
-        let risk = "This line may decide which file Redis loads. Back the data up, and compare the line with what is deployed.";
+        let risk = "This line may decide which file Redis loads. Back the data up, and compare \
+                    the line with what is deployed.";
         Some(Self {
             error: error.to_string(),
             place: place.clone(),
@@ -137,7 +141,8 @@ fn missing_keys(
     if error.contains("behavior must be merge or replace") {
         return error.contains(&format!("Name:\"{name}\"")).then(|| vec![replace]);
     }
-    // They clash only after `namespace:` has moved both. A generator replaces an object in the namespace that it is written with.
+    // They clash only after `namespace:` has moved both. A generator replaces an object in the
+    // namespace that it is written with.
     let is_conflict = error.contains("ID conflict") && error.contains(&format!("/{name} {kind} "));
     let other = objects
         .iter()

@@ -10,7 +10,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// The first field of a chart that only helm can read: in a template, or its list of dependencies. `None` where all of it is plain YAML.
+/// The first field of a chart that only helm can read: in a template, or its list of dependencies.
+/// `None` where all of it is plain YAML.
 pub(in crate::manifest) fn first_template(
     chart: &Path,
     root: &Root,
@@ -36,7 +37,8 @@ pub(in crate::manifest) fn first_template(
 /// Finds where a line of rendered text was written.
 pub(in crate::manifest) struct Sources<'t> {
     lines: Vec<&'t str>,
-    /// The line of each comment `# Source: chart/templates/redis.yaml`, with the path below the chart.
+    /// The line of each comment `# Source: chart/templates/redis.yaml`, with the path below the
+    /// chart.
     named: BTreeMap<u64, &'t str>,
     templates: HashMap<&'t str, (Place, Template)>,
 }
@@ -61,7 +63,8 @@ impl<'t> Sources<'t> {
         Self { lines, templates: named.values().filter_map(template).collect(), named }
     }
 
-    /// Places an object and its fields in their template. A field that stands on no line of its own there is left to the one above it.
+    /// Places an object and its fields in their template. A field that stands on no line of its own
+    /// there is left to the one above it.
     pub(in crate::manifest) fn place(&self, object: &mut Object) {
         let places = std::mem::take(&mut object.places);
         object.places = places
@@ -111,7 +114,8 @@ fn key(line: &str) -> Option<&str> {
     line.find(':').map(|end| &line[..=end])
 }
 
-/// A text without the report that `helm install --dry-run` and `helm get all` print around the manifests; every line keeps its number.
+/// A text without the report that `helm install --dry-run` and `helm get all` print around the
+/// manifests; every line keeps its number.
 pub(in crate::manifest) fn without_report(text: &str) -> Cow<'_, str> {
     let has = |start: &str| text.lines().any(|line| line.starts_with(start));
     if !text.contains("\nMANIFEST:") || !has("LAST DEPLOYED:") {
@@ -154,7 +158,8 @@ pub(in crate::manifest) fn chart_files(chart: &Path, root: &Root) -> Vec<PathBuf
     entries.filter(is_read).collect()
 }
 
-/// Whether a folder of a chart holds values for environments or tests, and nothing that its templates read.
+/// Whether a folder of a chart holds values for environments or tests, and nothing that its
+/// templates read.
 fn has_only_values(folder: &Path, name: &str, root: &Root) -> bool {
     let mut entries = root.entries(folder).into_iter().flatten();
     !["templates", "charts", "crds", "files"].contains(&name)
@@ -209,7 +214,8 @@ spec:
     #[test]
     fn manifests_keep_their_lines_within_the_report_of_an_installation() {
         let text = format!(
-            "NAME: a\nLAST DEPLOYED: Mon\nCOMPUTED VALUES:\nredis: [\n\nMANIFEST:\n{RENDERED}\nNOTES:\nUse: kubectl: {{}}\n"
+            "NAME: a\nLAST DEPLOYED: Mon\nCOMPUTED VALUES:\nredis: \
+             [\n\nMANIFEST:\n{RENDERED}\nNOTES:\nUse: kubectl: {{}}\n"
         );
         let set = ManifestSet::parse(&text, "a.yaml").expect("manifests");
         assert_eq!(set.objects.len(), 1);

@@ -1,4 +1,5 @@
-//! Remembers which hosts Helm and kustomize cannot reach, so that a run waits for each of them once.
+//! Remembers which hosts Helm and kustomize cannot reach, so that a run waits for each of them
+//! once.
 
 use super::program::TIMED_OUT;
 use std::{
@@ -33,7 +34,8 @@ pub(in crate::manifest) enum Failure {
     Refused(String),
 }
 
-/// Makes a request, unless the host of `url` is known to be out of reach. Other requests to that host wait for the first.
+/// Makes a request, unless the host of `url` is known to be out of reach. Other requests to that
+/// host wait for the first.
 pub(in crate::manifest) async fn ask<T>(
     url: &str,
     request: impl Future<Output = Result<T, String>>,
@@ -60,7 +62,8 @@ pub(in crate::manifest) async fn ask<T>(
     .map_err(Failure::Refused)
 }
 
-/// The same for Helm. Without a name server or a proxy it reaches only hosts that this machine knows, and is not started for others.
+/// The same for Helm. Without a name server or a proxy it reaches only hosts that this machine
+/// knows, and is not started for others.
 pub(in crate::manifest) async fn ask_with_helm<T>(
     url: &str,
     request: impl Future<Output = Result<T, String>>,
@@ -79,7 +82,8 @@ pub(in crate::manifest) async fn ask_with_helm<T>(
     ask(url, unless_unresolved(&DNS_OUTAGE, host, resolves, request)).await
 }
 
-/// Repeats the error of the first failed lookup in place of a request to a host that does not resolve either.
+/// Repeats the error of the first failed lookup in place of a request to a host that does not
+/// resolve either.
 async fn unless_unresolved<T>(
     dns_outage: &OnceLock<String>,
     host: &str,
@@ -114,7 +118,8 @@ fn origin(url: &str) -> (&str, &str) {
     )
 }
 
-/// The reason, if an error says that this host does not answer. An index may name an archive on another host.
+/// The reason, if an error says that this host does not answer. An index may name an archive on
+/// another host.
 fn outage(host: &str, error: &str) -> Option<String> {
     // Go reports a request without a response as `Get "URL": step: cause`.
     let requests = ["Get \"", "Head \""]

@@ -62,7 +62,8 @@ pub(super) fn is_left_out(folder: &Path, file: &Path, root: &Root) -> bool {
     !file.under(root).exists() && is_ignored(folder, file, root)
 }
 
-/// Whether git ignores a file, and not the `folder` that needs it. Git cannot be asked in the copies of `gate` and `fix`.
+/// Whether git ignores a file, and not the `folder` that needs it. Git cannot be asked in the
+/// copies of `gate` and `fix`.
 pub(super) fn is_ignored(folder: &Path, file: &Path, root: &Root) -> bool {
     let Some((_, whole)) = located(file, root) else { return false };
     let (lists, mut ignore, folder) =
@@ -79,7 +80,8 @@ pub(super) fn names_secrets(name: &str) -> bool {
         || mentions(folder.rsplit('/').next().unwrap_or(folder), &[Kind::Secret])
 }
 
-/// One matcher for each valid line, because for Flux a later line about a folder overrides an earlier one about a file in it.
+/// One matcher for each valid line, because for Flux a later line about a folder overrides an
+/// earlier one about a file in it.
 fn parse(text: &str) -> Vec<Gitignore> {
     text.lines()
         .filter(|line| {

@@ -1,4 +1,5 @@
-//! Finds the values of env files that git ignores. Their owner keeps them out of the repository, so they stay out of the evidence.
+//! Finds the values of env files that git ignores. Their owner keeps them out of the repository, so
+//! they stay out of the evidence.
 
 use super::ignore::is_ignored;
 use crate::{
@@ -43,7 +44,8 @@ fn env_files(object: &Object) -> Vec<&Path> {
         .collect()
 }
 
-/// Readers differ in how they treat quotes, escapes and variables. The text between those is the same for all.
+/// Readers differ in how they treat quotes, escapes and variables. The text between those is the
+/// same for all.
 fn private_parts(line: &str) -> Vec<&str> {
     let line = line.trim().trim_start_matches("export ");
     let Some((name, value)) = line.split_once(['=', ':']) else { return Vec::new() };
@@ -56,7 +58,8 @@ fn private_parts(line: &str) -> Vec<&str> {
     parts.filter(|part| is_private(name, part)).collect()
 }
 
-/// Findings quote hosts, paths, options and the URLs of Redis. The passwords in those are found by their syntax.
+/// Findings quote hosts, paths, options and the URLs of Redis. The passwords in those are found by
+/// their syntax.
 fn is_private(name: &str, value: &str) -> bool {
     if let Some((scheme, rest)) = value.split_once("://") {
         let has_path_or_login = rest.trim_end_matches('/').contains(['/', '?', '@']);

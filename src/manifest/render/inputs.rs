@@ -1,4 +1,5 @@
-//! Finds every file that can change what a deployment renders, through releases at any depth. It renders nothing, and in doubt a file counts.
+//! Finds every file that can change what a deployment renders, through releases at any depth. It
+//! renders nothing, and in doubt a file counts.
 
 use super::{
     kustomization::Kustomization,
@@ -230,7 +231,8 @@ fn of_chart(chart: &Path, root: &Root) -> Node {
     }
 }
 
-/// The file or folder that a template reads, from the text after `.Files`; empty, and so the whole chart, unless that is a plain string.
+/// The file or folder that a template reads, from the text after `.Files`; empty, and so the whole
+/// chart, unless that is a plain string.
 fn path_of_call(call: &str) -> &str {
     let argument = [".Get \"", ".GetBytes \"", ".Lines \"", ".Glob \""]
         .iter()

@@ -45,7 +45,8 @@ pub(in crate::manifest) struct Patch {
 }
 
 impl Kustomization {
-    /// The kustomization of a folder; `None` where there is none, or where it is no YAML, which kustomize then says.
+    /// The kustomization of a folder; `None` where there is none, or where it is no YAML, which
+    /// kustomize then says.
     pub(in crate::manifest) fn read(
         folder: &Path,
         root: &Root,
@@ -72,7 +73,8 @@ impl Kustomization {
         )
     }
 
-    /// All kustomizations that one refers to, itself first, then depth first in the order of the text.
+    /// All kustomizations that one refers to, itself first, then depth first in the order of the
+    /// text.
     pub(in crate::manifest) fn read_all(
         folder: &Path,
         root: &Root,
@@ -119,7 +121,8 @@ impl Kustomization {
             .map(|(way, at)| (way, self.object.place_of(&at)))
     }
 
-    /// Checks what kustomize is about to read: no file may exceed the limits of YAML, and an untrusted change stays in its repository.
+    /// Checks what kustomize is about to read: no file may exceed the limits of YAML, and an
+    /// untrusted change stays in its repository.
     pub(in crate::manifest) fn check_references(
         folder: &Path,
         mut edited: Option<&Self>,
@@ -181,7 +184,8 @@ impl Kustomization {
             .collect()
     }
 
-    /// Its patches, outer and inner, with places in the files that hold them. A patch that cannot be read is left out: kustomize has accepted it.
+    /// Its patches, outer and inner, with places in the files that hold them. A patch that cannot
+    /// be read is left out: kustomize has accepted it.
     pub(in crate::manifest) fn patches(&self) -> Vec<Patch> {
         let mut patches = Vec::new();
         for field in ["/patches", "/patchesStrategicMerge", "/patchesJson6902"] {
@@ -202,7 +206,8 @@ impl Kustomization {
                 };
                 for mut object in yaml::documents(&content, &file) {
                     if above > 0 {
-                        // Inside a block scalar only the line is known: the text begins below its key, with an indent that is gone.
+                        // Inside a block scalar only the line is known: the text begins below its
+                        // key, with an indent that is gone.
                         object
                             .places
                             .values_mut()
@@ -225,7 +230,8 @@ fn repository_of(url: &str) -> &str {
     url.split('?').next().unwrap_or(url)
 }
 
-/// Refuses a YAML file whose aliases expand beyond the limits. Kustomize reports every other mistake.
+/// Refuses a YAML file whose aliases expand beyond the limits. Kustomize reports every other
+/// mistake.
 fn check_size(file: &Path, root: &Root) -> Result<(), ManifestError> {
     let text = match files::read_text(file, root) {
         Ok(text) if text.contains('&') && text.contains('*') => text,
@@ -243,7 +249,8 @@ fn check_size(file: &Path, root: &Root) -> Result<(), ManifestError> {
 }
 
 impl Patch {
-    /// Whether the patch may be meant for an object; a target's name is a regular expression, which is taken to match.
+    /// Whether the patch may be meant for an object; a target's name is a regular expression, which
+    /// is taken to match.
     pub(in crate::manifest) fn may_touch(&self, kind: &str, name: &str) -> bool {
         let is_pattern =
             self.name.contains(|c: char| !(c.is_alphanumeric() || matches!(c, '-' | '.')));
@@ -255,7 +262,8 @@ impl Patch {
     }
 }
 
-/// The folder that holds a kustomization and all that it refers to: for `k8s/overlays/prod`, which builds on `../../base`, it is `k8s`.
+/// The folder that holds a kustomization and all that it refers to: for `k8s/overlays/prod`, which
+/// builds on `../../base`, it is `k8s`.
 #[must_use]
 pub fn home(folder: &Path) -> PathBuf {
     home_under(folder, Root::CURRENT)
@@ -283,8 +291,8 @@ pub(crate) fn home_under(folder: &Path, root: &Root) -> PathBuf {
     }
 }
 
-/// The folders in which a document's other files may be, nearest first: the manifests' own, their [`home`], and the one above that,
-/// unless it is outside the repository.
+/// The folders in which a document's other files may be, nearest first: the manifests' own, their
+/// [`home`], and the one above that, unless it is outside the repository.
 pub(crate) fn neighbourhood(manifests: &Path, root: &Root) -> Vec<PathBuf> {
     let own = if manifests.under(root).is_file() {
         manifests.with_file_name(".")

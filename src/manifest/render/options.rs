@@ -1,4 +1,5 @@
-//! What every reader of manifests is given: the options for charts, and what the manifests may reach.
+//! What every reader of manifests is given: the options for charts, and what the manifests may
+//! reach.
 
 use super::release::ChartOptions;
 use crate::base::{root::Root, trust::Trust};
@@ -37,7 +38,8 @@ impl LoadOptions {
     }
 }
 
-/// Takes the files that replace values of the charts that the library's functions render from now on.
+/// Takes the files that replace values of the charts that the library's functions render from now
+/// on.
 pub fn take_values(files: &[PathBuf]) {
     *TAKEN_VALUES.lock().unwrap_or_else(PoisonError::into_inner) = files.to_vec();
 }

@@ -1,4 +1,5 @@
-//! Finds where each field of a rendered object was written: in its source, in a patch, or in the kustomization.
+//! Finds where each field of a rendered object was written: in its source, in a patch, or in the
+//! kustomization.
 
 use super::kustomization::{Kustomization, Patch};
 use crate::{
@@ -190,7 +191,8 @@ impl Origins {
         }
     }
 
-    /// After `behavior: merge`, kustomize still names the base as the origin. An entry belongs to the outermost generator with its value.
+    /// After `behavior: merge`, kustomize still names the base as the origin. An entry belongs to
+    /// the outermost generator with its value.
     fn place_merged_entries(&self, object: &mut Object) {
         let field = match object.kind() {
             "ConfigMap" => "/configMapGenerator",
@@ -216,7 +218,8 @@ impl Origins {
         }
     }
 
-    /// What the generator at this pointer of a kustomization takes from literals, files and env files.
+    /// What the generator at this pointer of a kustomization takes from literals, files and env
+    /// files.
     fn generated_entries(&self, written: &Object, at: &str, folder: &Path) -> Vec<GeneratedEntry> {
         let words = |field: &str| {
             written
@@ -272,7 +275,8 @@ struct GeneratedEntry {
     place: Place,
 }
 
-/// The document that the object was made from: of the same kind and name, else of the most similar name.
+/// The document that the object was made from: of the same kind and name, else of the most similar
+/// name.
 fn closest<'d>(documents: &'d [Object], object: &Object) -> Option<&'d Object> {
     let same_kind = || documents.iter().filter(|document| document.kind() == object.kind());
     same_kind()
@@ -439,7 +443,8 @@ impl Finder<'_> {
     }
 }
 
-/// Which item of another list is the same one: by what identifies it in Kubernetes, else by its value, else by where it stands.
+/// Which item of another list is the same one: by what identifies it in Kubernetes, else by its
+/// value, else by where it stands.
 fn same_item(item: &Value, index: usize, others: &[Value]) -> Option<usize> {
     let identity = ["mountPath", "containerPort", "port", "name", "key", "topologyKey"]
         .iter()

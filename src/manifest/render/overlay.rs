@@ -61,7 +61,8 @@ impl Overlay {
         self.0.json.get_mut(field)?.as_array_mut()
     }
 
-    /// Entries of lists are appended, or replace the entry with the same name. Other fields are merged.
+    /// Entries of lists are appended, or replace the entry with the same name. Other fields are
+    /// merged.
     pub(in crate::manifest) fn edit(&self, Kustomization { object, .. }: &mut Kustomization) {
         for (field, value) in map(&self.0.json, "") {
             let at = pointer::join("", field);

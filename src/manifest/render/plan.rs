@@ -78,7 +78,8 @@ fn plan_of_all(path: &Path, root: &Root) -> Result<Plan, ManifestError> {
     Ok(Plan { kustomizations, charts, files, ..Plan::default() })
 }
 
-/// The files of a path that holds only plain manifests; `None` for any other, and for one that cannot be read.
+/// The files of a path that holds only plain manifests; `None` for any other, and for one that
+/// cannot be read.
 pub(crate) fn plain_files(path: &Path, root: &Root) -> Option<Vec<PathBuf>> {
     if path == Path::new(STANDARD_INPUT) || is_chart(path, root) {
         return None;
@@ -118,7 +119,8 @@ pub(in crate::manifest) fn of_chart(chart: &Path, root: &Root) -> Result<Plan, M
     Ok(Plan { files: files::walk(&chart.join("templates"), root)?.files, ..Plan::default() })
 }
 
-/// The charts that are rendered by themselves: not by a kustomization, and not as a part of another chart.
+/// The charts that are rendered by themselves: not by a kustomization, and not as a part of another
+/// chart.
 fn rendered_charts(tree: &Tree, root: &Root) -> Result<Vec<PathBuf>, ManifestError> {
     let mut charts: Vec<PathBuf> = Vec::new();
     for chart in tree
@@ -136,7 +138,8 @@ fn rendered_charts(tree: &Tree, root: &Root) -> Result<Vec<PathBuf>, ManifestErr
     Ok(charts)
 }
 
-/// The kustomizations that no other one in the tree refers to, and everything that any of them refers to.
+/// The kustomizations that no other one in the tree refers to, and everything that any of them
+/// refers to.
 fn kustomizations(
     tree: &Tree,
     root: &Root,
@@ -156,7 +159,8 @@ fn kustomizations(
     Ok((tree.kustomizations.iter().filter(is_root).cloned().collect(), referred))
 }
 
-/// Whether a text names a Redis or declares something that may bring one. It is quicker than parsing.
+/// Whether a text names a Redis or declares something that may bring one. It is quicker than
+/// parsing.
 pub(in crate::manifest) fn hints_at_redis(text: &str) -> bool {
     mentions_any_server(text)
         || may_declare(text)

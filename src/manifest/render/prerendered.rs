@@ -1,4 +1,5 @@
-//! What kustomize renders from the examples of the tour, for machines without it. It is used only while their files are unchanged.
+//! What kustomize renders from the examples of the tour, for machines without it. It is used only
+//! while their files are unchanged.
 
 use super::{kustomization::Kustomization, program::Output};
 use crate::{
@@ -14,7 +15,8 @@ use std::{
 /// The files of `fixtures/rendered/`.
 static FILES: &[(&str, &str)] = include!(concat!(env!("OUT_DIR"), "/rendered.rs"));
 
-/// Each folder below `k8s/` that has a file there, and its output. Origins are relative to the folder.
+/// Each folder below `k8s/` that has a file there, and its output. Origins are relative to the
+/// folder.
 fn rendered() -> impl Iterator<Item = (&'static str, &'static str)> {
     FILES.iter().filter_map(|(file, text)| {
         Some((file.strip_prefix("fixtures/rendered/")?.strip_suffix(".txt")?, *text))

@@ -1,4 +1,5 @@
-//! Runs the programs that render manifests, kustomize and helm; it knows the form of their words and not what they mean.
+//! Runs the programs that render manifests, kustomize and helm; it knows the form of their words
+//! and not what they mean.
 
 use crate::{
     base::{
@@ -24,7 +25,8 @@ pub(in crate::manifest) struct Output {
     pub(in crate::manifest) warnings: Vec<String>,
 }
 
-/// The program's output, or its own words where it failed. They may quote whole objects, with what is secret in them: see `quoted`.
+/// The program's output, or its own words where it failed. They may quote whole objects, with what
+/// is secret in them: see `quoted`.
 pub(in crate::manifest) async fn run(
     program: &Path,
     arguments: impl IntoIterator<Item = impl AsRef<OsStr>>,
@@ -34,7 +36,8 @@ pub(in crate::manifest) async fn run(
     if let Some(environment) = trust.environment() {
         command.env_clear().envs(environment);
     }
-    // They are written in Go and end soon, so they need not collect garbage as often as a server does.
+    // They are written in Go and end soon, so they need not collect garbage as often as a server
+    // does.
     command.envs(std::env::var_os("GOGC").is_none().then_some(("GOGC", "400")));
     if trust.root() != Root::CURRENT {
         command.current_dir(Path::new(".").under(trust.root()));
@@ -139,7 +142,8 @@ mod tests {
 
     #[test]
     fn the_words_are_those_of_kustomize_alone() {
-        let logged = "E1121 07:09:28.411063 13447 run.go:72] \"command failed\" err=\"accumulating resources: 'x \\\"y\\\"'\"\n";
+        let logged = "E1121 07:09:28.411063 13447 run.go:72] \"command failed\" \
+                      err=\"accumulating resources: 'x \\\"y\\\"'\"\n";
         assert_eq!(words_of(logged), "accumulating resources: 'x \"y\"'");
         assert_eq!(words_of("Error: no such file\n"), "no such file");
         assert_eq!(words_of("error: no such file\n"), "no such file");

@@ -1,4 +1,5 @@
-//! Makes the words of kustomize and helm fit to be shown: objects that they quote are named, and no secret stays in them.
+//! Makes the words of kustomize and helm fit to be shown: objects that they quote are named, and no
+//! secret stays in them.
 
 use super::kustomization::Kustomization;
 use crate::{
@@ -36,7 +37,8 @@ pub(in crate::manifest) struct Quoted {
 }
 
 impl Quoted {
-    /// Knows the secrets of a kustomization, and what defines its objects. Files that cannot be read are for kustomize to name.
+    /// Knows the secrets of a kustomization, and what defines its objects. Files that cannot be
+    /// read are for kustomize to name.
     pub(in crate::manifest) fn by_kustomize(folder: &Path, root: &Root) -> Self {
         let mut quoted = Self::default();
         for kustomization in Kustomization::read_all(folder, root).unwrap_or_default() {
@@ -123,7 +125,8 @@ impl Quoted {
         }
     }
 
-    /// The words as they may be shown; where they speak of an object that is defined twice, with both places.
+    /// The words as they may be shown; where they speak of an object that is defined twice, with
+    /// both places.
     pub(in crate::manifest) fn redacted(&self, words: &str) -> String {
         let cut =
             words.char_indices().map(|(at, _)| at).find(|at| *at >= MOST).unwrap_or(words.len());

@@ -1,4 +1,5 @@
-//! Collects what can name the passwords of a set: its objects, and the Helm values and Compose variables that they were rendered from.
+//! Collects what can name the passwords of a set: its objects, and the Helm values and Compose
+//! variables that they were rendered from.
 
 use crate::{
     base::{
@@ -17,7 +18,8 @@ use std::{collections::BTreeSet, env, path::Path};
 pub(crate) const STAND_IN_PASSWORD: &str = "stand-in-password";
 
 impl ManifestSet {
-    /// Makes the passwords of the set known to a redactor. Those of `--values` come from `ChartOptions::teach_secrets`.
+    /// Makes the passwords of the set known to a redactor. Those of `--values` come from
+    /// `ChartOptions::teach_secrets`.
     pub(crate) fn teach_secrets(&self, redactor: &Redactor) {
         self.teach_secrets_under(redactor, Root::CURRENT);
     }
@@ -56,7 +58,8 @@ impl ManifestSet {
         );
     }
 
-    /// The Compose files as they are written, with their variables. The objects have only what Compose left of `pa$sword`.
+    /// The Compose files as they are written, with their variables. The objects have only what
+    /// Compose left of `pa$sword`.
     pub(crate) fn compose_inputs(&self, root: &Root) -> Vec<Value> {
         let of_compose = self.objects.iter().filter(|object| object.is_of_compose());
         let files: BTreeSet<&Path> = of_compose

@@ -22,7 +22,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// The files and folders that loading this path reads. What cannot be read is left out: loading reports it.
+/// The files and folders that loading this path reads. What cannot be read is left out: loading
+/// reports it.
 pub(crate) fn sources(path: &Path, options: &LoadOptions) -> BTreeSet<PathBuf> {
     of_path(path, leads_to_redis, options)
 }

@@ -1,4 +1,5 @@
-//! Small typed changes to rendered objects, found by role; each says whether it found something to change.
+//! Small typed changes to rendered objects, found by role; each says whether it found something to
+//! change.
 
 use crate::manifest::{
     ManifestSet, Roles, Workload, json, pointer,
@@ -27,7 +28,8 @@ pub(crate) fn object<'set>(
         .find(|json| json["kind"] == kind && json["metadata"]["name"] == name)
 }
 
-/// Replaces a part of a file in the ConfigMap whose name begins so: kustomize adds a hash of the content. `false` where it is not in it.
+/// Replaces a part of a file in the ConfigMap whose name begins so: kustomize adds a hash of the
+/// content. `false` where it is not in it.
 pub(crate) fn file(
     set: &mut ManifestSet,
     config_map: &str,
@@ -149,7 +151,8 @@ pub(crate) fn more_options(set: &mut ManifestSet, words: &[&str]) -> bool {
         .is_some_and(|redis| set.add_options(&redis.server.id, Runs::Redis, words).is_some())
 }
 
-/// Passes settings to a Redis as its last options, which override its configuration file; `false` if there are none.
+/// Passes settings to a Redis as its last options, which override its configuration file; `false`
+/// if there are none.
 pub(crate) fn configure(
     set: &mut ManifestSet,
     id: &ContainerId,
@@ -183,7 +186,8 @@ pub(crate) fn set_variable(
     true
 }
 
-/// The volume under the data of this Redis becomes an emptyDir; `false` if nothing is mounted there.
+/// The volume under the data of this Redis becomes an emptyDir; `false` if nothing is mounted
+/// there.
 pub(crate) fn data_on_empty_dir(set: &mut ManifestSet, redis: &Redis) -> bool {
     if matches!(redis.data.volume, Volume::Container | Volume::Unknown { .. }) {
         return false;

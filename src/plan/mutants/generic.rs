@@ -1,4 +1,5 @@
-//! Mutants of the generic features, tried on the manifests of `mcp`; those of failover and of eviction in a cache on `aikernel`.
+//! Mutants of the generic features, tried on the manifests of `mcp`; those of failover and of
+//! eviction in a cache on `aikernel`.
 
 use super::{
     Change, Killer, Mutant,
@@ -110,7 +111,8 @@ pub(crate) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "data-only-in-replicas",
         guarantee: "GEN-8",
-        what: "the start script deletes the data files: the data lives only as long as one pod does",
+        what: "the start script deletes the data files: the data lives only as long as one pod \
+               does",
         // The pause lets the old master end before it can hand over to a new pod.
         change: Change::Objects(|all| {
             file(

@@ -1,4 +1,5 @@
-//! The general mistakes: mutants for any manifests, found by role. They name no guarantee, so every guarantee of a system is asked.
+//! The general mistakes: mutants for any manifests, found by role. They name no guarantee, so every
+//! guarantee of a system is asked.
 
 use super::{
     Change, Killer, Mutant,
@@ -19,7 +20,8 @@ pub(crate) struct Mistake {
     pub(crate) mutant: Mutant,
     /// Why it does not apply, if its change finds nothing to change.
     pub(crate) absent: &'static str,
-    /// What it sets for one Redis of the unchanged manifests. The running Redis is asked for these, so none may be a secret.
+    /// What it sets for one Redis of the unchanged manifests. The running Redis is asked for these,
+    /// so none may be a secret.
     pub(crate) settings: fn(&Roles, &Redis) -> Settings,
     /// Why this Redis behaves as before, although the change is made.
     pub(crate) harmless: fn(&Redis) -> Option<&'static str>,

@@ -1,6 +1,8 @@
-//! What a mutant is: one change to a manifest set under which a named guarantee must fail. It holds those of the generic features, and the general mistakes for any system.
+//! What a mutant is: one change to a manifest set under which a named guarantee must fail. It holds
+//! those of the generic features, and the general mistakes for any system.
 //!
-//! A mutant changes one field, key or line. Unless its guarantee is about starting, the changed set still becomes ready and acknowledges writes.
+//! A mutant changes one field, key or line. Unless its guarantee is about starting, the changed set
+//! still becomes ready and acknowledges writes.
 
 pub(crate) mod change;
 pub(crate) mod generic;
@@ -34,7 +36,8 @@ pub enum Change {
     /// The same, for a change that is worked out from a team's own check.
     #[doc(hidden)]
     Computed(&'static (dyn Fn(&mut ManifestSet) -> bool + Sync)),
-    /// Instead of the set or variant that a step asks for, this one is taken; `.` is the set itself.
+    /// Instead of the set or variant that a step asks for, this one is taken; `.` is the set
+    /// itself.
     Instead(&'static str),
     /// In a file that the document names, this text is replaced.
     File {

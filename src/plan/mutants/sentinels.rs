@@ -1,4 +1,5 @@
-//! Changes a setting of Sentinels. The quorum is changed wherever it is written: in a config file, a script, a list of arguments or a variable.
+//! Changes a setting of Sentinels. The quorum is changed wherever it is written: in a config file,
+//! a script, a list of arguments or a variable.
 
 use super::change::set_variable;
 use crate::manifest::{
@@ -126,7 +127,8 @@ fn quorum_in(text: &str) -> Option<Range<usize>> {
     (is_number(port) && is_number(quorum)).then_some(quorum..end)
 }
 
-/// The length of the first word. What a shell expands, such as `$(hostname -i)` or `${QUORUM:-2}`, is a part of it.
+/// The length of the first word. What a shell expands, such as `$(hostname -i)` or `${QUORUM:-2}`,
+/// is a part of it.
 fn length(text: &str, is_of_word: fn(char) -> bool) -> usize {
     let mut depth = 0;
     for (at, letter) in text.char_indices() {

@@ -10,19 +10,25 @@ use serde_json::Value;
 use std::{fs, path::Path};
 
 const SINGLE: &str = "
-{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: kept}, spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}}
+{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: kept}, spec: {accessModes: \
+                      [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}}
 ---
 {apiVersion: v1, kind: Secret, metadata: {name: login}, stringData: {word: sesame-1234}}
 ---
-{apiVersion: v1, kind: Service, metadata: {name: kv}, spec: {selector: {app: kv}, ports: [{port: 6379}]}}
+{apiVersion: v1, kind: Service, metadata: {name: kv}, spec: {selector: {app: kv}, ports: [{port: \
+                      6379}]}}
 ---
-{apiVersion: policy/v1, kind: PodDisruptionBudget, metadata: {name: a}, spec: {minAvailable: 1, selector: {matchLabels: {app: kv}}}}
+{apiVersion: policy/v1, kind: PodDisruptionBudget, metadata: {name: a}, spec: {minAvailable: 1, \
+                      selector: {matchLabels: {app: kv}}}}
 ---
-{apiVersion: policy/v1, kind: PodDisruptionBudget, metadata: {name: redis}, spec: {minAvailable: 1, selector: {matchLabels: {app: web}}}}
+{apiVersion: policy/v1, kind: PodDisruptionBudget, metadata: {name: redis}, spec: {minAvailable: \
+                      1, selector: {matchLabels: {app: web}}}}
 ---
-{apiVersion: networking.k8s.io/v1, kind: NetworkPolicy, metadata: {name: all}, spec: {podSelector: {}}}
+{apiVersion: networking.k8s.io/v1, kind: NetworkPolicy, metadata: {name: all}, spec: {podSelector: \
+                      {}}}
 ---
-{apiVersion: networking.k8s.io/v1, kind: NetworkPolicy, metadata: {name: redis}, spec: {podSelector: {matchLabels: {app: web}}}}
+{apiVersion: networking.k8s.io/v1, kind: NetworkPolicy, metadata: {name: redis}, spec: \
+                      {podSelector: {matchLabels: {app: web}}}}
 ---
 apiVersion: apps/v1
 kind: Deployment
@@ -39,7 +45,8 @@ spec:
           args: [--requirepass, $(WORD), --maxmemory, 100mb, --maxmemory-policy, volatile-ttl]
           env: [{name: WORD, valueFrom: {secretKeyRef: {name: login, key: word}}}]
           volumeMounts: [{name: scratch, mountPath: /tmp}, {name: files, mountPath: /data}]
-      volumes: [{name: scratch, emptyDir: {}}, {name: files, persistentVolumeClaim: {claimName: kept}}]
+      volumes: [{name: scratch, emptyDir: {}}, {name: files, persistentVolumeClaim: {claimName: \
+                      kept}}]
 ---
 apiVersion: v1
 kind: Pod
@@ -53,13 +60,15 @@ spec:
         - {name: URL, value: 'redis://:$(WORD)@kv:6379/0'}
 ";
 
-const BARE: &str = "{apiVersion: v1, kind: Pod, metadata: {name: kv}, spec: {containers: [{name: kv, image: 'redis:7', args: [--save, '']}]}}";
+const BARE: &str = "{apiVersion: v1, kind: Pod, metadata: {name: kv}, spec: {containers: [{name: \
+                    kv, image: 'redis:7', args: [--save, '']}]}}";
 
 const BITNAMI: &str = "
 apiVersion: v1
 kind: Pod
 metadata: {name: watch}
-spec: {containers: [{name: watch, image: 'bitnami/redis-sentinel:7.2', env: [{name: REDIS_SENTINEL_QUORUM, value: '1'}]}]}
+spec: {containers: [{name: watch, image: 'bitnami/redis-sentinel:7.2', env: [{name: \
+                       REDIS_SENTINEL_QUORUM, value: '1'}]}]}
 ";
 
 const COMPOSE: &str = "
@@ -73,7 +82,8 @@ services:
     command: sh -c 'exec redis-server --replicaof primary 6379 --masterauth sesame-1234'
   watch:
     image: redis:7
-    command: sh -c 'echo sentinel monitor main primary 6379 1 > /tmp/s.conf; exec redis-sentinel /tmp/s.conf'
+    command: sh -c 'echo sentinel monitor main primary 6379 1 > /tmp/s.conf; exec redis-sentinel \
+                       /tmp/s.conf'
 volumes: {kept: {}}
 ";
 
@@ -165,16 +175,19 @@ fn has(mistake: &str, set: &ManifestSet, before: &Roles) -> bool {
 #[case("bare", "other-eviction-policy")]
 #[case(
     "single",
-    "claim-gone persistence-off other-eviction-policy no-disruption-budget no-password no-network-policy open-port"
+    "claim-gone persistence-off other-eviction-policy no-disruption-budget no-password \
+     no-network-policy open-port"
 )]
 #[case(
     "compose",
-    "claim-gone persistence-off other-eviction-policy one-replica wrong-quorum no-failover no-password open-port"
+    "claim-gone persistence-off other-eviction-policy one-replica wrong-quorum no-failover \
+     no-password open-port"
 )]
 #[case(REPLICATION, "claim-gone persistence-off other-eviction-policy one-replica open-port")]
 #[case(
     SENTINEL,
-    "claim-gone persistence-off other-eviction-policy one-replica wrong-quorum no-failover no-password open-port"
+    "claim-gone persistence-off other-eviction-policy one-replica wrong-quorum no-failover \
+     no-password open-port"
 )]
 #[case(
     CLUSTER,
@@ -182,7 +195,8 @@ fn has(mistake: &str, set: &ManifestSet, before: &Roles) -> bool {
 )]
 #[case(
     SCRIPTS,
-    "claim-gone persistence-off other-eviction-policy one-replica wrong-quorum no-failover no-disruption-budget no-password no-network-policy open-port"
+    "claim-gone persistence-off other-eviction-policy one-replica wrong-quorum no-failover \
+     no-disruption-budget no-password no-network-policy open-port"
 )]
 #[tokio::test]
 async fn a_mistake_applies_where_its_role_is_and_an_api_server_accepts_it(

@@ -1,11 +1,13 @@
-//! Reads from the text of a Rule where its document makes the promise: `Section "Backup"`, or `Sections "Backup", "Restore"`.
+//! Reads from the text of a Rule where its document makes the promise: `Section "Backup"`, or
+//! `Sections "Backup", "Restore"`.
 
 use super::Guarantee;
 use crate::manifest::Place;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// Begins a line in the text of a Rule that quotes the steps which ask for more than the document does.
+/// Begins a line in the text of a Rule that quotes the steps which ask for more than the document
+/// does.
 const ADDED: &str = "Added by us:";
 /// Begins a line that says how the example of a built-in system departs from the document.
 const EXAMPLE: &str = "Our example:";

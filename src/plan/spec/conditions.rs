@@ -1,6 +1,8 @@
-//! Chooses the scenarios of a built-in system that apply to a tree, by their tags `@if:CONDITION` and `@unless:CONDITION`.
+//! Chooses the scenarios of a built-in system that apply to a tree, by their tags `@if:CONDITION`
+//! and `@unless:CONDITION`.
 //!
-//! `reference` is true of the manifests that come with the program. `runbook:ID` is true if the tree's README marks a block with that id.
+//! `reference` is true of the manifests that come with the program. `runbook:ID` is true if the
+//! tree's README marks a block with that id.
 
 use super::{Document, SpecError};
 use crate::{

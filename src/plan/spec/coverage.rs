@@ -56,7 +56,8 @@ impl Coverage {
         coverage
     }
 
-    /// The documents that a title can mean. If none has it, those with a title that no guarantee cites: it may have changed.
+    /// The documents that a title can mean. If none has it, those with a title that no guarantee
+    /// cites: it may have changed.
     fn candidates(&self, title: Option<&str>, cited_titles: &BTreeSet<String>) -> Vec<usize> {
         let all = 0..self.documents.len();
         let titled: Vec<usize> = all
@@ -94,9 +95,14 @@ impl Coverage {
                     .collect();
                 Err(Mismatch {
                     id: "section-not-found",
-                    text: format!("{id} cites the section \"{heading}\", which is not in {}.", files.join(" or ")),
+                    text: format!(
+                        "{id} cites the section \"{heading}\", which is not in {}.",
+                        files.join(" or ")
+                    ),
                     place: Place::of_file(&files[0]),
-                    fix: "Restore the heading, or cite the new one in the Rule. If the promise is gone, remove the Rule.".into(),
+                    fix: "Restore the heading, or cite the new one in the Rule. If the promise is \
+                          gone, remove the Rule."
+                        .into(),
                 })
             }
             _ => {
@@ -109,12 +115,14 @@ impl Coverage {
                 Err(Mismatch {
                     id: "section-ambiguous",
                     text: format!(
-                        "{id} cites the section \"{heading}\", but that heading is repeated {} times: {listed}.",
+                        "{id} cites the section \"{heading}\", but that heading is repeated {} \
+                         times: {listed}.",
                         found.len()
                     ),
                     place: places[1].clone(),
                     fix: format!(
-                        "Give each section its own heading, or cite it with the heading above it: \"PARENT > {heading}\"."
+                        "Give each section its own heading, or cite it with the heading above it: \
+                         \"PARENT > {heading}\"."
                     ),
                 })
             }

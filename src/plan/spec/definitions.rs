@@ -22,7 +22,8 @@ const STRING: (&str, &str) = ("{string}", r#"("(?:[^"\\]|\\.)*"|'(?:[^'\\]|\\.)*
 const WORD: (&str, &str) = ("{word}", r"(\S+)");
 const INT: (&str, &str) = ("{int}", r"(-?[0-9]+)");
 
-/// What a definition advises if one of its checks is violated: a line `Fix: …` or `Unsafe fix: …` below its name.
+/// What a definition advises if one of its checks is violated: a line `Fix: …` or `Unsafe fix: …`
+/// below its name.
 #[derive(Clone, Debug)]
 pub(crate) struct FixLine {
     pub(crate) text: String,
@@ -179,7 +180,8 @@ impl Definition {
             }
             if !used.contains(parameter) {
                 return refuse(&format!(
-                    "ignores its parameter <{parameter}>; use it in a step, or take it out of the name"
+                    "ignores its parameter <{parameter}>; use it in a step, or take it out of the \
+                     name"
                 ));
             }
         }
@@ -294,7 +296,8 @@ fn unquoted(string: &str) -> String {
     string[1..string.len() - 1].replace(&format!("\\{quote}"), quote)
 }
 
-/// The text with the values of its parameters. A value cannot close the quote that `quote_after` finds open.
+/// The text with the values of its parameters. A value cannot close the quote that `quote_after`
+/// finds open.
 fn filled(text: &str, values: &[(&str, String)], quote_after: fn(&str) -> Option<char>) -> String {
     let value = |found: &Captures<'_>| {
         let value = values
@@ -307,7 +310,8 @@ fn filled(text: &str, values: &[(&str, String)], quote_after: fn(&str) -> Option
     PARAMETER.replace_all(text, value).into_owned()
 }
 
-/// The quote that is open at the end of this part of a step. The apostrophe of `master's` opens none.
+/// The quote that is open at the end of this part of a step. The apostrophe of `master's` opens
+/// none.
 fn open_quote(text: &str) -> Option<char> {
     let (mut open, mut previous, mut letters) = (None, ' ', text.chars());
     while let Some(letter) = letters.next() {

@@ -60,7 +60,8 @@ struct Origin {
     fixes: Vec<FixLine>,
 }
 
-/// The steps of a scenario, with each use of a definition replaced by its steps. It reads like a `Vec` of them.
+/// The steps of a scenario, with each use of a definition replaced by its steps. It reads like a
+/// `Vec` of them.
 #[derive(Clone, Debug, Default)]
 pub struct StepList {
     steps: Vec<Step>,
@@ -69,7 +70,8 @@ pub struct StepList {
 }
 
 impl StepList {
-    /// What a step is for in its scenario. All steps below a `Given` are preconditions, and none below a `When` is a check of the guarantee.
+    /// What a step is for in its scenario. All steps below a `Given` are preconditions, and none
+    /// below a `When` is a check of the guarantee.
     pub(crate) fn role(&self, index: usize) -> StepType {
         self.origins[index].as_ref().map_or(self.steps[index].ty, |origin| origin.role)
     }
@@ -140,7 +142,8 @@ impl<'s> IntoIterator for &'s StepList {
 }
 
 impl Scenario {
-    /// The line of the scenario, then that of each definition down to the step with this index. Built-in definitions add none.
+    /// The line of the scenario, then that of each definition down to the step with this index.
+    /// Built-in definitions add none.
     pub(crate) fn lines(&self, index: usize) -> Vec<Line> {
         match &self.steps.origins[index] {
             Some(origin) => origin.lines.clone(),
@@ -153,14 +156,16 @@ impl Scenario {
         self.lines(index)[0].step()
     }
 
-    /// Whether the step with this index comes from the same line of the scenario as the one before it.
+    /// Whether the step with this index comes from the same line of the scenario as the one before
+    /// it.
     pub(crate) fn continues(&self, index: usize) -> bool {
         self.steps.origins[index].is_some()
             && matches!(&self.steps[..=index], [.., previous, step] if step.position == previous.position)
     }
 }
 
-/// The plain steps that these steps of a file stand for. Each has the position of the step that it replaces.
+/// The plain steps that these steps of a file stand for. Each has the position of the step that it
+/// replaces.
 pub(crate) fn expand<'s>(
     steps: impl IntoIterator<Item = &'s Step>,
     file: &Arc<PathBuf>,

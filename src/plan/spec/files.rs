@@ -1,4 +1,5 @@
-//! Finds a system's feature files below a folder, and tells them from those of other Cucumber suites.
+//! Finds a system's feature files below a folder, and tells them from those of other Cucumber
+//! suites.
 
 use super::{STEP, SpecError, is_id, parse};
 use crate::{
@@ -22,7 +23,8 @@ pub(super) struct Listing {
 }
 
 impl Listing {
-    /// The files directly in `top` always count. One in a subfolder counts if it names a guarantee or defines a step, even if it is broken.
+    /// The files directly in `top` always count. One in a subfolder counts if it names a guarantee
+    /// or defines a step, even if it is broken.
     pub(super) fn of(top: &Path, root: &Root) -> Result<Self, SpecError> {
         let mut listing = Self::walk(top, root);
         let mut tagged = Vec::new();
@@ -39,7 +41,8 @@ impl Listing {
             .filter(|(_, tags)| !tags.of_rules.is_empty())
             .map(|(file, _)| file.parent())
             .collect();
-        // On a scenario the same prefix may be a ticket number. Beside guarantees, it is a misplaced id.
+        // On a scenario the same prefix may be a ticket number. Beside guarantees, it is a
+        // misplaced id.
         let is_own = |file: &Path, tags: &IdTags| {
             let counted =
                 if with_guarantees.contains(&file.parent()) { &tags.all } else { &tags.like_rules };
@@ -138,7 +141,8 @@ fn is_loop(top: &Path, path: &Path, found: &io::Result<fs::Metadata>, root: &Roo
     }
 }
 
-/// The families of a file's tags that look like ids: `SHOP` for `@SHOP-1`. They are read from the text, which may not be Gherkin.
+/// The families of a file's tags that look like ids: `SHOP` for `@SHOP-1`. They are read from the
+/// text, which may not be Gherkin.
 #[derive(Debug, Default)]
 struct IdTags {
     all: BTreeSet<String>,
@@ -226,7 +230,8 @@ mod tests {
     use std::os::unix::fs::symlink;
     use tempfile::TempDir;
 
-    const OWN: &str = "Feature: Café\n  @SHOP-1\n  Rule: R\n    Why,\n    and why.\n\n    Scenario: s\n      Then it is\n        \"\"\"\n        a\n        b\n        \"\"\"\n";
+    const OWN: &str = "Feature: Café\n  @SHOP-1\n  Rule: R\n    Why,\n    and why.\n\n    Scenario: s\n      \
+         Then it is\n        \"\"\"\n        a\n        b\n        \"\"\"\n";
     const FOREIGN: &str = "Feature: Login\n  Scenario: s\n    Then it works\n";
     const ID_ON_A_SCENARIO: &[u8] = b"Feature: F\n  @SHOP-2\n  Scenario: s\n    Then x\n";
 

@@ -8,7 +8,8 @@ use super::{
 };
 use cucumber::gherkin::{Feature, Step, StepType};
 
-/// `*` continues the step before it, a request between two checks is a `When`, and pasted quotes and spaces are plain ones.
+/// `*` continues the step before it, a request between two checks is a `When`, and pasted quotes
+/// and spaces are plain ones.
 pub(crate) fn as_meant(steps: impl IntoIterator<Item = Step>, own: &[Definition]) -> Vec<Step> {
     let mut steps: Vec<Step> = steps.into_iter().collect();
     let count = steps.len();
@@ -48,7 +49,8 @@ fn is_any_step(text: &str, own: &[Definition]) -> bool {
         .any(|ty| is_defined(&step(ty), own))
 }
 
-/// With straight quotes and single spaces. What stands between double quotes stays, except for no-break spaces between curly ones.
+/// With straight quotes and single spaces. What stands between double quotes stays, except for
+/// no-break spaces between curly ones.
 fn tidied(text: &str) -> String {
     let mut tidy = String::new();
     let mut open = None;
@@ -123,7 +125,10 @@ fn above_steps(line: &str, begins_sentence: bool, own: &[Definition]) -> Option<
                 || after_keyword(rest).is_some_and(|step| is_any_step(step, own))
         }
     };
-    is_step.then_some("looks like a step, but is read as a description and would not run; begin it with Given, When or Then, or with # if it is a comment")
+    is_step.then_some(
+        "looks like a step, but is read as a description and would not run; begin it with Given, \
+         When or Then, or with # if it is a comment",
+    )
 }
 
 fn after_keyword(line: &str) -> Option<&str> {
@@ -133,6 +138,8 @@ fn after_keyword(line: &str) -> Option<&str> {
 fn above_scenarios(line: &str, own: &[Definition]) -> Option<&'static str> {
     let line = tidied(line);
     let step = after_keyword(&line).filter(|step| !step.ends_with('.'));
-    step.is_some_and(|step| is_any_step(step, own))
-        .then_some("is a step outside a scenario and would not run; put `Scenario:` or `Background:` above it, or # before it")
+    step.is_some_and(|step| is_any_step(step, own)).then_some(
+        "is a step outside a scenario and would not run; put `Scenario:` or `Background:` above \
+         it, or # before it",
+    )
 }

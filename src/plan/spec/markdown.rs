@@ -44,7 +44,8 @@ impl Markdown {
         let size = path.metadata().with_context(unreadable)?.len();
         ensure!(
             size <= MOST_BYTES,
-            "the document {name} is too large: it has {size} bytes, and the limit is 1 MiB; split it"
+            "the document {name} is too large: it has {size} bytes, and the limit is 1 MiB; split \
+             it"
         );
         let text = String::from_utf8(fs::read(path).with_context(unreadable)?);
         let text = text.with_context(|| {
@@ -53,7 +54,8 @@ impl Markdown {
         let document = Self::parse(text.trim_start_matches('\u{feff}'), path);
         ensure!(
             !document.sections.is_empty(),
-            "the document {name} has no heading; begin each section with a line such as `## Backup`"
+            "the document {name} has no heading; begin each section with a line such as `## \
+             Backup`"
         );
         Ok(document)
     }
@@ -99,7 +101,8 @@ impl Markdown {
         index == 0 && self.sections.get(1).is_none_or(|second| second.parent.is_some())
     }
 
-    /// The section or its nearest parent, if a guarantee cites it. The title of the whole document covers only its own text.
+    /// The section or its nearest parent, if a guarantee cites it. The title of the whole document
+    /// covers only its own text.
     pub(crate) fn covering(&self, index: usize) -> Option<&Section> {
         let spans_all = |above: usize| {
             above == 0 && self.lineage(self.sections.len().checked_sub(1)).any(|top| top == 0)
@@ -120,7 +123,8 @@ impl Markdown {
             || self.sections.first().is_some_and(|first| key(&first.heading).contains(&key(title)))
     }
 
-    /// The sections that `Backup` or `Operations > Backup` can mean. Exact headings win over similar ones.
+    /// The sections that `Backup` or `Operations > Backup` can mean. Exact headings win over
+    /// similar ones.
     pub(crate) fn find(&self, cited: &str) -> Vec<usize> {
         let named = |heading: &str| self.by_key.get(&key(heading)).cloned().unwrap_or_default();
         let (mut found, mut heading) = (named(cited), cited);
@@ -189,7 +193,8 @@ mod tests {
         #[case] lines: &[u64],
         #[values("\n", "\r\n")] end: &str,
     ) {
-        let text = "---\ntitle: x\n---\n# Till\n## 2. ✅ Daily `Work`\n### Backup\n```\n# Comment\n```\nAudit\n---\n### Backup\n## 1. Backup";
+        let text = "---\ntitle: x\n---\n# Till\n## 2. ✅ Daily `Work`\n### Backup\n```\n# \
+                    Comment\n```\nAudit\n---\n### Backup\n## 1. Backup";
         let document = Markdown::parse(&text.replace('\n', end), Path::new("a.md"));
         assert_eq!(
             document

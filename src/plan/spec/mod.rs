@@ -73,7 +73,8 @@ pub struct Scenario {
     pub name: String,
     /// File and line.
     pub place: Place,
-    /// Background first, and each use of a definition replaced by its steps. Only the stand-in for the scenarios of a draft has none.
+    /// Background first, and each use of a definition replaced by its steps. Only the stand-in for
+    /// the scenarios of a draft has none.
     pub steps: StepList,
     /// Tags of scenario, Rule and feature, without `@`.
     pub tags: Vec<String>,
@@ -173,7 +174,8 @@ impl Document {
     /// Reads one feature file.
     ///
     /// # Errors
-    /// [`SpecError`] names file and line: not Gherkin, a scenario outside a Rule, a Rule without exactly one id, an id twice.
+    /// [`SpecError`] names file and line: not Gherkin, a scenario outside a Rule, a Rule without
+    /// exactly one id, an id twice.
     pub fn read(path: &Path) -> Result<Self, SpecError> {
         Ok(Self::read_together(&[path.to_owned()], Root::CURRENT)?.remove(0))
     }
@@ -289,7 +291,8 @@ impl Document {
                     role == gherkin::StepType::Then && !Property::BeginsRecommendations.is_of(step)
                 }) {
                     let problem = format!(
-                        "the scenario {:?} has no Then that checks something: whatever happens, it would pass",
+                        "the scenario {:?} has no Then that checks something: whatever happens, \
+                         it would pass",
                         scenario.name
                     );
                     return Err(SpecError::Form { place: place(scenario.position), problem });
@@ -324,7 +327,8 @@ impl Document {
         Ok(Self { name: feature.name.clone(), path: file, guarantees })
     }
 
-    /// Reads every feature of a folder and its subfolders, in the order of their paths. Other Cucumber suites in subfolders are skipped.
+    /// Reads every feature of a folder and its subfolders, in the order of their paths. Other
+    /// Cucumber suites in subfolders are skipped.
     ///
     /// # Errors
     /// As [`Document::read`]; a folder without a feature is an error too.
@@ -355,7 +359,8 @@ impl Document {
     }
 }
 
-/// The ids among the tags of a Rule. Of several families, such as `SHOP` and `JIRA`, the one that most Rules have is no ticket.
+/// The ids among the tags of a Rule. Of several families, such as `SHOP` and `JIRA`, the one that
+/// most Rules have is no ticket.
 fn ids_of<'r>(rule: &'r gherkin::Rule, all: &[gherkin::Rule]) -> Vec<&'r String> {
     let are_related = |one: &str, other: &str| one.split('-').next() == other.split('-').next();
     let uses = |id: &&String| {
@@ -423,7 +428,8 @@ mod tests {
     #[test]
     fn an_outline_gives_a_scenario_for_each_row() {
         let document = read(
-            "Feature: F\n  @A-1\n  Rule: R\n    why\n\n    Scenario Outline: s <how>\n      Then it is <how>\n\n      Examples:\n        | how |\n        | a |\n        | b |\n",
+            "Feature: F\n  @A-1\n  Rule: R\n    why\n\n    Scenario Outline: s <how>\n      Then \
+             it is <how>\n\n      Examples:\n        | how |\n        | a |\n        | b |\n",
         )
         .expect("a feature");
         let names: Vec<&str> = document.guarantees[0]
@@ -446,7 +452,8 @@ mod tests {
     #[test]
     fn a_use_becomes_plain_steps_that_know_their_lines_and_their_role() {
         use gherkin::StepType::{Given, Then, When};
-        let definitions = "Scenario: a <x>\nWhen the Redis pod is killed\nThen b \"<x>\"\nScenario: b \"<y>\"\nThen it is <y>";
+        let definitions = "Scenario: a <x>\nWhen the Redis pod is killed\nThen b \
+                           \"<x>\"\nScenario: b \"<y>\"\nThen it is <y>";
         let document = with_definitions(definitions, "Given a 1\nWhen a 2\nThen a 3\nAnd plain")
             .expect("a feature");
         let scenario = &document.guarantees[0].scenarios[0];
@@ -569,7 +576,8 @@ mod tests {
     #[case("Feature: F\n  @A-1 @A-2\n  Rule: R\n    Scenario: s\n      Given x\n", "it has 2")]
     #[case("Feature: F\n  @A-1\n  Rule: R\n", "no scenario")]
     #[case(
-        "Feature: F\n  @A-1\n  Rule: R\n    Scenario: s\n      Given x\n    Scenario: s\n      Given y\n",
+        "Feature: F\n  @A-1\n  Rule: R\n    Scenario: s\n      Given x\n    Scenario: s\n      \
+         Given y\n",
         "two scenarios"
     )]
     #[case(
@@ -578,7 +586,8 @@ mod tests {
     )]
     #[case("Feature: F\n  @A-1\n  Rule: R\n    Scenario: s\n", "no Then")]
     #[case(
-        "Feature: F\n  @A-1\n  Rule: R\n    Scenario: s\n      Then x\n    Scenario Outline: o <how>\n      Then <how>\n\n      Examples:\n        | how |\n",
+        "Feature: F\n  @A-1\n  Rule: R\n    Scenario: s\n      Then x\n    Scenario Outline: o \
+         <how>\n      Then <how>\n\n      Examples:\n        | how |\n",
         "no row of examples"
     )]
     fn a_wrong_form_is_named_with_its_line(#[case] text: &str, #[case] expected: &str) {

@@ -24,7 +24,8 @@ fn teach_step(step: &gherkin::Step, redactor: &Redactor) {
     }
 }
 
-/// The error about a feature without the passwords of its steps: it may quote a step or the name of an example.
+/// The error about a feature without the passwords of its steps: it may quote a step or the name of
+/// an example.
 pub(super) fn hide_in_error(error: SpecError, feature: &gherkin::Feature) -> SpecError {
     let SpecError::Form { place, problem } = error else { return error };
     let redactor = Redactor::default();

@@ -1,10 +1,12 @@
-//! What a built-in step declares about itself. Code that must know a step before it runs asks for a property, and never reads its text.
+//! What a built-in step declares about itself. Code that must know a step before it runs asks for a
+//! property, and never reads its text.
 
 use cucumber::gherkin::{Step, StepType};
 use cucumber_rs::codegen::{Regex, inventory};
 use std::{collections::BTreeMap, sync::LazyLock};
 
-/// Something that is true of a step. A `Given` or `When` without any may change its own deployment, and nothing else.
+/// Something that is true of a step. A `Given` or `When` without any may change its own deployment,
+/// and nothing else.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Property {
     /// It deploys the manifests and waits for Redis.
@@ -21,7 +23,8 @@ pub(crate) enum Property {
     OnlyReads,
     /// It checks nothing, and makes warnings of later failures.
     BeginsRecommendations,
-    /// The argument with this number, from 1, names a thing of this kind, such as `workload`. The dry run looks it up.
+    /// The argument with this number, from 1, names a thing of this kind, such as `workload`. The
+    /// dry run looks it up.
     Names(usize, &'static str),
 
     /// It breaks something on purpose.
@@ -81,7 +84,8 @@ pub(crate) enum Property {
     ChecksRestore,
     /// Its first argument is the time whose writes may be lost, so some must be older at the fault.
     LimitsLoss,
-    /// It checks the workload that its first argument names, which must be watched before the fault.
+    /// It checks the workload that its first argument names, which must be watched before the
+    /// fault.
     ChecksListener,
     /// It reads back the acknowledged writes.
     ChecksWrites,
@@ -89,11 +93,13 @@ pub(crate) enum Property {
     ChecksRecovery,
     /// It is a check that no lost write can fail.
     IgnoresData,
-    /// It fails if this check of a setting or a field does, which `mutate` brings about. `{}` is its first argument.
+    /// It fails if this check of a setting or a field does, which `mutate` brings about. `{}` is
+    /// its first argument.
     Implies(&'static str),
 }
 
-/// States the properties of a step function of this module: `declare!(redis_is_rolled_out: InjectsFault);`.
+/// States the properties of a step function of this module:
+/// `declare!(redis_is_rolled_out: InjectsFault);`.
 macro_rules! declare {
     ($function:ident: $($property:ident $(($($detail:literal),+))?),+) => {
         ::cucumber_rs::codegen::submit!({
@@ -169,7 +175,8 @@ impl Property {
         self.arguments(step)?.pop()
     }
 
-    /// The kind and the name of each thing that the step [`Self::Names`], in the order of its arguments.
+    /// The kind and the name of each thing that the step [`Self::Names`], in the order of its
+    /// arguments.
     pub(crate) fn named_by(step: &Step) -> Vec<(&'static str, &str)> {
         let mut named = Vec::new();
         for &property in WORDINGS.keys() {

@@ -53,7 +53,8 @@ fn with_plain_spaces(line: &str) -> String {
     }
 }
 
-/// The number of the first line that cannot be parsed, and what is wrong with it. The parser's own position may be lines further on.
+/// The number of the first line that cannot be parsed, and what is wrong with it. The parser's own
+/// position may be lines further on.
 pub(super) fn first_mistake(text: &str) -> (usize, String) {
     let lines = lines(text);
     let can_end = |index: &usize| {
@@ -113,31 +114,38 @@ fn remedy(line: &str, is_first: bool) -> String {
         .find(|heading| line.to_lowercase().starts_with(&heading.to_lowercase()));
     let remedy = match (heading, nearest_keyword(first)) {
         _ if line.starts_with('@') => {
-            "is no line of tags above a Feature, Rule or Scenario; begin each tag with @, or remove the line"
+            "is no line of tags above a Feature, Rule or Scenario; begin each tag with @, or \
+             remove the line"
         }
         _ if is_first => {
-            "cannot begin a feature; write `Feature:` and a name, below a `# language:` line only if Gherkin knows that language"
+            "cannot begin a feature; write `Feature:` and a name, below a `# language:` line only \
+             if Gherkin knows that language"
         }
         _ if line.starts_with('|') => {
-            "is no row of this table; give each row the same number of cells, end it with |, and write \\ as \\\\"
+            "is no row of this table; give each row the same number of cells, end it with |, and \
+             write \\ as \\\\"
         }
         _ if line.starts_with("\"\"\"") || line.starts_with("```") => {
-            "begins a text that is not closed, or that follows no step; close it on a line of its own"
+            "begins a text that is not closed, or that follows no step; close it on a line of its \
+             own"
         }
         (Some(heading), _) if !line.starts_with(&format!("{heading}:")) => {
             return format!("is no heading; write `{heading}:`");
         }
         (Some(_), _) => {
-            "cannot stand here; a file has one Feature, a Background comes before the scenarios, and Examples follow their steps"
+            "cannot stand here; a file has one Feature, a Background comes before the scenarios, \
+             and Examples follow their steps"
         }
         (_, Some(keyword)) if keyword != first => {
             return format!("is no step; write `{keyword}` in place of `{first}`");
         }
         (_, Some(_)) => {
-            "cannot stand here; a step has a text and no tag, and comes before the Examples of its scenario"
+            "cannot stand here; a step has a text and no tag, and comes before the Examples of its \
+             scenario"
         }
         _ => {
-            "is no step; begin it with Given, When, Then or And, join it to the line above, or make it a comment with #"
+            "is no step; begin it with Given, When, Then or And, join it to the line above, or \
+             make it a comment with #"
         }
     };
     remedy.to_owned()

@@ -75,7 +75,8 @@ impl System {
 }
 
 impl BuiltIn {
-    /// The entry of its document, if these manifests have it. Another team's layout is taken as it is.
+    /// The entry of its document, if these manifests have it. Another team's layout is taken as it
+    /// is.
     pub(crate) fn applied_part(&self, manifests: &Path, root: &Root) -> PathBuf {
         let tree = tree_at(manifests, root);
         let entry = tree.join(self.entry);

@@ -14,7 +14,8 @@ pub(super) fn findings_at(changes: &Changes, indices: &[usize]) -> Vec<Reported>
     indices.iter().map(|index| changes.findings[*index].clone()).collect()
 }
 
-/// All findings that are not `shown`. Their numbers follow those of the shown ones, which so stay as in the terminal.
+/// All findings that are not `shown`. Their numbers follow those of the shown ones, which so stay
+/// as in the terminal.
 pub(super) fn text(changes: &Changes, shown: &[usize], style: &Style) -> String {
     let left_out = (0..changes.findings.len()).filter(|index| !shown.contains(index));
     let (old, new): (Vec<usize>, Vec<usize>) = left_out.partition(|index| changes.is_old(*index));

@@ -1,4 +1,5 @@
-//! What a change does to what a Redis keeps: for the terminal, as a comment on a merge request, and for programs.
+//! What a change does to what a Redis keeps: for the terminal, as a comment on a merge request, and
+//! for programs.
 
 mod left_out;
 mod overview;
@@ -70,7 +71,8 @@ pub struct Compared {
     pub changes: Changes,
 }
 
-/// An edited Rule, a new one that is violated, and what neither side could test pass the gate without a green heading.
+/// An edited Rule, a new one that is violated, and what neither side could test pass the gate
+/// without a green heading.
 pub(super) fn is_green(changes: &Changes) -> bool {
     let needs_a_look = |change: &Change| match change.after {
         Some(Found::Standing(Standing::Violated)) => change.turn != Turn::AsBad,
@@ -91,7 +93,8 @@ fn paint(turn: Turn) -> Paint {
     }
 }
 
-/// The indices of the findings that reports for people show. Those of scenarios are left out where they repeat a cause.
+/// The indices of the findings that reports for people show. Those of scenarios are left out where
+/// they repeat a cause.
 fn shown_findings(compared: &Compared) -> Vec<usize> {
     let changes = &compared.changes;
     let in_tables: BTreeSet<usize> =
@@ -185,7 +188,8 @@ fn accept_text(compared: &Compared, detail: Detail) -> String {
         entries if entries.is_empty() => String::new(),
         entries if entries.len() > MOST_ENTRIES && detail != Detail::Verbose => {
             format!(
-                "\nIf this is intended, it takes {} entries under `accept:` in the config file. {WHOLE_REPORT} in the evidence folder lists them.\n",
+                "\nIf this is intended, it takes {} entries under `accept:` in the config file. \
+                 {WHOLE_REPORT} in the evidence folder lists them.\n",
                 entries.len()
             )
         }
@@ -508,7 +512,8 @@ pub(super) fn json(compared: &Compared, _: &Style) -> String {
     format!("{report:#}\n")
 }
 
-/// Text that stays text in Markdown, in a table too: it makes no link, no markup, and calls nobody by `@name`.
+/// Text that stays text in Markdown, in a table too: it makes no link, no markup, and calls nobody
+/// by `@name`.
 fn plain(text: &str) -> String {
     let mut safe = String::new();
     for letter in harmless(text).chars() {
@@ -581,12 +586,16 @@ mod tests {
     fn the_terminal_shows_what_differs_and_why() {
         let expected = "
 StatefulSet shop/redis in k8s
-  pod deleted  keeps all writes → LOSES writes [1]
-  node lost    waits for its node, then keeps all writes → LOSES writes [1]
+  pod deleted  keeps all writes → LOSES writes \
+                        [1]
+  node lost    waits for its node, then keeps all writes → LOSES writes \
+                        [1]
   as good as before: container killed
 
-[1] warning[survival]: Redis does not survive an event
-    StatefulSet shop/redis: the data directory /data is an emptyDir
+[1] warning[survival]: Redis does not \
+                        survive an event
+    StatefulSet shop/redis: the data directory /data is an \
+                        emptyDir
       --> redis.yaml:23:9
 
 Remarks
@@ -725,10 +734,19 @@ violated (exit 1): worse than before: StatefulSet shop/redis
     fn in_a_comment_what_users_wrote_stays_text() {
         let text = markdown(&compared(), &Style::PLAIN);
         assert!(
-            text.starts_with(&format!("{MARK}\n### ❌ Redis: worse than before: StatefulSet shop/redis loses writes (pod deleted)\n")),
+            text.starts_with(&format!(
+                "{MARK}\n### ❌ Redis: worse than before: StatefulSet shop/redis loses writes \
+                 (pod deleted)\n"
+            )),
             "{text}"
         );
-        assert!(text.contains("| StatefulSet shop/redis in k8s | pod deleted | **keeps all writes → LOSES writes** |"), "{text}");
+        assert!(
+            text.contains(
+                "| StatefulSet shop/redis in k8s | pod deleted | **keeps all writes → LOSES \
+                 writes** |"
+            ),
+            "{text}"
+        );
         assert!(
             text.contains("* \\<b\\>@\u{2060}all\\</b\\> \\| \\[x\\](http:\u{2060}//a)\n"),
             "{text}"

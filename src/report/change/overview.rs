@@ -12,7 +12,8 @@ use crate::{
 };
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Names the first guarantee that the change breaks, or else its harm. What was as bad before is left to the table.
+/// Names the first guarantee that the change breaks, or else its harm. What was as bad before is
+/// left to the table.
 pub(super) fn heading(changes: &Changes, ending: &Ending) -> String {
     let (guarantees, events): (Vec<&Change>, Vec<&Change>) =
         changes.turned(&[Turn::Worse]).partition(|change| change.is_of_guarantee());

@@ -17,7 +17,8 @@ use std::path::Path;
 
 /// So many unchanged results are named.
 const MOST_NAMES: usize = 8;
-/// If more guarantees than this get worse, one edit is the likely cause, and only the first gives its reason.
+/// If more guarantees than this get worse, one edit is the likely cause, and only the first gives
+/// its reason.
 const MOST_REASONS: usize = 3;
 
 /// The guarantees of a system, or the events of each Redis that has these results.
@@ -278,7 +279,8 @@ fn unchanged(changes: &Changes, same: &[&Change]) -> Vec<String> {
     lines
 }
 
-/// Whether a result needs no row of its own. An edited Rule that holds may promise less than before.
+/// Whether a result needs no row of its own. An edited Rule that holds may promise less than
+/// before.
 pub(super) fn is_unchanged(changes: &Changes, change: &Change) -> bool {
     change.turn == Turn::Same && !changes.edited_rules().contains(&change.subject.as_str())
 }

@@ -29,17 +29,20 @@ impl Clock {
         self.started.elapsed()
     }
 
-    /// The wall's time now, which never steps back within a run: it is the beginning plus what has passed.
+    /// The wall's time now, which never steps back within a run: it is the beginning plus what has
+    /// passed.
     #[must_use]
     pub fn wall(&self) -> SystemTime {
         self.wall + self.elapsed()
     }
 }
 
-/// A name for a run that sorts by time and fits into the name of a namespace: `20260131-120000-3f9a`.
+/// A name for a run that sorts by time and fits into the name of a namespace:
+/// `20260131-120000-3f9a`.
 #[must_use]
 pub fn run_id(time: SystemTime, process: u32) -> String {
-    // Runs of one second may share a process number too (each is 1 in its namespace): the fraction distinguishes them.
+    // Runs of one second may share a process number too (each is 1 in its namespace): the fraction
+    // distinguishes them.
     let fraction = time.duration_since(UNIX_EPOCH).unwrap_or_default().subsec_nanos();
     let tail = (fraction ^ process).wrapping_mul(0x9e37_79b1) >> 16;
     format!("{}-{tail:04x}", written(time, "%Y%m%d-%H%M%S"))

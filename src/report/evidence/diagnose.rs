@@ -1,4 +1,5 @@
-//! Gathers what a person would look at after a failure: pods, events, and logs of current and previous containers.
+//! Gathers what a person would look at after a failure: pods, events, and logs of current and
+//! previous containers.
 
 use super::Evidence;
 use crate::targets::{
@@ -11,7 +12,8 @@ use std::{future::Future, time::Duration};
 /// The longest that one look may take: a sick target must not hold the report back.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Gathers into the evidence; what cannot be had is noted in the timeline and never hides the failure itself.
+/// Gathers into the evidence; what cannot be had is noted in the timeline and never hides the
+/// failure itself.
 pub async fn diagnose(target: &dyn Target, evidence: &Evidence) {
     for kind in ["Event", "PersistentVolumeClaim", "Service", "EndpointSlice", "Node"] {
         if let Some(objects) = fetch(evidence, kind, target.list(kind, None)).await {

@@ -8,7 +8,8 @@ const CONTEXT: usize = 3;
 /// A longer line is generated, and of no use to a reader.
 const LONGEST: usize = 2000;
 
-/// Reads each file once, and redacts equal lines once. The redactor must know its secrets before the first excerpt.
+/// Reads each file once, and redacts equal lines once. The redactor must know its secrets before
+/// the first excerpt.
 #[derive(Default)]
 pub(crate) struct Excerpts {
     files: HashMap<Arc<PathBuf>, Vec<String>>,
@@ -16,7 +17,8 @@ pub(crate) struct Excerpts {
 }
 
 impl Excerpts {
-    /// `None` if the line cannot be read or is part of a Secret or its generator, whose values YAML can fold beyond recognition.
+    /// `None` if the line cannot be read or is part of a Secret or its generator, whose values YAML
+    /// can fold beyond recognition.
     pub(crate) fn read(&mut self, place: &Place, redactor: &Redactor) -> Option<String> {
         // Reading a pipe a second time would block.
         let index =

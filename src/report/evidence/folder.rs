@@ -53,7 +53,8 @@ impl Evidence {
         self.clock
     }
 
-    /// Notes that something happened now: `fault`, `call`, `measure` and so on, with whatever belongs to it.
+    /// Notes that something happened now: `fault`, `call`, `measure` and so on, with whatever
+    /// belongs to it.
     pub fn timeline(&self, kind: &str, detail: Value) {
         let milliseconds = (self.clock.elapsed().as_secs_f64() * 10_000.0).round() / 10.0;
         let mut line = json!({"ms": milliseconds, "at": rfc3339(self.clock.wall()), "kind": kind});
@@ -61,7 +62,8 @@ impl Evidence {
         self.send(Message::Line(line));
     }
 
-    /// Keeps a file; a name that is taken gets a number, what is longer than 1 MiB loses its middle.
+    /// Keeps a file; a name that is taken gets a number, what is longer than 1 MiB loses its
+    /// middle.
     pub fn file(&self, name: &str, bytes: impl Into<Vec<u8>>) {
         self.send(Message::File { name: name.into(), bytes: bytes.into() });
     }

@@ -1,4 +1,5 @@
-//! Keeps what was seen: one folder a scenario, bounded, cuts declared, secrets taken out at the one place where it is written.
+//! Keeps what was seen: one folder a scenario, bounded, cuts declared, secrets taken out at the one
+//! place where it is written.
 
 mod clock;
 mod diagnose;

@@ -1,6 +1,7 @@
 //! Names that files, folders and namespaces can bear, from any text.
 
-/// The text's letters and digits, hyphens for whatever stands between them; at most `longest` bytes.
+/// The text's letters and digits, hyphens for whatever stands between them; at most `longest`
+/// bytes.
 #[must_use]
 pub fn slug(text: &str, longest: usize) -> String {
     let mut slug = String::new();

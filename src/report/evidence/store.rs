@@ -52,7 +52,8 @@ fn wide(number: impl Into<u64>) -> u64 {
     number.into()
 }
 
-/// Another folder for evidence, if another user has made `root` and this one cannot write there: `spare`, or else a temporary one.
+/// Another folder for evidence, if another user has made `root` and this one cannot write there:
+/// `spare`, or else a temporary one.
 pub(crate) fn replacement_for(
     root: &Path,
     spare: Option<PathBuf>,
@@ -88,7 +89,9 @@ pub(crate) fn reserve_run(root: &Path, clock: Clock) -> Result<String, EvidenceE
         match fs::create_dir(&path) {
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => number += 1,
             made => {
-                return made.map(|()| id).map_err(|cause| EvidenceError::Unwritable { path, cause });
+                return made
+                    .map(|()| id)
+                    .map_err(|cause| EvidenceError::Unwritable { path, cause });
             }
         }
     }
@@ -102,10 +105,12 @@ pub(crate) enum Contents {
 }
 
 impl Store {
-    /// Makes the run's folder below `root`, tries whether it can be written, and removes the oldest runs there.
+    /// Makes the run's folder below `root`, tries whether it can be written, and removes the oldest
+    /// runs there.
     ///
     /// # Errors
-    /// [`EvidenceError`] when the folder is read-only, its disk is full, or something else stands in the way.
+    /// [`EvidenceError`] when the folder is read-only, its disk is full, or something else stands
+    /// in the way.
     pub fn open(root: &Path, run_id: &str, clock: Clock) -> Result<Self, EvidenceError> {
         Self::open_for(Contents::Scenarios, root, run_id, clock)
     }
@@ -123,7 +128,8 @@ impl Store {
         if free < NEEDED {
             return Err(EvidenceError::Full { path: folder, free, needed: NEEDED });
         }
-        // Held while a run begins: another one would take the new folder for a finished run. Any user can lock a folder.
+        // Held while a run begins: another one would take the new folder for a finished run. Any
+        // user can lock a folder.
         let beginning = File::open(root).map_err(unwritable)?;
         beginning.lock().map_err(unwritable)?;
         if !root.join(".gitignore").exists() {
@@ -174,7 +180,8 @@ impl Store {
         &self.redactor
     }
 
-    /// Begins the folder of a scenario: `MCP-P5-the-pod-is-deleted-3`; a name that is taken gets another number.
+    /// Begins the folder of a scenario: `MCP-P5-the-pod-is-deleted-3`; a name that is taken gets
+    /// another number.
     ///
     /// # Errors
     /// [`EvidenceError`] when it cannot be made.
@@ -203,7 +210,8 @@ impl Store {
     }
 }
 
-/// Removes the oldest finished runs; a run that lives holds its lock, a folder without a lock file is not ours.
+/// Removes the oldest finished runs; a run that lives holds its lock, a folder without a lock file
+/// is not ours.
 ///
 /// Returns a warning for the oldest one that stays.
 fn prune(root: &Path, present: &str) -> io::Result<Option<String>> {

@@ -1,4 +1,5 @@
-//! The thread that writes a scenario's evidence, so that no step waits for a disk; the one place where secrets are taken out.
+//! The thread that writes a scenario's evidence, so that no step waits for a disk; the one place
+//! where secrets are taken out.
 
 use super::EvidenceError;
 use crate::base::redact::Redactor;

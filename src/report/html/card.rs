@@ -1,4 +1,5 @@
-//! The list of what to fix: one card for each cause, with its fix in plain sentences and its evidence folded.
+//! The list of what to fix: one card for each cause, with its fix in plain sentences and its
+//! evidence folded.
 
 use super::{
     row::Row,
@@ -18,7 +19,8 @@ use crate::{
 };
 use maud::{Markup, html};
 
-/// The most columns of a text below a heading, and of a line in the fold. The evidence folder has the rest.
+/// The most columns of a text below a heading, and of a line in the fold. The evidence folder has
+/// the rest.
 const LONGEST_TEXT: usize = 320;
 const LONGEST_LINE: usize = 2000;
 /// The most rows that a card links to. Each row links back.
@@ -210,7 +212,8 @@ impl<'a> Card<'a> {
         html! { a href={ "#problem_" (self.number) } { @if self.is_reason { "Reason" } @else { (self.kind()) " " (self.number) } } }
     }
 
-    /// What is shown below the heading, and what is folded. A fix never stands without the warning that it can lose data.
+    /// What is shown below the heading, and what is folded. A fix never stands without the warning
+    /// that it can lose data.
     fn notes(&self, lead: &str) -> [Vec<(&'static str, String)>; 2] {
         let (mut shown, mut folded) = (Vec::<(&str, String)>::new(), Vec::new());
         let rest = self.text.strip_prefix(lead).unwrap_or(&self.text).trim();
@@ -290,7 +293,8 @@ fn links(verb: &str, rows: &[&Row<'_>]) -> Markup {
     }
 }
 
-/// The cards under their headings. Each heading has its first `shown` cards, and the others in a fold.
+/// The cards under their headings. Each heading has its first `shown` cards, and the others in a
+/// fold.
 pub(super) fn section(
     cards: &[Card<'_>],
     rows: &[&Row<'_>],

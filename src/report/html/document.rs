@@ -1,4 +1,5 @@
-//! A user's document on the page, with the verdict of each guarantee in one line beside its section.
+//! A user's document on the page, with the verdict of each guarantee in one line beside its
+//! section.
 
 use super::{
     Page, markdown,

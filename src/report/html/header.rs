@@ -116,7 +116,8 @@ fn fact(name: &str, value: &Markup) -> Markup {
     html! { @if !value.0.is_empty() { div { dt { (name) } dd { (value) } } } }
 }
 
-/// Links to the documents on the page. A system without any has the titles that its guarantees cite.
+/// Links to the documents on the page. A system without any has the titles that its guarantees
+/// cite.
 fn documents(extras: Extras<'_>) -> Markup {
     let shown = document::each(extras.coverage)
         .map(|(id, _, text)| html! { a href={ "#" (id) } { (document::title(text)) } });

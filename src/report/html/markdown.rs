@@ -1,4 +1,5 @@
-//! Renders Markdown as HTML that is only text: no element has an attribute, so nothing is loaded, linked or run.
+//! Renders Markdown as HTML that is only text: no element has an attribute, so nothing is loaded,
+//! linked or run.
 
 use maud::{Markup, PreEscaped, Render as _};
 use pulldown_cmark::{Event, Options, Parser, Tag};

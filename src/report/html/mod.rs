@@ -138,7 +138,8 @@ fn with_head(name: &str, ending: &Ending, body: &Markup) -> String {
     // Even if a text found a way to be more than text, nothing would be loaded, run or sent.
     let [style, script] = [STYLE, SCRIPT].map(|text| BASE64_STANDARD.encode(Sha256::digest(text)));
     let policy = format!(
-        "default-src 'none'; style-src 'sha256-{style}'; script-src 'sha256-{script}'; base-uri 'none'; form-action 'none'"
+        "default-src 'none'; style-src 'sha256-{style}'; script-src 'sha256-{script}'; base-uri \
+         'none'; form-action 'none'"
     );
     let html = html! {
         (DOCTYPE)
@@ -156,7 +157,8 @@ fn with_head(name: &str, ending: &Ending, body: &Markup) -> String {
     html.into_string() + "\n"
 }
 
-/// The page with larger elements on lines of their own, so that two pages can be compared. Texts have no `<` any more.
+/// The page with larger elements on lines of their own, so that two pages can be compared. Texts
+/// have no `<` any more.
 fn in_lines(page: &str) -> String {
     const LARGE: [&str; 14] = [
         "dd", "details", "div", "figure", "h1", "h2", "h3", "h4", "li", "main", "p", "section",
@@ -200,7 +202,8 @@ fn caveats(page: &Page<'_>, guarantees: &[Guarantee<'_>]) -> Markup {
     }
 }
 
-/// How to come to the same verdict, where the evidence is, and what else there is to know of the run as a whole.
+/// How to come to the same verdict, where the evidence is, and what else there is to know of the
+/// run as a whole.
 fn footer(page: &Page<'_>) -> Markup {
     let run = page.run;
     let chosen = run.chosen_by.iter().chain(&run.limited_by).map(String::as_str);

@@ -1,7 +1,8 @@
 //! Where everything stands in the picture of a fault, from its history alone; it draws nothing.
 //!
-//! What lies along the time is given as a share of the width, and texts keep their size: the same picture fits a phone and a wide screen.
-//! Texts find their room on the narrowest one, and everything only moves apart on wider ones.
+//! What lies along the time is given as a share of the width, and texts keep their size: the same
+//! picture fits a phone and a wide screen. Texts find their room on the narrowest one, and
+//! everything only moves apart on wider ones.
 
 use crate::{
     report::{
@@ -168,7 +169,8 @@ impl Scale {
     fn measure(self, name: &'static str, span: Span, open: bool, text: String) -> Measure {
         let part = self.part(span);
         let needs = (width(&text) + BESIDE) / NARROWEST;
-        // Nothing else is in its row: from its beginning on, or up to its end, or wherever there is room.
+        // Nothing else is in its row: from its beginning on, or up to its end, or wherever there is
+        // room.
         let (at, ends) = match part {
             Part { from, .. } if from + needs <= 1.0 => (from, false),
             Part { until, .. } if needs <= until => (until, true),
@@ -184,7 +186,8 @@ impl Scale {
 }
 
 impl Label {
-    /// A text beside a place: to its right if it fits there, else on the roomier side, and cut to what there is.
+    /// A text beside a place: to its right if it fits there, else on the roomier side, and cut to
+    /// what there is.
     fn at(at: f64, text: &str) -> Self {
         let (right, left) = ((1.0 - at) * NARROWEST - BESIDE, at * NARROWEST - BESIDE);
         let ends = width(text) > right && left > right;
@@ -243,7 +246,8 @@ fn flag_text(event: &Event) -> String {
     }
 }
 
-/// Each event with its text in the first row in which it meets no other one: neither texts nor the lines that go down from them.
+/// Each event with its text in the first row in which it meets no other one: neither texts nor the
+/// lines that go down from them.
 fn flags(events: &[Event], scale: Scale) -> (Vec<Flag>, usize) {
     let mut flags: Vec<Flag> = Vec::new();
     for event in events {
@@ -397,7 +401,8 @@ mod tests {
         );
         assert_eq!(
             picture.summary,
-            "redis-0 is killed; clients are without Redis for 1.50 s (limit: 60 s, from the document); no acknowledged write is lost"
+            "redis-0 is killed; clients are without Redis for 1.50 s (limit: 60 s, from the \
+             document); no acknowledged write is lost"
         );
         assert_eq!(
             picture.ticks.iter().map(|tick| tick.text.as_str()).collect::<Vec<_>>(),

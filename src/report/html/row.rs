@@ -1,4 +1,5 @@
-//! The list of guarantees and the table of events: one line for each, which unfolds to its scenarios.
+//! The list of guarantees and the table of events: one line for each, which unfolds to its
+//! scenarios.
 
 use super::{
     Page,
@@ -42,7 +43,8 @@ pub(super) struct Row<'a> {
     pub(super) findings: Vec<usize>,
 }
 
-/// The events of each Redis, then the guarantees of each feature. A generic guarantee is only the test of some events, and has no row.
+/// The events of each Redis, then the guarantees of each feature. A generic guarantee is only the
+/// test of some events, and has no row.
 pub(super) fn groups<'a>(
     run: &'a Run,
     guarantees: &'a [Guarantee<'a>],
@@ -117,7 +119,8 @@ fn events<'a>(run: &'a Run, redis: &Survivals<'a>, findings: &[Reported]) -> Gro
     }
 }
 
-/// An id of letters, digits and hyphens, which starts with its system. The other ids of the page have no hyphen.
+/// An id of letters, digits and hyphens, which starts with its system. The other ids of the page
+/// have no hyphen.
 fn anchor(parts: &[&str]) -> String {
     parts.join("-").replace(|letter: char| !letter.is_ascii_alphanumeric(), "-")
 }

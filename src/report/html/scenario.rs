@@ -18,7 +18,8 @@ use crate::{
 use maud::{Markup, html};
 use std::{collections::BTreeSet, time::Duration};
 
-/// A page with no more guarantees or scenarios than this, such as that of a demo, has room to unfold them.
+/// A page with no more guarantees or scenarios than this, such as that of a demo, has room to
+/// unfold them.
 pub(super) const FEW: usize = 5;
 
 pub(super) fn all(run: &Run, scenarios: &[&ScenarioResult]) -> Markup {
@@ -44,7 +45,8 @@ fn tries<'v>(scenarios: &[&'v ScenarioResult]) -> Vec<Vec<&'v ScenarioResult>> {
     tries
 }
 
-/// The repetitions to show: each way not to hold once, or else the one in which clients were without Redis for longest.
+/// The repetitions to show: each way not to hold once, or else the one in which clients were
+/// without Redis for longest.
 fn representatives<'v>(tries: &[&'v ScenarioResult]) -> Vec<&'v ScenarioResult> {
     let mut ways = BTreeSet::new();
     let wrong = |scenario: &&&ScenarioResult| scenario.outcome != Outcome::Passed;

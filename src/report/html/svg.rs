@@ -1,4 +1,5 @@
-//! Draws the picture of a fault as SVG within the page: it scales along the time only, so that texts keep their size.
+//! Draws the picture of a fault as SVG within the page: it scales along the time only, so that
+//! texts keep their size.
 
 use super::{
     picture::{BESIDE, Fate, Flag, Label, Lane, Measure, Part, Picture},
@@ -89,7 +90,8 @@ fn wide(part: Part) -> String {
     x((part.until - part.from).max(0.0))
 }
 
-/// Fillings for all pictures of a page: level lines stay level however wide a picture is, slanted ones keep their slant.
+/// Fillings for all pictures of a page: level lines stay level however wide a picture is, slanted
+/// ones keep their slant.
 pub(super) fn patterns() -> Markup {
     html! {
         svg.patterns width="0" height="0" aria-hidden="true" {

@@ -53,7 +53,8 @@ pub(super) fn place(place: &Place) -> Markup {
     html! { code.place { (nearby(&place.file)) @if place.line > 0 { ":" (place.line) } } }
 }
 
-/// Named values. Neighbours with the same name share it. Logs, YAML and commands keep every character.
+/// Named values. Neighbours with the same name share it. Logs, YAML and commands keep every
+/// character.
 pub(super) fn facts(rows: &[(&str, String)]) -> Markup {
     html! {
         @if !rows.is_empty() {

@@ -8,9 +8,11 @@ use crate::{
 pub(super) const RULE: Rule = Rule {
     id: "acl-blocks-transaction-replay",
     title: "An ACL makes Redis drop the transactions in its append-only file",
-    explanation: "Redis checks the transactions in its append-only file against the ACL of the default user, and drops those that it \
-        forbids. Scripts and consumer groups are stored as transactions too.",
-    fix: "Give the default user all permissions and keep it disabled: `user default off ~* &* +@all`.",
+    explanation: "Redis checks the transactions in its append-only file against the ACL of the \
+                  default user, and drops those that it forbids. Scripts and consumer groups are \
+                  stored as transactions too.",
+    fix: "Give the default user all permissions and keep it disabled: `user default off ~* &* \
+          +@all`.",
     confirm,
     ..Rule::UNKNOWN
 };
@@ -22,7 +24,10 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
         .facts
         .mention(context.server(), &["user default"])
         .or_else(|| context.setting("aclfile"));
-    let mut explanation = context.explain("the default user may not run the transactions in the append-only file, so Redis skipped them");
+    let mut explanation = context.explain(
+        "the default user may not run the transactions in the append-only file, so Redis skipped \
+         them",
+    );
     explanation.evidence.push(line.to_owned());
     Some(explanation.at(place))
 }

@@ -11,7 +11,8 @@ pub(super) const RULE: Rule = Rule {
     id: rule_ids::APPENDFSYNC_EVERYSEC,
     title: "A power cut loses the writes since the last sync",
     category: Category::DataRisk,
-    explanation: "By default Redis syncs its append-only file once a second. A power cut loses the writes of up to two seconds.",
+    explanation: "By default Redis syncs its append-only file once a second. A power cut loses \
+                  the writes of up to two seconds.",
     fix: "Set `appendfsync always` if no write may be lost. Each write then waits for the disk.",
     confirm,
     repair: Some(repair),

@@ -11,8 +11,9 @@ pub(super) const RULE: Rule = Rule {
     id: rule_ids::APPENDFSYNC_NO,
     title: "Redis leaves it to the kernel when writes reach the disk",
     category: Category::DataRisk,
-    explanation: "With `appendfsync no`, and during a save with `no-appendfsync-on-rewrite yes`, Redis does not sync. A power cut loses \
-        what the kernel has not written yet, usually 30 s.",
+    explanation: "With `appendfsync no`, and during a save with `no-appendfsync-on-rewrite yes`, \
+                  Redis does not sync. A power cut loses what the kernel has not written yet, \
+                  usually 30 s.",
     fix: "Set `appendfsync everysec`, or `always` if no write may be lost.",
     predict,
     confirm,
@@ -38,7 +39,8 @@ fn predict(facts: &Facts<'_>) -> Vec<Explanation> {
         }
         Some("always") if config.is_on("no-appendfsync-on-rewrite", false) => {
             // No event contradicts this: the power is not cut during a save.
-            let why = "a power cut during a save may lose writes in spite of appendfsync always: no-appendfsync-on-rewrite is on";
+            let why = "a power cut during a save may lose writes in spite of appendfsync always: \
+                       no-appendfsync-on-rewrite is on";
             return vec![
                 facts
                     .warn_of("no-appendfsync-on-rewrite", why)

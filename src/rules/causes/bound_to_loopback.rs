@@ -14,8 +14,8 @@ use crate::{
 pub(super) const RULE: Rule = Rule {
     id: "bound-to-loopback",
     title: "Redis listens only inside its own pod",
-    explanation: "With `bind 127.0.0.1`, as in the example redis.conf, Redis accepts no connection from another pod or through a \
-        published port.",
+    explanation: "With `bind 127.0.0.1`, as in the example redis.conf, Redis accepts no \
+                  connection from another pod or through a published port.",
     fix: "Set `bind 0.0.0.0`, and `requirepass` if Redis has no password.",
     confirm,
     check,

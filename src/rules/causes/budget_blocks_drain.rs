@@ -8,7 +8,8 @@ use crate::{
 pub(super) const RULE: Rule = Rule {
     id: "budget-blocks-drain",
     title: "A PodDisruptionBudget allows no eviction",
-    explanation: "A node with such a pod cannot be drained. Cluster upgrades wait, or kill the pod after their timeout.",
+    explanation: "A node with such a pod cannot be drained. Cluster upgrades wait, or kill the \
+                  pod after their timeout.",
     fix: "Set `maxUnavailable: 1`.",
     check,
     example: Some([

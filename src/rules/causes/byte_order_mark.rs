@@ -9,7 +9,8 @@ use crate::{
 pub(super) const RULE: Rule = Rule {
     id: "byte-order-mark",
     title: "A config file begins with a byte-order mark",
-    explanation: "Some editors begin a UTF-8 file with an invisible byte-order mark. Redis takes it for a part of the first line, and exits.",
+    explanation: "Some editors begin a UTF-8 file with an invisible byte-order mark. Redis takes \
+                  it for a part of the first line, and exits.",
     fix: "Save the config file as UTF-8 without a byte-order mark.",
     confirm,
     check,

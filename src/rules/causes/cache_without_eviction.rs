@@ -13,12 +13,14 @@ pub(super) const RULE: Rule = Rule {
     id: "cache-without-eviction",
     title: "A full cache refuses writes",
     category: Category::CacheNeed,
-    explanation: "By default a Redis at its `maxmemory` answers writes with `OOM`. A cache should drop old keys instead.",
+    explanation: "By default a Redis at its `maxmemory` answers writes with `OOM`. A cache should \
+                  drop old keys instead.",
     fix: "Set `maxmemory-policy allkeys-lru`.",
     predict,
     example: Some([
         "application: {CACHE_URL: 'redis://redis'}\nredis.conf: maxmemory 1gb",
-        "application: {CACHE_URL: 'redis://redis'}\nredis.conf: |\n  maxmemory 1gb\n  maxmemory-policy allkeys-lru",
+        "application: {CACHE_URL: 'redis://redis'}\nredis.conf: |\n  maxmemory 1gb\n  \
+         maxmemory-policy allkeys-lru",
     ]),
     repair: Some(repair),
     ..Rule::UNKNOWN

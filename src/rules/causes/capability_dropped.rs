@@ -9,15 +9,18 @@ use crate::{
 pub(super) const RULE: Rule = Rule {
     id: "capability-dropped",
     title: "The image needs a capability that the container drops",
-    explanation: "The entry point of the official images starts as root, looks through the data directory, and switches to the user \
-        999. Without `SETUID` and `SETGID`, Valkey and Redis up to 7 exit. Redis 8 stays root, and then needs `DAC_OVERRIDE` to save.",
+    explanation: "The entry point of the official images starts as root, looks through the data \
+                  directory, and switches to the user 999. Without `SETUID` and `SETGID`, Valkey \
+                  and Redis up to 7 exit. Redis 8 stays root, and then needs `DAC_OVERRIDE` to \
+                  save.",
     fix: "Add the capabilities `CHOWN`, `DAC_OVERRIDE`, `SETGID` and `SETUID`.",
     confirm,
     check,
     doubts: Event::ALL,
     example: Some([
         "container: {securityContext: {capabilities: {drop: [ALL]}}}",
-        "container: {securityContext: {capabilities: {drop: [ALL], add: [CHOWN, DAC_OVERRIDE, SETGID, SETUID]}}}",
+        "container: {securityContext: {capabilities: {drop: [ALL], add: [CHOWN, DAC_OVERRIDE, \
+         SETGID, SETUID]}}}",
     ]),
     ..Rule::UNKNOWN
 };
@@ -68,7 +71,8 @@ fn missing(facts: &Facts<'_>) -> Option<(&'static str, bool)> {
     let can_switch = container.has_capability("SETUID") && container.has_capability("SETGID");
     if always_switches && !can_switch {
         return Some((
-            "its entry point exits, because it cannot switch from root without the capabilities SETUID and SETGID",
+            "its entry point exits, because it cannot switch from root without the capabilities \
+             SETUID and SETGID",
             true,
         ));
     }
@@ -81,14 +85,18 @@ fn missing(facts: &Facts<'_>) -> Option<(&'static str, bool)> {
             && image.versions()[1].0 >= 7
             && !container.has_capability("DAC_READ_SEARCH");
         return has_private_folder.then_some((
-            "at its second start its entry point exits, because root cannot read appendonlydir without the capability DAC_OVERRIDE",
+            "at its second start its entry point exits, because root cannot read appendonlydir \
+             without the capability DAC_OVERRIDE",
             false,
         ));
     }
     let is_refused =
         !can_switch && facts.redis.data.dir == "/data" && image.family() == Some(Family::Redis);
-    (is_refused && (append_only || saves))
-        .then_some(("Redis stays root, and cannot write to its data directory without the capability DAC_OVERRIDE", false))
+    (is_refused && (append_only || saves)).then_some((
+        "Redis stays root, and cannot write to its data directory without the capability \
+         DAC_OVERRIDE",
+        false,
+    ))
 }
 
 fn starts_as_root(facts: &Facts<'_>) -> bool {

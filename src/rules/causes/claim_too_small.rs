@@ -10,10 +10,11 @@ use crate::{
 pub(super) const RULE: Rule = Rule {
     id: "claim-too-small",
     title: "The claim cannot hold a full data set and its rewrite",
-    explanation: "Redis writes a new snapshot or append-only file before it deletes the old one. On a full volume it answers `MISCONF`, \
-        or exits with `appendfsync always`.",
-    fix: "Make the claim three times as large as `maxmemory`. A StatefulSet's `volumeClaimTemplates` cannot change: resize its claims, \
-        delete it with `--cascade=orphan`, and apply it again.",
+    explanation: "Redis writes a new snapshot or append-only file before it deletes the old one. \
+                  On a full volume it answers `MISCONF`, or exits with `appendfsync always`.",
+    fix: "Make the claim three times as large as `maxmemory`. A StatefulSet's \
+          `volumeClaimTemplates` cannot change: resize its claims, delete it with \
+          `--cascade=orphan`, and apply it again.",
     predict,
     confirm,
     example: Some(["redis.conf: maxmemory 2gb", "redis.conf: maxmemory 256mb"]),

@@ -5,8 +5,8 @@ use crate::{rules::Rule, verdicts::rule_ids};
 pub(super) const RULE: Rule = Rule {
     id: rule_ids::CLIENT_LEAVES_DATA,
     title: "The change sends clients to another Redis or database",
-    explanation: "A client gets another address or database, or its Service leads to another Redis. Its keys and queued jobs stay in the \
-        old one.",
+    explanation: "A client gets another address or database, or its Service leads to another \
+                  Redis. Its keys and queued jobs stay in the old one.",
     fix: "Copy the data first, or let the workers empty the old queue.",
     ..Rule::UNKNOWN
 };

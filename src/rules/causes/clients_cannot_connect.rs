@@ -9,8 +9,10 @@ pub(in crate::rules) const RULE: Rule = Rule {
     id: "clients-cannot-connect",
     title: "Redis is healthy, but clients cannot write to it",
     category: Category::Client,
-    explanation: "The pods answer, but not by the route that clients use. The finding quotes the error.",
-    fix: "Check the Service's selector and `targetPort`, the announced addresses and the network policies.",
+    explanation: "The pods answer, but not by the route that clients use. The finding quotes the \
+                  error.",
+    fix: "Check the Service's selector and `targetPort`, the announced addresses and the network \
+          policies.",
     confirm,
     ..Rule::UNKNOWN
 };

@@ -10,14 +10,17 @@ use crate::{
 pub(super) const RULE: Rule = Rule {
     id: "cluster-command-cut",
     title: "A line break cuts the command that forms the cluster",
-    explanation: "A shell ends a command at a line break, and takes the next node for a program. In a folded YAML text (`>`), lines \
-        that are indented further keep their line breaks.",
+    explanation: "A shell ends a command at a line break, and takes the next node for a program. \
+                  In a folded YAML text (`>`), lines that are indented further keep their line \
+                  breaks.",
     fix: "Write `redis-cli --cluster create` and all its arguments on one line.",
     confirm,
     check,
     example: Some([
-        "redis.conf: cluster-enabled yes\njob: |\n  redis-cli --cluster create\n  redis-0.redis:6379 redis-1.redis:6379 redis-2.redis:6379",
-        "redis.conf: cluster-enabled yes\njob: |\n  redis-cli --cluster create \\\n  redis-0.redis:6379 redis-1.redis:6379 redis-2.redis:6379",
+        "redis.conf: cluster-enabled yes\njob: |\n  redis-cli --cluster create\n  \
+         redis-0.redis:6379 redis-1.redis:6379 redis-2.redis:6379",
+        "redis.conf: cluster-enabled yes\njob: |\n  redis-cli --cluster create \\\n  \
+         redis-0.redis:6379 redis-1.redis:6379 redis-2.redis:6379",
     ]),
     ..Rule::UNKNOWN
 };

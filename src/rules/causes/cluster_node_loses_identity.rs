@@ -5,9 +5,10 @@ use crate::rules::{Facts, Rule, context::Context, explanation::Explanation};
 pub(super) const RULE: Rule = Rule {
     id: "cluster-node-loses-identity",
     title: "A cluster node forgets its identity at a restart",
-    explanation: "`nodes.conf` holds the id, slots and peers of a node. Without it the node starts as a stranger to the cluster.",
-    fix: "Keep `cluster-config-file` on a persistent volume, and do not remove it at the start. Copy the current file there \
-        first.",
+    explanation: "`nodes.conf` holds the id, slots and peers of a node. Without it the node \
+                  starts as a stranger to the cluster.",
+    fix: "Keep `cluster-config-file` on a persistent volume, and do not remove it at the start. \
+          Copy the current file there first.",
     confirm,
     check,
     example: Some([

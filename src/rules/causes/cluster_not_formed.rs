@@ -11,9 +11,11 @@ use crate::{
 pub(super) const RULE: Rule = Rule {
     id: "cluster-not-formed",
     title: "The nodes are not joined into a cluster",
-    explanation: "Cluster nodes refuse all writes until they are joined and have slots. The run does that itself and tests the result. \
-        It is an error if a Job or service that should have done it ran without success.",
-    fix: "Run `redis-cli --cluster create` once, by hand or in a Job that waits until every pod answers.",
+    explanation: "Cluster nodes refuse all writes until they are joined and have slots. The run \
+                  does that itself and tests the result. It is an error if a Job or service that \
+                  should have done it ran without success.",
+    fix: "Run `redis-cli --cluster create` once, by hand or in a Job that waits until every pod \
+          answers.",
     confirm,
     repair: Some(repair),
     ..Rule::UNKNOWN
@@ -40,7 +42,10 @@ fn outside_cluster(context: &Context<'_>, workload: &str) -> Option<Explanation>
         &node.server,
         "the Cluster that ran does not have this node, so it was not tested",
     );
-    Some(explanation.fix("Check that it starts, and that the set-up names it. Test a second Cluster from files of its own."))
+    Some(explanation.fix(
+        "Check that it starts, and that the set-up names it. Test a second Cluster from files of \
+         its own.",
+    ))
 }
 
 pub(super) fn formed_by_run(context: &Context<'_>) -> Option<Explanation> {
@@ -127,7 +132,8 @@ fn source_of_failure(setup: &Workload<'_>, commands: &[Command], log: &Log) -> S
     Source::Observed
 }
 
-/// Lets the script of a Job wait for the last node that it names. A StatefulSet starts that one last.
+/// Lets the script of a Job wait for the last node that it names. A StatefulSet starts that one
+/// last.
 fn repair(facts: &Facts<'_>, finding: &Finding) -> Option<Vec<Edit>> {
     let job = facts.set.all.of_kind("Job").find(|job| job.key().to_string() == finding.subject)?;
     let mut words = Workload::of(job)?

@@ -10,9 +10,10 @@ use serde_json::json;
 pub(super) const RULE: Rule = Rule {
     id: "cluster-stale-addresses",
     title: "Cluster nodes look for each other at old addresses",
-    explanation: "`nodes.conf` stores IP addresses. When all pods get new ones at once, no node finds another and the cluster answers \
-        `CLUSTERDOWN`.",
-    fix: "Run `CLUSTER MEET` with the peers' current addresses at each start, or announce a stable address for each pod.",
+    explanation: "`nodes.conf` stores IP addresses. When all pods get new ones at once, no node \
+                  finds another and the cluster answers `CLUSTERDOWN`.",
+    fix: "Run `CLUSTER MEET` with the peers' current addresses at each start, or announce a \
+          stable address for each pod.",
     confirm,
     repair: Some(repair),
     ..Rule::UNKNOWN
@@ -38,7 +39,10 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
                 .find(|node| !node.flags.contains("myself") && moved(&node.id, &node.ip))?,
         ))
     })?;
-    let explanation = context.explain("the cluster does not form again: the pods have new addresses and nodes.conf has the old ones");
+    let explanation = context.explain(
+        "the cluster does not form again: the pods have new addresses and nodes.conf has the old \
+         ones",
+    );
     let explanation = Explanation {
         evidence: vec![format!(
             "{} looks for node {} at {} ({})",
@@ -80,7 +84,8 @@ fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
   for ordinal in $(seq 0 {last}); do
     for ip in $(getent hosts {peer} | cut -d ' ' -f 1); do
       # Meeting a known address again would disturb an election.
-      redis-cli -p {port} cluster nodes | grep -qF \" $ip:\" || redis-cli -p {port} cluster meet $ip {port}
+      redis-cli -p {port} cluster nodes | grep -qF \" $ip:\" || redis-cli -p {port} cluster meet \
+         $ip {port}
     done
   done
 done >/dev/null 2>&1 &

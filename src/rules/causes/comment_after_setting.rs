@@ -31,7 +31,10 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
     let (_, place) = commented(facts).into_iter().next()?;
     Some(
         facts
-            .warn("Redis would refuse to start: it reads a comment behind a setting as further values")
+            .warn(
+                "Redis would refuse to start: it reads a comment behind a setting as further \
+                 values",
+            )
             .at(place)
             .fails(facts.start_source()),
     )

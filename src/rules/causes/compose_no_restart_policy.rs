@@ -11,8 +11,8 @@ pub(super) const RULE: Rule = Rule {
     id: rule_ids::COMPOSE_NO_RESTART_POLICY,
     title: "The service stays down after a reboot",
     category: Category::CacheNeed,
-    explanation: "After a reboot Docker starts only containers with `restart: always` or `unless-stopped`. The test starts Redis \
-        anyway, to check its data.",
+    explanation: "After a reboot Docker starts only containers with `restart: always` or \
+                  `unless-stopped`. The test starts Redis anyway, to check its data.",
     fix: "Set `restart: unless-stopped`.",
     predict,
     repair: Some(repair),
@@ -25,7 +25,8 @@ fn predict(facts: &Facts<'_>) -> Vec<Explanation> {
     else {
         return Vec::new();
     };
-    let why = "Redis would stay down after a reboot of the host: the service has no restart policy that starts it again";
+    let why = "Redis would stay down after a reboot of the host: the service has no restart \
+               policy that starts it again";
     let keeps_data = facts.usage.needs_data()
         && facts.is_persistent()
         && server.config.is_on("appendonly", false);

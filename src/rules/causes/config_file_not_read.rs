@@ -14,9 +14,10 @@ use std::path::Path;
 pub(super) const RULE: Rule = Rule {
     id: "config-file-not-read",
     title: "Redis does not read a config file that is meant for it",
-    explanation: "Redis reads a config file only if its container mounts it, and its path is the first argument of `redis-server`.",
-    fix: "Pass the file as the first argument of `redis-server`. If it turns on `appendonly`, run `CONFIG SET appendonly yes` \
-        first; if it changes `dir`, copy the data.",
+    explanation: "Redis reads a config file only if its container mounts it, and its path is the \
+                  first argument of `redis-server`.",
+    fix: "Pass the file as the first argument of `redis-server`. If it turns on `appendonly`, run \
+          `CONFIG SET appendonly yes` first; if it changes `dir`, copy the data.",
     confirm,
     inspect,
     check: |facts| {
@@ -58,7 +59,8 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
         .then(|| found.rests_on(Facts::image_source(server)))
 }
 
-/// A mounted config file of a server that reads none of them. Beside one that is read, a spare file may be for another role.
+/// A mounted config file of a server that reads none of them. Beside one that is read, a spare file
+/// may be for another role.
 fn unread(facts: &Facts<'_>, server: &Server, proof: &str) -> Option<Explanation> {
     let mut files = facts.set.mounted_files(&facts.container(server)?);
     files.retain(|file| !file.path.ends_with(".sh") && is_config(&file.content));
@@ -168,10 +170,12 @@ fn settings(server: &Server) -> impl Iterator<Item = &Setting> {
     server.config.names().flat_map(|name| server.config.settings(name))
 }
 
-const MOUNT_IT: &str = "Mount the volume in the container of Redis, and start Redis with that file. If it turns on `appendonly`, run \
-    `CONFIG SET appendonly yes` first; if it changes `dir`, copy the data.";
+const MOUNT_IT: &str = "Mount the volume in the container of Redis, and start Redis with that \
+                        file. If it turns on `appendonly`, run `CONFIG SET appendonly yes` first; \
+                        if it changes `dir`, copy the data.";
 
-/// A config file in a volume that no container mounts, unless Redis has its settings from another one.
+/// A config file in a volume that no container mounts, unless Redis has its settings from another
+/// one.
 fn unmounted(facts: &Facts<'_>) -> Option<Explanation> {
     let (server, workload) = (&facts.redis.server, facts.workload(&facts.redis.server)?);
     let (name, pointer, file) =

@@ -6,7 +6,8 @@ pub(super) const RULE: Rule = Rule {
     id: "config-includes-itself",
     title: "A config file includes itself",
     category: Category::Start,
-    explanation: "Redis follows each `include` until its stack is full, and crashes without a message.",
+    explanation: "Redis follows each `include` until its stack is full, and crashes without a \
+                  message.",
     fix: "Remove the `include`, or name the file that was meant.",
     confirm,
     ..Rule::UNKNOWN

@@ -14,8 +14,8 @@ pub(super) const RULE: Rule = Rule {
     id: "container-does-not-start",
     title: "A container does not start",
     category: Category::Start,
-    explanation: "Redis, Sentinel, an init container or a sidecar crash-loops, or the kubelet cannot run it. The finding quotes the \
-        error.",
+    explanation: "Redis, Sentinel, an init container or a sidecar crash-loops, or the kubelet \
+                  cannot run it. The finding quotes the error.",
     check: crate::rules::exporter::bare_password_file,
     fix: "",
     confirm,
@@ -28,9 +28,15 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
     let Some(crash) = context.crash() else { return Some(context.explain(&problem.text)) };
     let explanation = context.explain(&crash.text).at(crash.place.clone());
     Some(if Logged::UnresolvedMaster.is_in(&crash.text) {
-        explanation.fix("Check the master's name. A pod that is not ready has one only with `publishNotReadyAddresses`.")
+        explanation.fix(
+            "Check the master's name. A pod that is not ready has one only with \
+             `publishNotReadyAddresses`.",
+        )
     } else if monitors_no_host(&crash.text) {
-        explanation.fix("The script found no master and left the host empty. Let it default to the first Redis pod.")
+        explanation.fix(
+            "The script found no master and left the host empty. Let it default to the first \
+             Redis pod.",
+        )
     } else if let Some(advice) = log_folder_advice(context, &crash.text) {
         explanation.fix(advice)
     } else {
@@ -89,8 +95,8 @@ pub(crate) fn crash_advice(log: &str) -> Option<String> {
         let file =
             if error.contains("err: open ") { "readable, and a JSON map" } else { "a JSON map" };
         return Some(format!(
-            "Give the exporter `REDIS_PASSWORD` from the Secret instead of a password file. That file must be {file} \
-             of addresses to passwords."
+            "Give the exporter `REDIS_PASSWORD` from the Secret instead of a password file. That \
+             file must be {file} of addresses to passwords."
         ));
     }
     let flag = log.split_once("flag provided but not defined: ")?.1.split_whitespace().next()?;

@@ -13,9 +13,10 @@ use crate::{
 pub(super) const RULE: Rule = Rule {
     id: "data-directory-not-writable",
     title: "Redis cannot write to its data directory",
-    explanation: "A new disk belongs to root. A Redis that runs as another user cannot save there: it crashes, answers `MISCONF`, or \
-        fails to save at shutdown. A read-only mount or root has the same effect. The image of Redis 8 takes over its directory only if \
-        that holds nothing else, and an ext4 disk has `lost+found`.",
+    explanation: "A new disk belongs to root. A Redis that runs as another user cannot save \
+                  there: it crashes, answers `MISCONF`, or fails to save at shutdown. A read-only \
+                  mount or root has the same effect. The image of Redis 8 takes over its \
+                  directory only if that holds nothing else, and an ext4 disk has `lost+found`.",
     fix: "Set `fsGroup` in the pod's `securityContext` to the group that Redis runs as.",
     confirm,
     predict: |facts| Vec::from_iter(read_only_root(facts)),
@@ -29,7 +30,8 @@ pub(super) const RULE: Rule = Rule {
     ..Rule::UNKNOWN
 };
 
-const FOR_COMPOSE: &str = "Remove `user`: the image gives up root by itself. A new named volume belongs to the user of the image, 999.";
+const FOR_COMPOSE: &str = "Remove `user`: the image gives up root by itself. A new named volume \
+                           belongs to the user of the image, 999.";
 
 fn confirm(context: &Context<'_>) -> Option<Explanation> {
     let log = if context.restarted_shard().is_some() {
@@ -52,7 +54,10 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
         ..context.explain("Redis cannot write to its data directory").quote(line.as_str())
     };
     if context.upgraded_shard().is_some() {
-        return Some(explanation.fix("The old Redis cannot save. Before the rollout, copy its data with `redis-cli --rdb dump.rdb`, and put that file on the volume."));
+        return Some(explanation.fix(
+            "The old Redis cannot save. Before the rollout, copy its data with `redis-cli --rdb \
+             dump.rdb`, and put that file on the volume.",
+        ));
     }
     let data = &context.redis()?.data;
     if line.contains("Read-only") || data.volume == Volume::Container {
@@ -81,19 +86,24 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
     } else if context.field("securityContext/fsGroup").is_some()
         || matches!(data.volume, Volume::HostPath { .. })
     {
-        explanation.fix("Give the directory to Redis' user with `chown`, for example in an init container: `fsGroup` does not help here.")
+        explanation.fix(
+            "Give the directory to Redis' user with `chown`, for example in an init container: \
+             `fsGroup` does not help here.",
+        )
     } else {
         explanation
     })
 }
 
-/// For a path that the server may not write to, if it is on a bound folder that a Compose project lacks.
+/// For a path that the server may not write to, if it is on a bound folder that a Compose project
+/// lacks.
 pub(super) fn missing_folder_advice(context: &Context<'_>, path: &str) -> Option<String> {
     let life = context.facts.set.get(&context.server().id.workload)?.life()?;
     let folder =
         life.root_folders.iter().find(|folder| std::path::Path::new(path).starts_with(folder))?;
     Some(format!(
-        "Create the folder that is bound to {folder}, and give it to the user of Redis. On Linux, Docker creates a missing one for root."
+        "Create the folder that is bound to {folder}, and give it to the user of Redis. On Linux, \
+         Docker creates a missing one for root."
     ))
 }
 
@@ -166,7 +176,8 @@ fn lost_and_found(facts: &Facts<'_>) -> Option<Explanation> {
         .needed_group()
         .filter(|_| !is_changed && data.dir == data.mount_path && facts.is_persistent())?;
     let why = format!(
-        "Redis would not be allowed to write to a disk of class {class}: its image leaves a directory with lost+found to root"
+        "Redis would not be allowed to write to a disk of class {class}: its image leaves a \
+         directory with lost+found to root"
     );
     gives_disks(class, provisioner).then(|| {
         facts

@@ -19,15 +19,17 @@ use crate::{
 pub(super) const RULE: Rule = Rule {
     id: "data-file-removed",
     title: "A data file is gone at the next start",
-    explanation: "Redis wrote its data, and the next process found no file to load. Usually an init container or a start script removes \
-        it.",
+    explanation: "Redis wrote its data, and the next process found no file to load. Usually an \
+                  init container or a start script removes it.",
     fix: "Keep the data files between runs: do not remove or move them at the start.",
     confirm,
     check,
     doubts: Event::ALL,
     example: Some([
-        "pod: {initContainers: [{name: tidy, image: busybox, command: [sh, -c, 'rm -f /data/dump.rdb'], volumeMounts: [{name: data, mountPath: /data}]}]}",
-        "pod: {initContainers: [{name: tidy, image: busybox, command: [sh, -c, 'rm -f /data/temp-1.tmp'], volumeMounts: [{name: data, mountPath: /data}]}]}",
+        "pod: {initContainers: [{name: tidy, image: busybox, command: [sh, -c, 'rm -f \
+         /data/dump.rdb'], volumeMounts: [{name: data, mountPath: /data}]}]}",
+        "pod: {initContainers: [{name: tidy, image: busybox, command: [sh, -c, 'rm -f \
+         /data/temp-1.tmp'], volumeMounts: [{name: data, mountPath: /data}]}]}",
     ]),
     repair: Some(repair),
     ..Rule::UNKNOWN

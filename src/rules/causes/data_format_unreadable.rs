@@ -9,9 +9,11 @@ use crate::{
 pub(super) const RULE: Rule = Rule {
     id: "data-format-unreadable",
     title: "The new Redis cannot read the files of the old one",
-    explanation: "Redis cannot read the RDB format of a newer version, which the append-only file uses too. Redis 7.4 and later and \
-        Valkey 9 cannot read each other's files. Redis 6 does not find the append-only folder of Redis 7.",
-    fix: "Keep the old image. To change it, start the new Redis on an empty volume and copy the keys with a client.",
+    explanation: "Redis cannot read the RDB format of a newer version, which the append-only file \
+                  uses too. Redis 7.4 and later and Valkey 9 cannot read each other's files. \
+                  Redis 6 does not find the append-only folder of Redis 7.",
+    fix: "Keep the old image. To change it, start the new Redis on an empty volume and copy the \
+          keys with a client.",
     confirm,
     ..Rule::UNKNOWN
 };
@@ -36,7 +38,14 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
         shard.persistence.append_only.then(|| shard.config.contains_key("appenddirname"))
     };
     (has_folder(before)? && !has_folder(after)? && after.config.contains_key("appendfilename"))
-        .then(|| context.explain(format!("{new} started empty: it does not read the append-only folder and RDB format of {old}")).at(place))
+        .then(|| {
+            context
+                .explain(format!(
+                    "{new} started empty: it does not read the append-only folder and RDB format \
+                     of {old}"
+                ))
+                .at(place)
+        })
 }
 
 /// The same by the tags alone, if the new Redis finds the files of the old one.
@@ -54,7 +63,8 @@ pub(super) fn by_tags(facts: &Facts<'_>, old: &Redis) -> Option<Explanation> {
         .known("rdb-version-check", "strict")
         .is_some_and(|check| check.eq_ignore_ascii_case("relaxed"));
     let why = format!(
-        "{reader} would not start on the existing data: it cannot read the RDB format of {writer}, which is {rdb} or higher"
+        "{reader} would not start on the existing data: it cannot read the RDB format of \
+         {writer}, which is {rdb} or higher"
     );
     let source =
         Source::written_if(is_certain, format!("the newest version of {writer} is running"));

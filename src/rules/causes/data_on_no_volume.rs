@@ -12,9 +12,10 @@ pub(super) const RULE: Rule = Rule {
     id: "data-on-no-volume",
     title: "No volume holds the data directory",
     category: Category::NoVolume,
-    explanation: "No volume holds the data directory, so its files go with the container. A claim that is mounted at another path keeps \
-        nothing.",
-    fix: "Mount a persistent volume at the data directory. Copy the data first: the new directory starts empty.",
+    explanation: "No volume holds the data directory, so its files go with the container. A claim \
+                  that is mounted at another path keeps nothing.",
+    fix: "Mount a persistent volume at the data directory. Copy the data first: the new directory \
+          starts empty.",
     confirm,
     check: |facts| check(facts).map(Explanation::endangers_data),
     example: Some(["redis.conf: dir /var/lib/redis", "redis.conf: dir /data/redis"]),

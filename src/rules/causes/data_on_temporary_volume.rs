@@ -11,14 +11,16 @@ pub(in crate::rules) const RULE: Rule = Rule {
     id: "data-on-temporary-volume",
     title: "The data is on a volume that can be lost or left behind",
     category: Category::NoVolume,
-    explanation: "An emptyDir goes with its pod, and one in memory also with a reboot. A hostPath stays on its node. An anonymous \
-        volume is left behind by `docker compose down`.",
-    fix: "Keep the data on a PersistentVolumeClaim. Copy the data first: the new directory starts empty.",
+    explanation: "An emptyDir goes with its pod, and one in memory also with a reboot. A hostPath \
+                  stays on its node. An anonymous volume is left behind by `docker compose down`.",
+    fix: "Keep the data on a PersistentVolumeClaim. Copy the data first: the new directory starts \
+          empty.",
     confirm,
     check: |facts| check(facts).map(Explanation::endangers_data),
     example: Some([
         "volume: {emptyDir: {}, persistentVolumeClaim: null}",
-        "volume: {emptyDir: {}, persistentVolumeClaim: null}\nredis.conf: |\n  appendonly no\n  save \"\"",
+        "volume: {emptyDir: {}, persistentVolumeClaim: null}\nredis.conf: |\n  appendonly no\n  \
+         save \"\"",
     ]),
     repair: Some(repair),
     ..Rule::UNKNOWN
@@ -73,11 +75,13 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
 /// For a claim that has bound the `PersistentVolume` of this name.
 fn left_on_node(context: &Context<'_>, directory: &str, name: &str) -> Explanation {
     let why = format!(
-        "the data directory {directory} is a directory of its node (hostPath of PersistentVolume {name})"
+        "the data directory {directory} is a directory of its node (hostPath of PersistentVolume \
+         {name})"
     );
     let volume =
         context.facts.set.all.of_kind("PersistentVolume").find(|volume| volume.name() == name);
-    let fix = "Give the PersistentVolume a `nodeAffinity` for the node that has the data, or copy the data to a claim of a storage class.";
+    let fix = "Give the PersistentVolume a `nodeAffinity` for the node that has the data, or copy \
+               the data to a claim of a storage class.";
     context
         .explain(why)
         .at(volume.map(|volume| volume.place_of("/spec/hostPath")))

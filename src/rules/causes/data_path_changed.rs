@@ -9,7 +9,8 @@ pub(super) const RULE: Rule = Rule {
     id: "data-path-changed",
     title: "The change makes Redis look for its files in another place",
     category: Category::DataLeftBehind,
-    explanation: "A new `dir`, `subPath` or file name leaves the old files where they are, and Redis starts empty.",
+    explanation: "A new `dir`, `subPath` or file name leaves the old files where they are, and \
+                  Redis starts empty.",
     fix: "Keep the old path, or move the files in an init container before Redis starts.",
     confirm,
     ..Rule::UNKNOWN

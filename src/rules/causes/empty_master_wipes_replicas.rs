@@ -19,14 +19,15 @@ pub(in crate::rules) const RULE: Rule = Rule {
     id: rule_ids::EMPTY_MASTER_WIPES_REPLICAS,
     title: "A master restarts without its data and the replicas copy that",
     category: Category::DataRisk,
-    explanation: "A master that restarts before a failover is still master. If it lost its data, each replica drops its own copy in a \
-        full resync.",
+    explanation: "A master that restarts before a failover is still master. If it lost its data, \
+                  each replica drops its own copy in a full resync.",
     fix: "Give the master persistent data, or delay its restart until a replica is promoted.",
     confirm,
     check,
     race,
     example: Some([
-        "sentinel.conf: sentinel monitor m 10.0.0.1 6379 2\nredis.conf: |\n  appendonly no\n  save \"\"",
+        "sentinel.conf: sentinel monitor m 10.0.0.1 6379 2\nredis.conf: |\n  appendonly no\n  \
+         save \"\"",
         "sentinel.conf: sentinel monitor m 10.0.0.1 6379 2\nredis.conf: save \"\"",
     ]),
     repair: Some(repair),
@@ -40,7 +41,8 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
     if resync.is_none() && !follows_restarted_master(context, master) {
         return None;
     }
-    let why = "the master restarted without its data, and the replicas that had it were wiped by a full resync";
+    let why = "the master restarted without its data, and the replicas that had it were wiped by \
+               a full resync";
     let reason = super::RULES
         .iter()
         .filter(|rule| rule.id != RULE.id)
@@ -63,7 +65,8 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
     Some(explanation.quote(resync).endangers_data())
 }
 
-/// Whether a replica that had the data has taken the replication id of a master that started after the event began.
+/// Whether a replica that had the data has taken the replication id of a master that started after
+/// the event began.
 fn follows_restarted_master(context: &Context<'_>, old: &Member) -> bool {
     let before = &context.observation.before.view;
     let had_data = |member: &Member| {
@@ -87,7 +90,8 @@ fn follows_restarted_master(context: &Context<'_>, old: &Member) -> bool {
     })
 }
 
-/// A full resync of a replica that had the old replication id. Only the log shows that of a replica that restarted too.
+/// A full resync of a replica that had the old replication id. Only the log shows that of a replica
+/// that restarted too.
 fn logged_resync<'a>(context: &Context<'a>, old: &Member) -> Option<&'a str> {
     let old_id = &old.redis()?.replication_id;
     context.observation.logs.iter().filter(|log| log.pod != old.pod).find_map(|log| {
@@ -102,7 +106,11 @@ fn logged_resync<'a>(context: &Context<'a>, old: &Member) -> Option<&'a str> {
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
     let is_forgetful = facts.is_watched() && facts.persistence()? == (false, false);
     is_forgetful.then(|| {
-        facts.warn_of("save", "a master that restarts before the Sentinels notice would wipe its replicas: it writes nothing to disk")
+        facts.warn_of(
+            "save",
+            "a master that restarts before the Sentinels notice would wipe its replicas: it \
+             writes nothing to disk",
+        )
     })
 }
 
@@ -129,7 +137,8 @@ fn may_sleep_longer(command: &Command, milliseconds: u64) -> bool {
         && seconds.is_none_or(|seconds| seconds.saturating_mul(1000) > milliseconds)
 }
 
-/// The append-only file helps only on a volume that outlives the pod. A cache that turns all persistence off means it.
+/// The append-only file helps only on a volume that outlives the pod. A cache that turns all
+/// persistence off means it.
 fn repair(facts: &Facts<'_>, finding: &Finding) -> Option<Vec<Edit>> {
     if facts.usage.kind() == Some(Use::Cache) && facts.persistence() == Some((false, false)) {
         return None;

@@ -11,8 +11,9 @@ pub(super) const RULE: Rule = Rule {
     id: "eviction-drops-data",
     title: "A full Redis evicts keys that are meant to be kept",
     category: Category::Eviction,
-    explanation: "With an `allkeys` policy a full Redis deletes any key, also streams and queues. With a `volatile` one it deletes keys \
-        that expire, such as locks and sessions. That suits a cache, but not a queue or a store.",
+    explanation: "With an `allkeys` policy a full Redis deletes any key, also streams and queues. \
+                  With a `volatile` one it deletes keys that expire, such as locks and sessions. \
+                  That suits a cache, but not a queue or a store.",
     fix: "Set `maxmemory-policy noeviction`, so that a full Redis refuses writes.",
     predict,
     confirm,
@@ -38,7 +39,8 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
 
 fn predict(facts: &Facts<'_>) -> Vec<Explanation> {
     let (redis, server) = (facts.redis, &facts.redis.server);
-    // Without a known use, only an append-only file on a lasting volume shows that the data is meant to be kept.
+    // Without a known use, only an append-only file on a lasting volume shows that the data is
+    // meant to be kept.
     let persists = server.config.is_on("appendonly", false) && redis.data.volume.outlives_the_pod();
     let why = match evicting_policy(facts).filter(|_| !is_shared(facts)) {
         Some(policy) if facts.usage.needs_data() => {

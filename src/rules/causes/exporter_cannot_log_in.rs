@@ -8,12 +8,15 @@ use crate::{
 pub(super) const RULE: Rule = Rule {
     id: "exporter-cannot-log-in",
     title: "The exporter cannot log in to Redis",
-    explanation: "An exporter that cannot log in still serves metrics, but none of Redis. Alerts on memory and replication never fire.",
+    explanation: "An exporter that cannot log in still serves metrics, but none of Redis. Alerts \
+                  on memory and replication never fire.",
     fix: "Give the exporter `REDIS_PASSWORD` from the Secret that Redis uses.",
     check,
     example: Some([
-        "sidecar: {name: exporter, image: oliver006/redis_exporter:v1.81.0}\nredis.conf: requirepass example",
-        "sidecar: {name: exporter, image: oliver006/redis_exporter:v1.81.0, env: [{name: REDIS_PASSWORD, value: example}]}\nredis.conf: requirepass example",
+        "sidecar: {name: exporter, image: oliver006/redis_exporter:v1.81.0}\nredis.conf: \
+         requirepass example",
+        "sidecar: {name: exporter, image: oliver006/redis_exporter:v1.81.0, env: [{name: \
+         REDIS_PASSWORD, value: example}]}\nredis.conf: requirepass example",
     ]),
     ..Rule::UNKNOWN
 };
@@ -33,7 +36,12 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
         || facts.set.environment(&container).iter().any(may_hold_login)
         || Script::up_to(facts.set, &container).last()?.at_start().any(may_pass_login);
     (!has_login).then(|| {
-        facts.warn("the exporter would report redis_up 0: Redis has a password, and the exporter gets none").at(exporter.id.place.clone())
+        facts
+            .warn(
+                "the exporter would report redis_up 0: Redis has a password, and the exporter \
+                 gets none",
+            )
+            .at(exporter.id.place.clone())
     })
 }
 

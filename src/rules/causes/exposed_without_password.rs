@@ -10,7 +10,8 @@ pub(super) const RULE: Rule = Rule {
     id: "exposed-without-password",
     title: "A Redis without a password is reachable from other machines",
     category: Category::OpenPort,
-    explanation: "Any client that reaches such a Redis can read and delete its data, and write files as its user.",
+    explanation: "Any client that reaches such a Redis can read and delete its data, and write \
+                  files as its user.",
     fix: "Set `requirepass` from a Secret, or make the Service a `ClusterIP`.",
     check,
     example: Some([
@@ -128,7 +129,8 @@ fn leads_to(object: &Object, namespace: &str, service: &str) -> bool {
                 ["name", "serviceName", "host", "service"].contains(&key)
                     && text.split('.').next() == Some(service)
             };
-            // From elsewhere a route names the namespace too, beside the name or in a host such as `redis.shop.svc`.
+            // From elsewhere a route names the namespace too, beside the name or in a host such as
+            // `redis.shop.svc`.
             let names_namespace = |key: &str, text: &str| {
                 (key, text) == ("namespace", namespace)
                     || text.split(['.', ':']).nth(1) == Some(namespace)

@@ -9,7 +9,8 @@ pub(super) const RULE: Rule = Rule {
     id: "floating-image-tag",
     title: "The image has no version",
     category: Category::DataRisk,
-    explanation: "With `latest` or `alpine`, each node runs what it pulled last. An older Redis cannot read the files of a newer one.",
+    explanation: "With `latest` or `alpine`, each node runs what it pulled last. An older Redis \
+                  cannot read the files of a newer one.",
     fix: "Name the version that runs now, which `INFO server` shows, in the tag of the same image.",
     check,
     example: Some(["container: {image: redis:latest}", "container: {image: redis:7.4}"]),
@@ -25,7 +26,11 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
         facts.object().is_some_and(|object| object.is_of_compose() && !object.runs_unattended());
     is_floating.then(|| {
         facts
-            .warn_at("image", "a restart may bring another major version, whose files the old one cannot read: the image has no version")
+            .warn_at(
+                "image",
+                "a restart may bring another major version, whose files the old one cannot read: \
+                 the image has no version",
+            )
             .hint_if(is_started_by_hand)
             .fix(fix(image))
     })
@@ -37,7 +42,8 @@ fn fix(image: &ImageRef) -> String {
     let name = name.trim_start_matches("docker.io/").trim_start_matches("library/");
     if (ImageRef { tag: Some("7".into()), ..image.clone() }).withdrawn_to().is_some() {
         return format!(
-            "Pin the image that runs now by its digest, as `{name}@sha256:…`: its publisher has withdrawn all version tags."
+            "Pin the image that runs now by its digest, as `{name}@sha256:…`: its publisher has \
+             withdrawn all version tags."
         );
     }
     let variant = image

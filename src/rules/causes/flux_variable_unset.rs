@@ -5,8 +5,10 @@ use crate::{rules::Rule, verdicts::rule_ids};
 pub(super) const RULE: Rule = Rule {
     id: rule_ids::FLUX_VARIABLE_UNSET,
     title: "The change uses a Flux variable that has no value",
-    explanation: "Since Flux 2.9, a variable without a value or a default stops its Kustomization, and none of its objects is applied. \
-        Earlier versions substitute nothing.",
-    fix: "Set the variable in `postBuild`, give it a default with `${NAME:=}`, or write `$${NAME}` if it is meant for a shell.",
+    explanation: "Since Flux 2.9, a variable without a value or a default stops its \
+                  Kustomization, and none of its objects is applied. Earlier versions substitute \
+                  nothing.",
+    fix: "Set the variable in `postBuild`, give it a default with `${NAME:=}`, or write \
+          `$${NAME}` if it is meant for a shell.",
     ..Rule::UNKNOWN
 };

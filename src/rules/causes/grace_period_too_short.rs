@@ -12,14 +12,16 @@ pub(in crate::rules) const RULE: Rule = Rule {
     id: "grace-period-too-short",
     title: "The grace period ends before Redis has saved",
     category: Category::DataRisk,
-    explanation: "At SIGTERM Redis waits for its replicas and writes a snapshot. It is killed if the grace period ends first.",
+    explanation: "At SIGTERM Redis waits for its replicas and writes a snapshot. It is killed if \
+                  the grace period ends first.",
     fix: "Raise `terminationGracePeriodSeconds`.",
     confirm,
     check,
     doubts: &[Event::ContainerTerminated, Event::Rollout],
     example: Some([
         "redis.conf: |\n  appendonly no\n  maxmemory 8gb",
-        "redis.conf: |\n  appendonly no\n  maxmemory 8gb\npod: {terminationGracePeriodSeconds: 300}",
+        "redis.conf: |\n  appendonly no\n  maxmemory 8gb\npod: {terminationGracePeriodSeconds: \
+         300}",
     ]),
     repair: Some(repair),
     ..Rule::UNKNOWN

@@ -15,10 +15,11 @@ pub(super) const RULE: Rule = Rule {
     id: "handover-without-pause",
     title: "The master hands over while it still takes writes",
     category: Category::DataRisk,
-    explanation: "`SENTINEL FAILOVER` promotes a replica and does not tell the master, which goes on acknowledging writes that are then \
-        lost. `min-replicas-to-write` only shortens that time.",
-    fix: "Run `CLIENT PAUSE 30000 WRITE` on the master, wait a second for its replicas, and then ask for the failover. The pause must last \
-        until Redis has stopped. It needs Redis 6.2.",
+    explanation: "`SENTINEL FAILOVER` promotes a replica and does not tell the master, which goes \
+                  on acknowledging writes that are then lost. `min-replicas-to-write` only \
+                  shortens that time.",
+    fix: "Run `CLIENT PAUSE 30000 WRITE` on the master, wait a second for its replicas, and then \
+          ask for the failover. The pause must last until Redis has stopped. It needs Redis 6.2.",
     confirm,
     inspect,
     ..Rule::UNKNOWN

@@ -18,9 +18,11 @@ use crate::{
 pub(super) const RULE: Rule = Rule {
     id: "hook-fails",
     title: "A lifecycle hook fails",
-    explanation: "After a failed `preStop` hook Kubernetes stops the container anyway, without the save or the failover that the hook was \
-        for. After a failed `postStart` hook it restarts the container.",
-    fix: "Check the hook's command, port and password. To see its output on a cluster, run it with `kubectl exec`.",
+    explanation: "After a failed `preStop` hook Kubernetes stops the container anyway, without \
+                  the save or the failover that the hook was for. After a failed `postStart` hook \
+                  it restarts the container.",
+    fix: "Check the hook's command, port and password. To see its output on a cluster, run it \
+          with `kubectl exec`.",
     confirm,
     explain_sign,
     ..Rule::UNKNOWN
@@ -55,9 +57,10 @@ fn explain_sign(facts: &Facts<'_>, sign: &Sign<'_>) -> Option<Explanation> {
         return Some(Explanation { why, ..explanation.fails(lack.into()) });
     }
     if hook == "postStart" {
-        return Some(
-            explanation.fix("Let the hook wait until Redis answers: it starts at the same time. Check its command, port and password."),
-        );
+        return Some(explanation.fix(
+            "Let the hook wait until Redis answers: it starts at the same time. Check its \
+             command, port and password.",
+        ));
     }
     // A hook that shuts Redis down is killed with its container.
     let commands = commands_of(list(container.json, "/lifecycle/preStop/exec/command"));
@@ -68,14 +71,17 @@ fn explain_sign(facts: &Facts<'_>, sign: &Sign<'_>) -> Option<Explanation> {
         sign.observation.event.is_some_and(|event| event.spec().needs == Needs::SeveralPods);
     let explanation = explanation.hint_if(ends_itself || has_no_peer);
     Some(if sentinel_ends_first(facts, &container, &warning.message) {
-        explanation
-            .fix("The Sentinel of the pod has no hook, so it ends first. Give it a `preStop` hook that waits until the failover is done.")
+        explanation.fix(
+            "The Sentinel of the pod has no hook, so it ends first. Give it a `preStop` hook that \
+             waits until the failover is done.",
+        )
     } else {
         explanation
     })
 }
 
-/// The exit code and the line of output that names the error. The command is left out, and a current kubelet reports none of them.
+/// The exit code and the line of output that names the error. The command is left out, and a
+/// current kubelet reports none of them.
 fn outcome(message: &str) -> (Option<&str>, Option<&str>) {
     let exit = message.rsplit_once("' exited with ").and_then(|(_, rest)| rest.split_once(':'));
     let output = exit.or_else(|| message.split_once(": ")).map_or("", |(_, output)| output);

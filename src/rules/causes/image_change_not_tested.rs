@@ -8,8 +8,10 @@ use crate::{
 pub(super) const RULE: Rule = Rule {
     id: "image-change-not-tested",
     title: "One program stood in for the old and the new image",
-    explanation: "The image changed, and the same program of this machine ran for both. Nothing shows that the new one reads the old files.",
-    fix: "Run with access to the registry, or name a program for each image under `images:` in the config file.",
+    explanation: "The image changed, and the same program of this machine ran for both. Nothing \
+                  shows that the new one reads the old files.",
+    fix: "Run with access to the registry, or name a program for each image under `images:` in \
+          the config file.",
     confirm,
     ..Rule::UNKNOWN
 };

@@ -8,7 +8,8 @@ use crate::{
 pub(super) const RULE: Rule = Rule {
     id: "image-not-available",
     title: "A Sentinel, replica or proxy could not run",
-    explanation: "The image of a Sentinel, a replica or a proxy could not be pulled and has no stand-in. Redis was tested without it.",
+    explanation: "The image of a Sentinel, a replica or a proxy could not be pulled and has no \
+                  stand-in. Redis was tested without it.",
     fix: "Log in to its registry, or name a program or archive under `images:` in the config file.",
     confirm,
     ..Rule::UNKNOWN

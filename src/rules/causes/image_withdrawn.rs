@@ -5,9 +5,10 @@ use crate::rules::{Facts, Rule, explanation::Explanation};
 pub(super) const RULE: Rule = Rule {
     id: "image-withdrawn",
     title: "The publisher has removed the image's tag",
-    explanation: "Bitnami removed the version tags of its public images in September 2025. A node that has the image keeps running it, and \
-        the next pull fails.",
-    fix: "Move to a maintained image. Until then, use the copy in `bitnamilegacy`, which gets no updates.",
+    explanation: "Bitnami removed the version tags of its public images in September 2025. A node \
+                  that has the image keeps running it, and the next pull fails.",
+    fix: "Move to a maintained image. Until then, use the copy in `bitnamilegacy`, which gets no \
+          updates.",
     predict,
     example: Some([
         "container: {image: bitnami/redis:7.4}",
@@ -33,7 +34,8 @@ fn predict(facts: &Facts<'_>) -> Vec<Explanation> {
             container.image()
         );
         let fix = format!(
-            "Use `{copy}` for now; it gets no updates. Then move to a maintained image, and mind its paths and variables."
+            "Use `{copy}` for now; it gets no updates. Then move to a maintained image, and mind \
+             its paths and variables."
         );
         Some(
             Explanation::new(server, why)

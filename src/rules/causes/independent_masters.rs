@@ -13,9 +13,10 @@ use crate::{
 pub(super) const RULE: Rule = Rule {
     id: "independent-masters",
     title: "Masters that do not know each other share a Service or a claim",
-    explanation: "More `replicas` do not make Redis replicate. Behind one Service each connection sees other data; on one claim the \
-        pods overwrite each other's files.",
-    fix: "Set `replicas: 1`, or set up replication with a claim for each pod. Only the data of one master remains.",
+    explanation: "More `replicas` do not make Redis replicate. Behind one Service each connection \
+                  sees other data; on one claim the pods overwrite each other's files.",
+    fix: "Set `replicas: 1`, or set up replication with a claim for each pod. Only the data of \
+          one master remains.",
     confirm,
     inspect,
     check,
@@ -96,7 +97,8 @@ fn split_by_upgrade(context: &Context<'_>) -> Option<Explanation> {
         return None;
     }
     let why = format!(
-        "one master becomes {masters} independent masters, which do not replicate: a client may not find what it wrote"
+        "one master becomes {masters} independent masters, which do not replicate: a client may \
+         not find what it wrote"
     );
     Some(
         context

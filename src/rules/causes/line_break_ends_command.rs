@@ -12,8 +12,9 @@ use crate::{
 pub(super) const RULE: Rule = Rule {
     id: "line-break-ends-command",
     title: "A line break cuts the options off a command",
-    explanation: "A shell ends a command at a line break. YAML keeps the breaks of a `|` block, and those around the lines of a `>` block \
-        that are indented further than its first.",
+    explanation: "A shell ends a command at a line break. YAML keeps the breaks of a `|` block, \
+                  and those around the lines of a `>` block that are indented further than its \
+                  first.",
     fix: "Put the command on one line.",
     predict,
     check,
@@ -58,8 +59,9 @@ const DATA_SETTINGS: [&str; 10] = [
     "save",
     "slaveof",
 ];
-const CAREFUL_FIX: &str = "Put the command on one line. If that turns on `appendonly`, run `CONFIG SET appendonly yes` first; \
-    if it changes `dir` or a file name, copy the data. `replicaof` and `maxmemory` can delete keys.";
+const CAREFUL_FIX: &str = "Put the command on one line. If that turns on `appendonly`, run \
+                           `CONFIG SET appendonly yes` first; if it changes `dir` or a file name, \
+                           copy the data. `replicaof` and `maxmemory` can delete keys.";
 
 /// A run sees such a set-up fail.
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
@@ -88,7 +90,8 @@ fn explain(
     // The value of an option may be a password.
     let word = rest.program().split(['=', ' ']).next()?;
     let why = format!(
-        "a line break ends the command {} before `{word}`, so it runs without the rest of its arguments",
+        "a line break ends the command {} before `{word}`, so it runs without the rest of its \
+         arguments",
         cut.program()
     );
     let subject = container.workload.object.key().to_string();

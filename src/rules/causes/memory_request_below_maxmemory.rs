@@ -10,7 +10,8 @@ pub(super) const RULE: Rule = Rule {
     id: "memory-request-below-maxmemory",
     title: "Redis requests less memory than it is meant to use",
     category: Category::DataRisk,
-    explanation: "The scheduler reserves only the request. The kubelet evicts the pods first that use more than they request.",
+    explanation: "The scheduler reserves only the request. The kubelet evicts the pods first that \
+                  use more than they request.",
     fix: "Request at least `maxmemory`.",
     check,
     example: Some([
@@ -26,7 +27,8 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
         facts.redis.maxmemory()??,
     );
     let why = format!(
-        "a node under memory pressure would evict a full Redis early: it requests {} and maxmemory is {}",
+        "a node under memory pressure would evict a full Redis early: it requests {} and \
+         maxmemory is {}",
         size(request),
         size(maxmemory)
     );

@@ -11,7 +11,8 @@ pub(in crate::rules) const RULE: Rule = Rule {
     id: "memory-unbounded",
     title: "Nothing limits the memory of Redis",
     category: Category::CacheNeed,
-    explanation: "Without `maxmemory` and a memory limit, Redis grows until its node runs out of memory and kills it or its neighbours.",
+    explanation: "Without `maxmemory` and a memory limit, Redis grows until its node runs out of \
+                  memory and kills it or its neighbours.",
     fix: "Set `maxmemory`, and a memory limit of twice that.",
     predict,
     inspect,
@@ -65,7 +66,8 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
     is_unbounded.then(|| facts.warn_of("maxmemory", WHY).hint_if(is_chosen || !grows(facts)))
 }
 
-/// Whether something shows that Redis is expected to fill up: a client that caches there, or an eviction policy.
+/// Whether something shows that Redis is expected to fill up: a client that caches there, or an
+/// eviction policy.
 pub(super) fn grows(facts: &Facts<'_>) -> bool {
     facts.usage.is_written_cache()
         || facts

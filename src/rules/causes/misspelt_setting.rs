@@ -48,9 +48,11 @@ fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
 }
 
 /// Common settings that no other setting is within two letters of.
-const NAMES: &str = "appendonly appendfsync appendfilename dbfilename maxmemory maxmemory-policy maxclients requirepass masterauth replicaof \
-    protected-mode min-replicas-to-write min-replicas-max-lag replica-priority replica-announce-ip cluster-enabled cluster-node-timeout \
-    cluster-config-file tcp-keepalive databases loglevel daemonize";
+const NAMES: &str = "appendonly appendfsync appendfilename dbfilename maxmemory maxmemory-policy \
+                     maxclients requirepass masterauth replicaof protected-mode \
+                     min-replicas-to-write min-replicas-max-lag replica-priority \
+                     replica-announce-ip cluster-enabled cluster-node-timeout cluster-config-file \
+                     tcp-keepalive databases loglevel daemonize";
 
 /// A name in the configuration, and the one that was meant.
 fn misspelt<'a>(facts: &Facts<'a>) -> Option<(&'a str, &'static str)> {

@@ -9,14 +9,17 @@ use crate::{
 pub(super) const RULE: Rule = Rule {
     id: "module-loaded-twice",
     title: "The configuration loads a module that the image's entry point loads too",
-    explanation: "The entry point of the official Redis 8 image loads the bundled modules, and Redis aborts when it loads one again. \
-        `CONFIG REWRITE` writes such lines into the config file.",
+    explanation: "The entry point of the official Redis 8 image loads the bundled modules, and \
+                  Redis aborts when it loads one again. `CONFIG REWRITE` writes such lines into \
+                  the config file.",
     fix: "Remove `loadmodule` for the modules of the image.",
     confirm,
     predict,
     example: Some([
-        "redis.conf: loadmodule /usr/local/lib/redis/modules//rejson.so\ncontainer: {image: redis:8.2}",
-        "redis.conf: loadmodule /usr/local/lib/redis/modules//rejson.so\ncontainer: {image: redis:8.2, command: [redis-server]}",
+        "redis.conf: loadmodule /usr/local/lib/redis/modules//rejson.so\ncontainer: {image: \
+         redis:8.2}",
+        "redis.conf: loadmodule /usr/local/lib/redis/modules//rejson.so\ncontainer: {image: \
+         redis:8.2, command: [redis-server]}",
     ]),
     ..Rule::UNKNOWN
 };
@@ -41,7 +44,8 @@ fn predict(facts: &Facts<'_>) -> Vec<Explanation> {
     Vec::from_iter(twice.map(|(path, place)| {
         facts
             .warn(format!(
-                "Redis would not start: it loads the module {path} twice, because the entry point of {} loads it too",
+                "Redis would not start: it loads the module {path} twice, because the entry point \
+                 of {} loads it too",
                 server.id.image
             ))
             .at(place.clone())

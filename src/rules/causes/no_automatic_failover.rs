@@ -8,14 +8,15 @@ use crate::{
 pub(super) const RULE: Rule = Rule {
     id: "no-automatic-failover",
     title: "Nothing can take over from the master",
-    explanation: "Replication alone promotes no replica. A Redis Cluster needs a replica of the lost master and a majority of its \
-        masters.",
+    explanation: "Replication alone promotes no replica. A Redis Cluster needs a replica of the \
+                  lost master and a majority of its masters.",
     fix: "Add three Sentinels, and let clients ask them for the master.",
     confirm,
     check,
     example: Some([
         "redis.conf: replicaof redis-0.redis 6379",
-        "redis.conf: replicaof redis-0.redis 6379\nsentinel.conf: sentinel monitor m 10.0.0.1 6379 2",
+        "redis.conf: replicaof redis-0.redis 6379\nsentinel.conf: sentinel monitor m 10.0.0.1 \
+         6379 2",
     ]),
     ..Rule::UNKNOWN
 };

@@ -5,7 +5,8 @@ use crate::rules::{Facts, Rule, explanation::Explanation};
 pub(super) const RULE: Rule = Rule {
     id: "no-disruption-budget",
     title: "No PodDisruptionBudget protects a replicated Redis",
-    explanation: "A cluster upgrade drains several nodes at a time. Without a budget it may evict the master with its replicas.",
+    explanation: "A cluster upgrade drains several nodes at a time. Without a budget it may evict \
+                  the master with its replicas.",
     fix: "Add a PodDisruptionBudget with `maxUnavailable: 1`.",
     check,
     example: Some([

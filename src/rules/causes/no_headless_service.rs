@@ -8,8 +8,8 @@ use crate::{
 pub(super) const RULE: Rule = Rule {
     id: "no-headless-service",
     title: "No headless Service gives the pods their names",
-    explanation: "Replicas and Sentinels find each other by names such as `redis-0.peers`. These exist only if the Service in \
-        `serviceName` does.",
+    explanation: "Replicas and Sentinels find each other by names such as `redis-0.peers`. These \
+                  exist only if the Service in `serviceName` does.",
     fix: "Add a Service of that name with `clusterIP: None` and `publishNotReadyAddresses: true`.",
     check,
     example: Some([

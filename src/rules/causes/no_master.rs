@@ -30,7 +30,8 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
         })
 }
 
-/// A master that restarts before a failover is still the one that the Sentinels name. Without its data it would wipe the replicas.
+/// A master that restarts before a failover is still the one that the Sentinels name. Without its
+/// data it would wipe the replicas.
 fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     let lines =
         facts.redis.data.volume.outlives_the_pod().then(|| facts.lines(&facts.redis.server))?;

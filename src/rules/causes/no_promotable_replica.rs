@@ -10,8 +10,10 @@ use crate::{
 pub(super) const RULE: Rule = Rule {
     id: "no-promotable-replica",
     title: "The Sentinels find no replica to promote",
-    explanation: "Sentinel promotes only a replica that it reaches and whose `replica-priority` is not 0.",
-    fix: "Keep a replica on another node than the master, and let it announce an address that the Sentinels reach.",
+    explanation: "Sentinel promotes only a replica that it reaches and whose `replica-priority` \
+                  is not 0.",
+    fix: "Keep a replica on another node than the master, and let it announce an address that the \
+          Sentinels reach.",
     confirm,
     check,
     example: Some([

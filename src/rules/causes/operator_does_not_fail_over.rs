@@ -8,9 +8,10 @@ use crate::{
 pub(super) const RULE: Rule = Rule {
     id: "operator-does-not-fail-over",
     title: "An operator promotes no replica",
-    explanation: "Without Sentinels, only the operator can promote a replica. Some wait for the master's pod to return.",
-    fix: "Turn on the operator's Sentinels or automatic failover, if it has them. If it only needs more time, set \
-        `limits.PATH.operator-failover` in the config file.",
+    explanation: "Without Sentinels, only the operator can promote a replica. Some wait for the \
+                  master's pod to return.",
+    fix: "Turn on the operator's Sentinels or automatic failover, if it has them. If it only \
+          needs more time, set `limits.PATH.operator-failover` in the config file.",
     confirm,
     ..Rule::UNKNOWN
 };

@@ -8,9 +8,10 @@ use crate::{
 pub(super) const RULE: Rule = Rule {
     id: "operator-master-label-stale",
     title: "An operator's Service does not follow the master",
-    explanation: "An operator points a Service at the master by a label. If it does not move the label at a failover, clients reach a \
-        replica or no pod.",
-    fix: "Upgrade the operator or report this to its maintainers. If it runs Sentinels, let clients ask them for the master.",
+    explanation: "An operator points a Service at the master by a label. If it does not move the \
+                  label at a failover, clients reach a replica or no pod.",
+    fix: "Upgrade the operator or report this to its maintainers. If it runs Sentinels, let \
+          clients ask them for the master.",
     confirm,
     ..Rule::UNKNOWN
 };

@@ -8,9 +8,11 @@ use crate::{
 pub(super) const RULE: Rule = Rule {
     id: "operator-restores-empty-master",
     title: "The operator makes the old master the master again, without the data",
-    explanation: "After a failover the old master must rejoin as a replica. If the operator makes it master again, the Redis that had \
-        taken over copies its empty or outdated data set.",
-    fix: "Upgrade the operator or report this to its maintainers. A volume and `appendonly yes` limit the loss.",
+    explanation: "After a failover the old master must rejoin as a replica. If the operator makes \
+                  it master again, the Redis that had taken over copies its empty or outdated \
+                  data set.",
+    fix: "Upgrade the operator or report this to its maintainers. A volume and `appendonly yes` \
+          limit the loss.",
     confirm,
     ..Rule::UNKNOWN
 };
@@ -44,7 +46,8 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
         .filter(|log| log.pod == successor.pod)
         .find_map(|log| log.find(Logged::FullResync));
     let why = format!(
-        "the operator of {resource} made {old} master again, which came back empty or outdated and wiped {}",
+        "the operator of {resource} made {old} master again, which came back empty or outdated \
+         and wiped {}",
         successor.pod
     );
     (!was_hit && before.sentinels().next().is_none())

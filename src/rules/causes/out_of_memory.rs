@@ -16,7 +16,8 @@ use crate::{
 pub(in crate::rules) const RULE: Rule = Rule {
     id: "out-of-memory",
     title: "A container can exceed its memory limit and be killed",
-    explanation: "The container ended as `OOMKilled`. Redis needs memory beyond `maxmemory` for buffers and for the fork that saves.",
+    explanation: "The container ended as `OOMKilled`. Redis needs memory beyond `maxmemory` for \
+                  buffers and for the fork that saves.",
     fix: "Raise the memory limit, or keep less data.",
     predict,
     confirm,
@@ -119,7 +120,8 @@ fn explain(
         None => (
             format!("the memory limit is {} and maxmemory is not set", size(limit)),
             format!(
-                "Set `maxmemory {}mb`. Check first that the data fits: Redis refuses writes above it.",
+                "Set `maxmemory {}mb`. Check first that the data fits: Redis refuses writes above \
+                 it.",
                 limit >> 21
             ),
         ),

@@ -13,11 +13,12 @@ pub(super) const RULE: Rule = Rule {
     id: "password-not-required",
     title: "Redis has a password, and serves clients without it",
     category: Category::OpenLogin,
-    explanation: "A client that does not log in is the ACL user `default`. An `aclfile` or a line `user default` overrides \
-        `requirepass`, and an ACL file that lacks this user leaves it without a password. A user with `nopass` takes any password.",
-    fix: "Give every client, replica, Sentinel and probe its password. Then replace `nopass` in the line `user default` by \
-        `>PASSWORD`. If there is no such line, add `user default on >PASSWORD ~* &* +@all` (before Redis 6.2 without `&*`), to the ACL \
-        file if there is one.",
+    explanation: "A client that does not log in is the ACL user `default`. An `aclfile` or a line \
+                  `user default` overrides `requirepass`, and an ACL file that lacks this user \
+                  leaves it without a password. A user with `nopass` takes any password.",
+    fix: "Give every client, replica, Sentinel and probe its password. Then replace `nopass` in \
+          the line `user default` by `>PASSWORD`. If there is no such line, add `user default on \
+          >PASSWORD ~* &* +@all` (before Redis 6.2 without `&*`), to the ACL file if there is one.",
     inspect,
     check,
     example: Some([
@@ -38,7 +39,8 @@ fn explain(server: &Server, login: &OpenLogin) -> Explanation {
     let place = place_of_user(server, login.user.as_deref().unwrap_or("default"));
     if let Some(user) = &login.user {
         let why = format!(
-            "a client can use keys as the ACL user {user} with any password: that user has `nopass`"
+            "a client can use keys as the ACL user {user} with any password: that user has \
+             `nopass`"
         );
         let fix = format!(
             "Give the clients of {user} a password. Then replace its `nopass` by `>PASSWORD`."
@@ -47,8 +49,12 @@ fn explain(server: &Server, login: &OpenLogin) -> Explanation {
     }
 
     if !login.has_requirepass {
-        return Explanation::new(server, "a client can use keys without a password: other ACL users have one, and `default` has none")
-            .at(place);
+        return Explanation::new(
+            server,
+            "a client can use keys without a password: other ACL users have one, and `default` \
+             has none",
+        )
+        .at(place);
     }
 
     let cause = if server.config.setting("aclfile").is_some() {
@@ -121,7 +127,8 @@ fn place_of_user(server: &Server, user: &str) -> Option<Place> {
     Some(line.place.clone())
 }
 
-/// Whether the user may read keys without a password. Of rules that contradict each other, the last counts.
+/// Whether the user may read keys without a password. Of rules that contradict each other, the last
+/// counts.
 fn is_open(line: &Setting) -> bool {
     let state = words(line).rfind(|rule| ["on", "off", "reset"].contains(rule));
     let password = words(line)

@@ -9,8 +9,10 @@ pub(super) const RULE: Rule = Rule {
     id: "password-not-tested",
     title: "It is unknown whether Redis requires its password",
     category: Category::OpenLogin,
-    explanation: "Where a password is set, a run lists the ACL users and tries each that may need none. Silence is no refusal.",
-    fix: "Run the test again. If the result is the same, see what keeps Redis from answering, such as a low `maxclients`.",
+    explanation: "Where a password is set, a run lists the ACL users and tries each that may need \
+                  none. Silence is no refusal.",
+    fix: "Run the test again. If the result is the same, see what keeps Redis from answering, \
+          such as a low `maxclients`.",
     inspect,
     ..Rule::UNKNOWN
 };

@@ -8,12 +8,14 @@ use crate::{
 pub(super) const RULE: Rule = Rule {
     id: "password-outside-secret",
     title: "The password is not in a Secret",
-    explanation: "Everyone who may read workloads and ConfigMaps, or the repository, can read the password.",
+    explanation: "Everyone who may read workloads and ConfigMaps, or the repository, can read the \
+                  password.",
     fix: "Move the password to a Secret and pass it as a variable or a file.",
     check,
     example: Some([
         "redis.conf: requirepass example",
-        "container: {args: [--requirepass, $(PASSWORD)], env: [{name: PASSWORD, valueFrom: {secretKeyRef: {name: redis, key: password}}}]}",
+        "container: {args: [--requirepass, $(PASSWORD)], env: [{name: PASSWORD, valueFrom: \
+         {secretKeyRef: {name: redis, key: password}}}]}",
     ]),
     ..Rule::UNKNOWN
 };
@@ -51,6 +53,11 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
         .chain(facts.set.get(workload))
         .for_each(|object| every_text(&object.json, &mut texts));
     texts.iter().any(|text| text.contains(value)).then(|| {
-        facts.warn("the password is in the workload or a ConfigMap, which more users can read than a Secret").at(password.place.clone())
+        facts
+            .warn(
+                "the password is in the workload or a ConfigMap, which more users can read than a \
+                 Secret",
+            )
+            .at(password.place.clone())
     })
 }

@@ -12,7 +12,8 @@ pub(super) const RULE: Rule = Rule {
     title: "Redis writes nothing to disk",
     category: Category::NoAppendOnlyFile,
     explanation: "With `appendonly no` and `save \"\"`, every restart begins with no data.",
-    fix: "Run `CONFIG SET appendonly yes` first and wait for the rewrite, or Redis restarts empty. Then set `appendonly yes`.",
+    fix: "Run `CONFIG SET appendonly yes` first and wait for the rewrite, or Redis restarts \
+          empty. Then set `appendonly yes`.",
     confirm,
     check,
     example: Some(["redis.conf: |\n  appendonly no\n  save \"\"", "redis.conf: save \"\""]),
@@ -77,7 +78,8 @@ fn may_save(facts: &Facts<'_>) -> bool {
         })
 }
 
-/// Turns the append-only file on, unless Redis would then ignore a backup that the manifests restore.
+/// Turns the append-only file on, unless Redis would then ignore a backup that the manifests
+/// restore.
 pub(super) fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     let edits = facts
         .configure("appendonly", "yes")
@@ -92,7 +94,8 @@ pub(super) fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     Some(commented.chain(convert_snapshot(facts).unwrap_or_default()).collect())
 }
 
-/// Adds an init container, or an entrypoint in Compose, that copies the snapshot to the first append-only file.
+/// Adds an init container, or an entrypoint in Compose, that copies the snapshot to the first
+/// append-only file.
 fn convert_snapshot(facts: &Facts<'_>) -> Option<Vec<Edit>> {
     let (server, object) = (&facts.redis.server, facts.object()?);
     let names = [
@@ -110,13 +113,14 @@ fn convert_snapshot(facts: &Facts<'_>) -> Option<Vec<Edit>> {
     {
         return None;
     }
-    // Redis 7 moves the copy into appendonlydir. One that it has left is unused, and may be older than the snapshot.
+    // Redis 7 moves the copy into appendonlydir. One that it has left is unused, and may be older
+    // than the snapshot.
     let unused =
         if server.id.image.major() >= Some(7) { "" } else { " && [ ! -e appendonly.aof ]" };
     let script = format!(
-        "# With appendonly on, dump.rdb is not loaded. Its copy becomes the first append-only file.\n\
-        if [ -f dump.rdb ] && [ ! -e appendonlydir ]{unused}; then\n  \
-        cp -p dump.rdb temp.rdb && mv temp.rdb appendonly.aof || {{ rm -f temp.rdb; exit 1; }}\nfi\n"
+        "# With appendonly on, dump.rdb is not loaded. Its copy becomes the first append-only \
+         file.\nif [ -f dump.rdb ] && [ ! -e appendonlydir ]{unused}; then\n  cp -p dump.rdb \
+         temp.rdb && mv temp.rdb appendonly.aof || {{ rm -f temp.rdb; exit 1; }}\nfi\n"
     );
     if !facts.is_compose(server) {
         return add_init_container(facts, object, &script);

@@ -8,9 +8,10 @@ use crate::{
 pub(super) const RULE: Rule = Rule {
     id: "pod-not-created",
     title: "The API server refuses the pods of a workload",
-    explanation: "The controller reports `FailedCreate`, for example because of a quota, a Pod Security level or a missing \
-        ServiceAccount. The finding quotes the reason.",
-    fix: "Give the pod what the reason asks for, or change the rule of the namespace that refuses it.",
+    explanation: "The controller reports `FailedCreate`, for example because of a quota, a Pod \
+                  Security level or a missing ServiceAccount. The finding quotes the reason.",
+    fix: "Give the pod what the reason asks for, or change the rule of the namespace that refuses \
+          it.",
     confirm,
     ..Rule::UNKNOWN
 };

@@ -8,7 +8,8 @@ use crate::{
 pub(super) const RULE: Rule = Rule {
     id: "pod-unschedulable",
     title: "No node can run a pod",
-    explanation: "No node meets the pod's affinity, resource requests or volumes. The finding quotes the scheduler.",
+    explanation: "No node meets the pod's affinity, resource requests or volumes. The finding \
+                  quotes the scheduler.",
     fix: "Relax the constraint that the scheduler names, or add a node that meets it.",
     confirm,
     ..Rule::UNKNOWN

@@ -9,7 +9,8 @@ pub(super) const RULE: Rule = Rule {
     id: "pod-without-controller",
     title: "Nothing replaces a bare Pod",
     category: Category::CacheNeed,
-    explanation: "A Pod that belongs to no workload is gone for good once it is deleted or evicted.",
+    explanation: "A Pod that belongs to no workload is gone for good once it is deleted or \
+                  evicted.",
     fix: "Run Redis in a StatefulSet. Keep its claim, or copy the data first.",
     confirm,
     check,

@@ -12,8 +12,9 @@ pub(super) const RULE: Rule = Rule {
     id: rule_ids::PODS_OVERLAP,
     title: "The new pod starts before the old one has stopped",
     category: Category::DataRisk,
-    explanation: "A Deployment starts the new pod while the old one still runs, so the new Redis misses what the old one writes or \
-        saves afterwards. `Recreate` prevents this in a rollout, but not when a pod is deleted or evicted.",
+    explanation: "A Deployment starts the new pod while the old one still runs, so the new Redis \
+                  misses what the old one writes or saves afterwards. `Recreate` prevents this in \
+                  a rollout, but not when a pod is deleted or evicted.",
     fix: "Set `strategy.type` to `Recreate`. A StatefulSet also covers deleted pods.",
     confirm,
     check,
@@ -85,7 +86,14 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
         return None;
     }
     if facts.is_persistent() {
-        return Some(facts.warn("a rollout would start the new pod on the volume of the old one, which still writes").at(place()));
+        return Some(
+            facts
+                .warn(
+                    "a rollout would start the new pod on the volume of the old one, which still \
+                     writes",
+                )
+                .at(place()),
+        );
     }
     let service = facts
         .redis
@@ -94,7 +102,8 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
         .first()
         .filter(|_| facts.pods() == 1 && !facts.redis.replicates)?;
     let why = format!(
-        "a rollout would put two Redis behind Service {}: clients of one miss the keys and messages of the other",
+        "a rollout would put two Redis behind Service {}: clients of one miss the keys and \
+         messages of the other",
         service.key.name
     );
     Some(facts.warn(why).at(place()).hint_if(true))

@@ -13,13 +13,16 @@ use crate::{
 pub(in crate::rules) const RULE: Rule = Rule {
     id: "policy-blocks-replication",
     title: "A NetworkPolicy keeps the Redis pods from each other",
-    explanation: "A policy that selects the Redis pods drops all traffic that it does not admit, also that of replicas and Sentinels.",
+    explanation: "A policy that selects the Redis pods drops all traffic that it does not admit, \
+                  also that of replicas and Sentinels.",
     fix: "Admit the Redis pods themselves on the ports of Redis and Sentinel.",
     confirm,
     check,
     example: Some([
-        "sentinel.conf: sentinel monitor m 10.0.0.1 6379 2\npolicy: {ingress: [{from: [{podSelector: {matchLabels: {app: shop}}}]}]}",
-        "sentinel.conf: sentinel monitor m 10.0.0.1 6379 2\npolicy: {ingress: [{from: [{podSelector: {matchLabels: {app: redis}}}]}]}",
+        "sentinel.conf: sentinel monitor m 10.0.0.1 6379 2\npolicy: {ingress: [{from: \
+         [{podSelector: {matchLabels: {app: shop}}}]}]}",
+        "sentinel.conf: sentinel monitor m 10.0.0.1 6379 2\npolicy: {ingress: [{from: \
+         [{podSelector: {matchLabels: {app: redis}}}]}]}",
     ]),
     ..Rule::UNKNOWN
 };
@@ -28,14 +31,16 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
     context.problem_of(&[ProblemKind::SentinelWithoutPeers])?;
     let (policy, port) = (separating(context.facts, context.server())?, context.server().port);
     let why = format!(
-        "the Sentinels do not reach each other: no NetworkPolicy admits their own pods at port {port}"
+        "the Sentinels do not reach each other: no NetworkPolicy admits their own pods at port \
+         {port}"
     );
     Some(context.explain(why).at(policy.place_of("/spec/ingress")))
 }
 
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
     if let Some(policy) = separating(facts, &facts.redis.server).filter(|_| facts.is_replicated()) {
-        let why = "the replicas could not reach their master: no NetworkPolicy admits the Redis pods themselves";
+        let why = "the replicas could not reach their master: no NetworkPolicy admits the Redis \
+                   pods themselves";
         return Some(facts.warn(why).about(policy, "/spec"));
     }
     let mut sentinels = facts
@@ -46,12 +51,14 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
     let (policy, port) =
         sentinels.find_map(|server| Some((separating(facts, server)?, server.port)))?;
     let why = format!(
-        "the Sentinels could not reach each other: no NetworkPolicy admits their own pods at port {port}"
+        "the Sentinels could not reach each other: no NetworkPolicy admits their own pods at port \
+         {port}"
     );
     Some(facts.warn(why).about(policy, "/spec/ingress"))
 }
 
-/// No run enforces the policy of a network plugin, so none shows that the servers reach each other under it.
+/// No run enforces the policy of a network plugin, so none shows that the servers reach each other
+/// under it.
 pub(in crate::rules) fn undecided(facts: &Facts<'_>) -> Option<Draft> {
     let mut open = facts.usage.undecided_links.iter();
     let policy = &open
@@ -63,7 +70,8 @@ pub(in crate::rules) fn undecided(facts: &Facts<'_>) -> Option<Draft> {
         "the servers may not reach each other: the files do not show that {} admits them",
         policy.title
     );
-    let remedy = "Check that the policy admits the replicas and Sentinels. If it does, let a rule name their pods by their labels.";
+    let remedy = "Check that the policy admits the replicas and Sentinels. If it does, let a rule \
+                  name their pods by their labels.";
     let source = Source::left_to_plugin(&policy.title, remedy);
     Some(Draft::new(&RULE, facts.warn(why).at(policy.place.clone()).predicted().fails(source)))
 }

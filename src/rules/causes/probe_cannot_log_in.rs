@@ -8,13 +8,16 @@ use crate::{
 pub(super) const RULE: Rule = Rule {
     id: "probe-cannot-log-in",
     title: "A health check cannot log in to Redis",
-    explanation: "`redis-cli ping` prints `NOAUTH` and exits with 0. A probe or healthcheck that cannot log in passes in any state of \
-        Redis, or never if it waits for `PONG`.",
-    fix: "Give it the password of Redis in `REDISCLI_AUTH`, and let it pass only on `PONG`: `redis-cli ping | grep -q PONG`.",
+    explanation: "`redis-cli ping` prints `NOAUTH` and exits with 0. A probe or healthcheck that \
+                  cannot log in passes in any state of Redis, or never if it waits for `PONG`.",
+    fix: "Give it the password of Redis in `REDISCLI_AUTH`, and let it pass only on `PONG`: \
+          `redis-cli ping | grep -q PONG`.",
     predict,
     example: Some([
-        "redis.conf: requirepass example\ncontainer: {readinessProbe: {exec: {command: [redis-cli, -a, other, ping]}}}",
-        "redis.conf: requirepass example\ncontainer: {readinessProbe: {exec: {command: [redis-cli, -a, example, ping]}}}",
+        "redis.conf: requirepass example\ncontainer: {readinessProbe: {exec: {command: \
+         [redis-cli, -a, other, ping]}}}",
+        "redis.conf: requirepass example\ncontainer: {readinessProbe: {exec: {command: \
+         [redis-cli, -a, example, ping]}}}",
     ]),
     ..Rule::UNKNOWN
 };
@@ -61,7 +64,8 @@ fn explain(facts: &Facts<'_>, probe: &str, password: Option<&str>) -> Option<Exp
             return None;
         }
         Some(_) => "another password than Redis",
-        // A probe that only shows that the process runs is common, and harmless unless something waits for it.
+        // A probe that only shows that the process runs is common, and harmless unless something
+        // waits for it.
         None if !has_variable && is_compose && facts.object()?.is_awaited() => "no password",
         None => return None,
     };
@@ -70,14 +74,16 @@ fn explain(facts: &Facts<'_>, probe: &str, password: Option<&str>) -> Option<Exp
     Some(facts.warn_at(probe, format!("the {name} gets NOAUTH and {effect}: it has {what}")))
 }
 
-/// Whether a command has the password, an unknown value, a URL with a login, or another way to log in.
+/// Whether a command has the password, an unknown value, a URL with a login, or another way to log
+/// in.
 fn may_log_in(command: &Command, password: &str) -> bool {
     let has_login =
         |word: &String| word == password || word.contains(['$', '@']) || word.contains("CLI_AUTH=");
     command.is_given("AUTH") || command.arguments().iter().any(has_login)
 }
 
-/// What a probe has in place of the password, if that is a variable of the container which nothing fills in.
+/// What a probe has in place of the password, if that is a variable of the container which nothing
+/// fills in.
 fn unfilled(facts: &Facts<'_>, word: &str, has_shell: bool) -> Option<String> {
     let (container, name) = (
         facts.container(&facts.redis.server)?,
@@ -90,5 +96,10 @@ fn unfilled(facts: &Facts<'_>, word: &str, has_shell: bool) -> Option<String> {
     let is_literal = container
         .items("env")
         .any(|(_, variable)| variable["name"] == name && variable["value"].is_string());
-    (!is_literal).then(|| format!("the variable {name}, and in a probe Kubernetes fills in only variables with a literal value"))
+    (!is_literal).then(|| {
+        format!(
+            "the variable {name}, and in a probe Kubernetes fills in only variables with a \
+             literal value"
+        )
+    })
 }

@@ -11,9 +11,10 @@ use serde_json::json;
 pub(super) const RULE: Rule = Rule {
     id: "probe-kills-on-full-volume",
     title: "The liveness probe restarts a Redis that cannot write its files",
-    explanation: "On a full volume Redis answers `PING` with `MISCONF` and keeps its data in memory. A restart frees no space, and loses \
-        what Redis could not write.",
-    fix: "Let the liveness probe accept any answer: `redis-cli ping` without `-e` or `grep`, or a `tcpSocket`.",
+    explanation: "On a full volume Redis answers `PING` with `MISCONF` and keeps its data in \
+                  memory. A restart frees no space, and loses what Redis could not write.",
+    fix: "Let the liveness probe accept any answer: `redis-cli ping` without `-e` or `grep`, or a \
+          `tcpSocket`.",
     confirm,
     check,
     example: Some([

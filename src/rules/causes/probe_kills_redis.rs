@@ -11,15 +11,19 @@ use serde_json::json;
 pub(super) const RULE: Rule = Rule {
     id: "probe-kills-redis",
     title: "A probe can restart a working server",
-    explanation: "Redis answers `LOADING` until it has read its files. A probe that gives up sooner restarts it, and loading begins \
-        again. A probe that can never pass has the same effect.",
-    fix: "Add a `startupProbe` that allows for the loading time, or let the liveness probe accept `LOADING`.",
+    explanation: "Redis answers `LOADING` until it has read its files. A probe that gives up \
+                  sooner restarts it, and loading begins again. A probe that can never pass has \
+                  the same effect.",
+    fix: "Add a `startupProbe` that allows for the loading time, or let the liveness probe accept \
+          `LOADING`.",
     confirm,
     check,
     doubts: Event::ALL,
     example: Some([
-        "redis.conf: maxmemory 8gb\ncontainer: {livenessProbe: {exec: {command: [sh, -c, 'redis-cli ping | grep PONG']}}}",
-        "redis.conf: maxmemory 8gb\ncontainer: {livenessProbe: {exec: {command: [redis-cli, ping]}}}",
+        "redis.conf: maxmemory 8gb\ncontainer: {livenessProbe: {exec: {command: [sh, -c, \
+         'redis-cli ping | grep PONG']}}}",
+        "redis.conf: maxmemory 8gb\ncontainer: {livenessProbe: {exec: {command: [redis-cli, \
+         ping]}}}",
     ]),
     repair: Some(repair),
     ..Rule::UNKNOWN

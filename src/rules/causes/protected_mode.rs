@@ -8,7 +8,8 @@ use crate::{
 pub(super) const RULE: Rule = Rule {
     id: "protected-mode",
     title: "Redis refuses other hosts in protected mode",
-    explanation: "In protected mode, a Redis without a password accepts connections only from its own pod.",
+    explanation: "In protected mode, a Redis without a password accepts connections only from its \
+                  own pod.",
     fix: "Set `requirepass`, or `protected-mode no`.",
     confirm,
     check,

@@ -8,7 +8,8 @@ use crate::{
 pub(super) const RULE: Rule = Rule {
     id: "readiness-probe-fails",
     title: "A running server never becomes ready",
-    explanation: "The server answers, but its readiness probe fails, so Services leave the pod out.",
+    explanation: "The server answers, but its readiness probe fails, so Services leave the pod \
+                  out.",
     fix: "Check the probe's command, port and password.",
     confirm,
     inspect: |facts, observation| Vec::from_iter(unhealthy_service(facts, observation)),

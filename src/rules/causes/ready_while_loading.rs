@@ -12,8 +12,9 @@ pub(super) const RULE: Rule = Rule {
     id: "ready-while-loading",
     title: "A Service sends clients to a Redis that is loading",
     category: Category::DataRisk,
-    explanation: "While Redis loads, it accepts connections and `redis-cli ping` exits with 0. A pod with such a readiness probe, or with \
-        none, is in its Services, and clients get `LOADING`.",
+    explanation: "While Redis loads, it accepts connections and `redis-cli ping` exits with 0. A \
+                  pod with such a readiness probe, or with none, is in its Services, and clients \
+                  get `LOADING`.",
     fix: "Let the readiness probe pass only on `PONG`: `redis-cli ping | grep -q PONG`.",
     confirm,
     check,
@@ -59,7 +60,8 @@ fn unguarded(facts: &Facts<'_>) -> Option<Explanation> {
         let is_exposed = facts.is_persistent()
             && facts.object()?.is_awaited()
             && facts.needs_pong("readinessProbe") == Some(false);
-        let why = "a service that waits for Redis would start while Redis still loads its data: the healthcheck passes on any answer";
+        let why = "a service that waits for Redis would start while Redis still loads its data: \
+                   the healthcheck passes on any answer";
         return is_exposed.then(|| {
             facts.warn_at("readinessProbe", why).fix(
                 "Let the healthcheck pass only on `PONG`: append `| grep -q PONG` to its command.",
@@ -69,7 +71,8 @@ fn unguarded(facts: &Facts<'_>) -> Option<Explanation> {
     let is_exposed = facts.is_persistent()
         && facts.redis.server.services.iter().any(|service| !service.headless);
     let is_guarded = |probe| facts.value(probe).is_some() && facts.needs_pong(probe) != Some(false);
-    let why = "a Service would send clients to a Redis that still loads its data: no readiness probe waits for PONG";
+    let why = "a Service would send clients to a Redis that still loads its data: no readiness \
+               probe waits for PONG";
     (is_exposed && !is_guarded("readinessProbe") && !is_guarded("startupProbe"))
         .then(|| facts.warn_at("readinessProbe", why).fix(advice(facts)))
 }
@@ -88,7 +91,8 @@ fn advice(facts: &Facts<'_>) -> String {
         ""
     };
     format!(
-        "Let the readiness probe pass only on `PONG`: `redis-cli{address} ping | grep -q PONG`.{login}"
+        "Let the readiness probe pass only on `PONG`: `redis-cli{address} ping | grep -q \
+         PONG`.{login}"
     )
 }
 

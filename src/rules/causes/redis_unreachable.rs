@@ -9,8 +9,8 @@ pub(super) const RULE: Rule = Rule {
     id: "redis-unreachable",
     title: "No Service leads to Redis",
     category: Category::Client,
-    explanation: "A pod gets a new address each time it is replaced. Without a Service that selects it at the port of Redis, only the \
-        containers of its own pod can find it.",
+    explanation: "A pod gets a new address each time it is replaced. Without a Service that \
+                  selects it at the port of Redis, only the containers of its own pod can find it.",
     fix: "Add a Service that selects the pod, with the port of Redis.",
     explain_end,
     example: Some(["service: {selector: {app: other}}", "service: {clusterIP: None, ports: []}"]),
@@ -30,13 +30,26 @@ fn explain_end(facts: &Facts<'_>, end: &LooseEnd<'_>) -> Option<Explanation> {
     let port = facts.redis.server.entrance().0;
     let explanation = match meant {
         // That is an error of its own.
-        Some(service) if !service.refusals().is_empty() && leads_to(service, &facts.workload(&facts.redis.server)?) => return None,
+        Some(service)
+            if !service.refusals().is_empty()
+                && leads_to(service, &facts.workload(&facts.redis.server)?) =>
+        {
+            return None;
+        }
         Some(service) => facts
-            .warn(format!("nothing can reach Redis: Service {} does not lead to port {port} of its pod", service.name()))
+            .warn(format!(
+                "nothing can reach Redis: Service {} does not lead to port {port} of its pod",
+                service.name()
+            ))
             .at(service.place_of("/spec/selector"))
-            .fix("Give the Service the pod's labels as `selector`, and the port of Redis as `targetPort`."),
+            .fix(
+                "Give the Service the pod's labels as `selector`, and the port of Redis as \
+                 `targetPort`.",
+            ),
         // A Pod by itself is usually an experiment.
-        None => facts.warn("nothing can reach Redis: no Service selects its pod").hint_if(!is_needed || facts.object()?.kind() == "Pod"),
+        None => facts
+            .warn("nothing can reach Redis: no Service selects its pod")
+            .hint_if(!is_needed || facts.object()?.kind() == "Pod"),
     };
     Some(explanation.rests_on(Source::inferred("no other manifests have a Service for it")))
 }

@@ -9,9 +9,11 @@ use crate::{
 pub(in crate::rules) const RULE: Rule = Rule {
     id: rule_ids::REFERENCE_MISSING,
     title: "A pod refers to an object or a key that the manifests lack",
-    explanation: "A pod does not start without the Secrets, ConfigMaps, keys, claims and service account that it refers to. A running pod \
-        goes on, so a removed one shows only at its next start.",
-    fix: "Add the object or the key, or correct the reference. If something else creates it, accept the finding.",
+    explanation: "A pod does not start without the Secrets, ConfigMaps, keys, claims and service \
+                  account that it refers to. A running pod goes on, so a removed one shows only \
+                  at its next start.",
+    fix: "Add the object or the key, or correct the reference. If something else creates it, \
+          accept the finding.",
     explain_end,
     example: Some([
         "container: {envFrom: [{configMapRef: {name: redis-settings}}]}",

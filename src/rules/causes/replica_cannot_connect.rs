@@ -11,8 +11,10 @@ use crate::{
 pub(super) const RULE: Rule = Rule {
     id: "replica-cannot-connect",
     title: "A replica does not reach its master",
-    explanation: "The master's name does not resolve, its address is that of a pod that is gone, or the connection fails.",
-    fix: "Point `replicaof` at the master's port and at a stable name, such as the pod's name in a headless Service.",
+    explanation: "The master's name does not resolve, its address is that of a pod that is gone, \
+                  or the connection fails.",
+    fix: "Point `replicaof` at the master's port and at a stable name, such as the pod's name in \
+          a headless Service.",
     confirm,
     ..Rule::UNKNOWN
 };
@@ -30,14 +32,16 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
     } else {
         line?;
         context.explain(format!("a replica cannot connect to its master {host}")).fix(
-            "Check that this name resolves to the master, and that its port, `bind`, TLS and network policies admit the replica. \
-                A pod that is not ready has a name only with `publishNotReadyAddresses: true` in its Service.",
+            "Check that this name resolves to the master, and that its port, `bind`, TLS and \
+             network policies admit the replica. A pod that is not ready has a name only with \
+             `publishNotReadyAddresses: true` in its Service.",
         )
     };
     Some(explanation.at(context.replicaof()).quote(line))
 }
 
-/// The replica's last error since it was last in sync. A refused login counts among the last few: its fast retries cause other errors.
+/// The replica's last error since it was last in sync. A refused login counts among the last few:
+/// its fast retries cause other errors.
 pub(in crate::rules) fn last_error<'a>(context: &Context<'a>) -> Option<&'a str> {
     let lines = context.logs().next_back()?.lines.iter().rev().map(String::as_str);
     let since = lines.take_while(|line| !Logged::InSync.is_in(line));

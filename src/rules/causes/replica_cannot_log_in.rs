@@ -14,13 +14,15 @@ use std::collections::BTreeSet;
 pub(super) const RULE: Rule = Rule {
     id: "replica-cannot-log-in",
     title: "A replica cannot log in to its master",
-    explanation: "A replica logs in with `masterauth`. The first master needs it too, because it becomes a replica after a failover.",
+    explanation: "A replica logs in with `masterauth`. The first master needs it too, because it \
+                  becomes a replica after a failover.",
     fix: "Set `masterauth` to the master's password on every Redis.",
     confirm,
     check: |facts| check(facts).or_else(|| of_first_master(facts)),
     example: Some([
         "sentinel.conf: sentinel monitor m 10.0.0.1 6379 2\nredis.conf: requirepass example",
-        "sentinel.conf: sentinel monitor m 10.0.0.1 6379 2\nredis.conf: |\n  requirepass example\n  masterauth example",
+        "sentinel.conf: sentinel monitor m 10.0.0.1 6379 2\nredis.conf: |\n  requirepass \
+         example\n  masterauth example",
     ]),
     repair: Some(repair),
     ..Rule::UNKNOWN
@@ -68,7 +70,8 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
     })
 }
 
-/// Every pod has a password, and only the branches of a script that make it a replica set `masterauth`.
+/// Every pod has a password, and only the branches of a script that make it a replica set
+/// `masterauth`.
 fn of_first_master(facts: &Facts<'_>) -> Option<Explanation> {
     let server = &facts.redis.server;
     let has_both_roles =
@@ -100,7 +103,8 @@ fn of_first_master(facts: &Facts<'_>) -> Option<Explanation> {
     }
 
     let line = commands_with(script, &LOGIN).next()?.place.clone();
-    let why = "the first master could not log in to its successor after a failover: only a pod that starts as a replica gets masterauth";
+    let why = "the first master could not log in to its successor after a failover: only a pod \
+               that starts as a replica gets masterauth";
     Some(facts.warn(why).at(line).rests_on(Source::inferred("nothing sets masterauth later")))
 }
 

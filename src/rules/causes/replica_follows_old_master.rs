@@ -8,8 +8,9 @@ use crate::{
 pub(super) const RULE: Rule = Rule {
     id: "replica-follows-old-master",
     title: "A replica follows the old master after a failover",
-    explanation: "A pod with a fixed `replicaof` follows the first master after a failover too. Sentinels learn only of the current \
-        master's own replicas, so they can neither correct nor promote it.",
+    explanation: "A pod with a fixed `replicaof` follows the first master after a failover too. \
+                  Sentinels learn only of the current master's own replicas, so they can neither \
+                  correct nor promote it.",
     fix: start_script::ADVICE,
     confirm,
     repair: Some(start_script::follow_sentinels),

@@ -9,11 +9,14 @@ pub(super) const RULE: Rule = Rule {
     id: "replicas-on-one-node",
     title: "Nothing keeps the pods of a replicated Redis apart",
     explanation: "The scheduler may put the master, its replicas and their Sentinels on one node.",
-    fix: "Add a `podAntiAffinity` or `topologySpreadConstraints` on `kubernetes.io/hostname` that selects the Redis pods.",
+    fix: "Add a `podAntiAffinity` or `topologySpreadConstraints` on `kubernetes.io/hostname` that \
+          selects the Redis pods.",
     check,
     example: Some([
         "sentinel.conf: sentinel monitor m 10.0.0.1 6379 2",
-        "sentinel.conf: sentinel monitor m 10.0.0.1 6379 2\npod: {topologySpreadConstraints: [{maxSkew: 1, topologyKey: kubernetes.io/hostname, whenUnsatisfiable: DoNotSchedule, labelSelector: {matchLabels: {app: redis}}}]}",
+        "sentinel.conf: sentinel monitor m 10.0.0.1 6379 2\npod: {topologySpreadConstraints: \
+         [{maxSkew: 1, topologyKey: kubernetes.io/hostname, whenUnsatisfiable: DoNotSchedule, \
+         labelSelector: {matchLabels: {app: redis}}}]}",
     ]),
     ..Rule::UNKNOWN
 };

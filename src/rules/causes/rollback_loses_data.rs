@@ -8,8 +8,8 @@ use crate::{
 pub(super) const RULE: Rule = Rule {
     id: "rollback-loses-data",
     title: "A rollback of the change does not get the data back",
-    explanation: "The change keeps the data, but the old manifests do not get it back. A newer Redis, for example, writes files that \
-        the older one cannot read.",
+    explanation: "The change keeps the data, but the old manifests do not get it back. A newer \
+                  Redis, for example, writes files that the older one cannot read.",
     fix: "Take a backup before the rollout, and restore it if you roll back.",
     confirm,
     ..Rule::UNKNOWN

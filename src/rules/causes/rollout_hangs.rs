@@ -8,8 +8,10 @@ use crate::{
 pub(super) const RULE: Rule = Rule {
     id: "rollout-hangs",
     title: "A rollout does not finish",
-    explanation: "A rolling update goes on only when the new pod is ready. If that needs the old pod to be gone, no change ever reaches Redis.",
-    fix: "Let the new pod become ready while the old one runs, or end the old one first: `Recreate` for a Deployment.",
+    explanation: "A rolling update goes on only when the new pod is ready. If that needs the old \
+                  pod to be gone, no change ever reaches Redis.",
+    fix: "Let the new pod become ready while the old one runs, or end the old one first: \
+          `Recreate` for a Deployment.",
     confirm,
     ..Rule::UNKNOWN
 };

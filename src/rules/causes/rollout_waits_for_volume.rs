@@ -9,8 +9,8 @@ use crate::{
 pub(super) const RULE: Rule = Rule {
     id: "rollout-waits-for-volume",
     title: "The old pod holds the volume that the new one needs",
-    explanation: "A rolling update stops the old pod once the new one is ready. On another node, the new one cannot attach a \
-        ReadWriteOnce volume until then.",
+    explanation: "A rolling update stops the old pod once the new one is ready. On another node, \
+                  the new one cannot attach a ReadWriteOnce volume until then.",
     fix: "Set `strategy.type` to `Recreate`.",
     confirm,
     check,
@@ -18,7 +18,8 @@ pub(super) const RULE: Rule = Rule {
     doubts: &[Event::Rollout],
     example: Some([
         "kind: Deployment\nredis.conf: maxmemory-policy allkeys-lru",
-        "kind: Deployment\nredis.conf: maxmemory-policy allkeys-lru\nclaim: {accessModes: [ReadWriteMany]}",
+        "kind: Deployment\nredis.conf: maxmemory-policy allkeys-lru\nclaim: {accessModes: \
+         [ReadWriteMany]}",
     ]),
     repair: Some(|facts, _| Some(vec![facts.recreate()?])),
     ..Rule::UNKNOWN
@@ -58,8 +59,14 @@ pub(super) fn check(facts: &Facts<'_>) -> Option<Explanation> {
     let is_data_spare =
         facts.usage.kind() == Some(Use::Cache) || facts.persistence() == Some((false, false));
     (waits && is_data_spare).then(|| {
-        let why = format!("a rollout may hang: the new pod waits for claim {name}, which the old one holds until the new one is ready");
-        facts.warn(why).at(object.place_of("/spec/strategy")).rests_on(Source::inferred("the new pod may get another node"))
+        let why = format!(
+            "a rollout may hang: the new pod waits for claim {name}, which the old one holds \
+             until the new one is ready"
+        );
+        facts
+            .warn(why)
+            .at(object.place_of("/spec/strategy"))
+            .rests_on(Source::inferred("the new pod may get another node"))
     })
 }
 

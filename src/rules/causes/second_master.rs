@@ -13,13 +13,17 @@ use crate::{
 pub(super) const RULE: Rule = Rule {
     id: "second-master",
     title: "A replicated Redis can end up with a second master",
-    explanation: "A pod that always starts as master does so after a failover too. Clients then write to two data sets.",
+    explanation: "A pod that always starts as master does so after a failover too. Clients then \
+                  write to two data sets.",
     fix: start_script::ADVICE,
     confirm,
     predict,
     example: Some([
-        "sentinel.conf: sentinel monitor m 10.0.0.1 6379 2\ncontainer: {args: [sh, -c, '[ $HOSTNAME = redis-0 ] || set -- --replicaof redis-0.redis 6379; exec redis-server $@']}",
-        "sentinel.conf: sentinel monitor m 10.0.0.1 6379 2\ncontainer: {args: [sh, -c, 'exec redis-server --replicaof $(redis-cli -h redis -p 26379 sentinel get-master-addr-by-name m)']}",
+        "sentinel.conf: sentinel monitor m 10.0.0.1 6379 2\ncontainer: {args: [sh, -c, '[ \
+         $HOSTNAME = redis-0 ] || set -- --replicaof redis-0.redis 6379; exec redis-server $@']}",
+        "sentinel.conf: sentinel monitor m 10.0.0.1 6379 2\ncontainer: {args: [sh, -c, 'exec \
+         redis-server --replicaof $(redis-cli -h redis -p 26379 sentinel get-master-addr-by-name \
+         m)']}",
     ]),
     repair: Some(start_script::follow_sentinels),
     ..Rule::UNKNOWN
@@ -68,7 +72,8 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
 fn predict(facts: &Facts<'_>) -> Vec<Explanation> {
     let server = &facts.redis.server;
     let is_fixed = facts.redis.replicates && facts.pods() > 1 && !facts.sentinels().is_empty();
-    let why = "the first master would start as master again after a failover: nothing asks the Sentinels at the start";
+    let why = "the first master would start as master again after a failover: nothing asks the \
+               Sentinels at the start";
     Vec::from_iter((is_fixed && !asks_sentinels(facts)).then(|| {
         facts
             .warn(why)
@@ -77,7 +82,8 @@ fn predict(facts: &Facts<'_>) -> Vec<Explanation> {
     }))
 }
 
-/// Whether a command that runs at the start asks a Sentinel. Their port in a config file, or their own start script, does not count.
+/// Whether a command that runs at the start asks a Sentinel. Their port in a config file, or their
+/// own start script, does not count.
 fn asks_sentinels(facts: &Facts<'_>) -> bool {
     facts.may_run(&facts.redis.server, is_question)
 }

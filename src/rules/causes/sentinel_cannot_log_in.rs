@@ -11,14 +11,16 @@ pub(super) const RULE: Rule = Rule {
     id: "sentinel-cannot-log-in",
     title: "Sentinel cannot log in to the master or to its peers",
     category: Category::Sentinel,
-    explanation: "A Sentinel takes a server that refuses its login for down. It logs in to Redis with `auth-pass`, and to other \
-        Sentinels with `sentinel-pass` or its own `requirepass`.",
+    explanation: "A Sentinel takes a server that refuses its login for down. It logs in to Redis \
+                  with `auth-pass`, and to other Sentinels with `sentinel-pass` or its own \
+                  `requirepass`.",
     fix: "Set `sentinel auth-pass` to the master's password.",
     confirm,
     check,
     example: Some([
         "sentinel.conf: sentinel monitor m 10.0.0.1 6379 2\nredis.conf: requirepass example",
-        "sentinel.conf: |\n  sentinel monitor m 10.0.0.1 6379 2\n  sentinel auth-pass m example\nredis.conf: requirepass example",
+        "sentinel.conf: |\n  sentinel monitor m 10.0.0.1 6379 2\n  sentinel auth-pass m \
+         example\nredis.conf: requirepass example",
     ]),
     repair: Some(repair),
     ..Rule::UNKNOWN
@@ -95,7 +97,8 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
     )
 }
 
-/// Only where both config files are written alike, so that the password, or what stands for it, means the same in each.
+/// Only where both config files are written alike, so that the password, or what stands for it,
+/// means the same in each.
 fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     let (missing, sentinel) = (check(facts)?.place?, *facts.sentinels().first()?);
     let lines = facts.lines(&facts.redis.server);

@@ -15,13 +15,15 @@ pub(super) const RULE: Rule = Rule {
     id: "sentinel-cannot-resolve",
     title: "Sentinel cannot resolve its master's name",
     category: Category::Sentinel,
-    explanation: "Since Redis 6.2, a Sentinel exits if it is to monitor a host name and `resolve-hostnames` is off.",
+    explanation: "Since Redis 6.2, a Sentinel exits if it is to monitor a host name and \
+                  `resolve-hostnames` is off.",
     fix: "Add `sentinel resolve-hostnames yes`.",
     confirm,
     check,
     example: Some([
         "sentinel.conf: sentinel monitor m redis-0.redis 6379 2",
-        "sentinel.conf: |\n  sentinel resolve-hostnames yes\n  sentinel monitor m redis-0.redis 6379 2",
+        "sentinel.conf: |\n  sentinel resolve-hostnames yes\n  sentinel monitor m redis-0.redis \
+         6379 2",
     ]),
     repair: Some(repair),
     ..Rule::UNKNOWN
@@ -42,7 +44,8 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
     let (server, monitor) = unresolved(facts)?;
     let why = format!(
-        "Sentinel would not start: it monitors the name {} without `sentinel resolve-hostnames yes`",
+        "Sentinel would not start: it monitors the name {} without `sentinel resolve-hostnames \
+         yes`",
         monitor.host
     );
     let source = Source::written_if(
@@ -60,7 +63,8 @@ fn is_since_6_2(server: &Server) -> bool {
     server.id.image.versions()[1] >= (6, 2)
 }
 
-/// Whether the unknown lines of its config may come from outside the files, or put an address in place of the name.
+/// Whether the unknown lines of its config may come from outside the files, or put an address in
+/// place of the name.
 fn may_hide_setting(facts: &Facts<'_>, server: &Server) -> bool {
     if !server.config.has_unknown_lines() {
         return false;
@@ -77,7 +81,8 @@ fn may_hide_setting(facts: &Facts<'_>, server: &Server) -> bool {
 }
 
 /// Commands that ask no other host and change no line of a file.
-const PLAIN: &str = "[ cat chmod chown cp cut echo exit export fi grep head mkdir mv printf seq set sha1sum sleep test touch tr umask";
+const PLAIN: &str = "[ cat chmod chown cp cut echo exit export fi grep head mkdir mv printf seq \
+                     set sha1sum sleep test touch tr umask";
 
 fn is_plain(command: &Command) -> bool {
     match command.program() {

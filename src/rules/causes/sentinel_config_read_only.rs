@@ -12,13 +12,14 @@ pub(super) const RULE: Rule = Rule {
     id: "sentinel-config-read-only",
     title: "Sentinel cannot write to its config file",
     category: Category::Sentinel,
-    explanation: "A Sentinel stores its state in its config file, and exits if it cannot write to it. ConfigMaps and Secrets are \
-        mounted read-only.",
+    explanation: "A Sentinel stores its state in its config file, and exits if it cannot write to \
+                  it. ConfigMaps and Secrets are mounted read-only.",
     fix: "Copy the file to a writable volume at the start, and run Sentinel from the copy.",
     confirm,
     check,
     example: Some([
-        "sentinel.conf: sentinel monitor m 10.0.0.1 6379 2\nsentinel: {command: [redis-sentinel, /conf/sentinel.conf]}",
+        "sentinel.conf: sentinel monitor m 10.0.0.1 6379 2\nsentinel: {command: [redis-sentinel, \
+         /conf/sentinel.conf]}",
         "sentinel.conf: sentinel monitor m 10.0.0.1 6379 2",
     ]),
     repair: Some(repair),
@@ -35,7 +36,8 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
     let (server, file) = read_only(facts)?;
     let why = format!(
-        "Sentinel would not start: it must write to {file}, which a ConfigMap or Secret mounts read-only"
+        "Sentinel would not start: it must write to {file}, which a ConfigMap or Secret mounts \
+         read-only"
     );
     Some(
         Explanation::new(server, why)

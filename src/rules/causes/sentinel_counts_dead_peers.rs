@@ -19,16 +19,17 @@ pub(super) const RULE: Rule = Rule {
     id: "sentinel-counts-dead-peers",
     title: "Replaced Sentinels still count towards the majority",
     category: Category::Sentinel,
-    explanation: "A Sentinel that loses its config file gets a new id. The others never forget the old one, so the majority grows until \
-        the living cannot reach it.",
-    fix: "Give each Sentinel a `sentinel myid` that stays the same when its pod is replaced. Then run `SENTINEL RESET '*'` on \
-        one at a time.",
+    explanation: "A Sentinel that loses its config file gets a new id. The others never forget \
+                  the old one, so the majority grows until the living cannot reach it.",
+    fix: "Give each Sentinel a `sentinel myid` that stays the same when its pod is replaced. Then \
+          run `SENTINEL RESET '*'` on one at a time.",
     confirm,
     inspect,
     check,
     example: Some([
         "sentinel.conf: sentinel monitor m 10.0.0.1 6379 2",
-        "sentinel.conf: |\n  sentinel myid ID-FROM-THE-POD-NAME\n  sentinel monitor m 10.0.0.1 6379 2",
+        "sentinel.conf: |\n  sentinel myid ID-FROM-THE-POD-NAME\n  sentinel monitor m 10.0.0.1 \
+         6379 2",
     ]),
     repair: Some(repair),
     ..Rule::UNKNOWN
@@ -55,14 +56,16 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
             let (pod, votes, counted) =
                 (&member.pod, monitor.votes_needed(), monitor.other_sentinels + 1);
             let why = format!(
-                "the Sentinel of {pod} still counts dead Sentinels, so its majority is {votes} of {counted}"
+                "the Sentinel of {pod} still counts dead Sentinels, so its majority is {votes} of \
+                 {counted}"
             );
             return Some(explain(context.facts, member, why));
         }
         _ => return None,
     };
     let why = format!(
-        "the Sentinel of {} still counts dead Sentinels, so its majority is {} of {}, and only {} could vote",
+        "the Sentinel of {} still counts dead Sentinels, so its majority is {} of {}, and only {} \
+         could vote",
         member.pod,
         monitor.votes_needed(),
         monitor.other_sentinels + 1,
@@ -73,7 +76,8 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
 
 fn inspect(facts: &Facts<'_>, observation: &Observation) -> Vec<Explanation> {
     let monitors = observation.after.iter().flat_map(|after| after.view.monitors());
-    let why = "a later failover may find no majority: the Sentinels still count dead Sentinels whose pods were replaced";
+    let why = "a later failover may find no majority: the Sentinels still count dead Sentinels \
+               whose pods were replaced";
     monitors
         .filter(|(_, monitor)| dead(observation, monitor) > 0)
         .map(|(member, _)| Explanation {

@@ -17,16 +17,20 @@ pub(super) const RULE: Rule = Rule {
     id: "sentinel-knows-redis-twice",
     title: "A Sentinel knows one Redis by its name and by its address",
     category: Category::Sentinel,
-    explanation: "Sentinels that monitor a pod by its name keep that name after a failover. If the pod returns as a replica and announces \
-        its new address, they may list it twice. When they promote one entry, they make the other its replica: the new master follows \
-        itself. Only some failovers end this way.",
-    fix: "Use names everywhere: set `sentinel announce-hostnames yes`, and `replica-announce-ip` to each pod's name, spelled as in \
-        `sentinel monitor`.",
+    explanation: "Sentinels that monitor a pod by its name keep that name after a failover. If \
+                  the pod returns as a replica and announces its new address, they may list it \
+                  twice. When they promote one entry, they make the other its replica: the new \
+                  master follows itself. Only some failovers end this way.",
+    fix: "Use names everywhere: set `sentinel announce-hostnames yes`, and `replica-announce-ip` \
+          to each pod's name, spelled as in `sentinel monitor`.",
     confirm,
     predict,
     example: Some([
-        "sentinel.conf: |\n  sentinel resolve-hostnames yes\n  sentinel monitor m redis-0.redis 6379 2",
-        "sentinel.conf: |\n  sentinel resolve-hostnames yes\n  sentinel announce-hostnames yes\n  sentinel monitor m redis-0.redis 6379 2\ncontainer: {args: [sh, -c, 'exec redis-server --replica-announce-ip $HOSTNAME.redis']}",
+        "sentinel.conf: |\n  sentinel resolve-hostnames yes\n  sentinel monitor m redis-0.redis \
+         6379 2",
+        "sentinel.conf: |\n  sentinel resolve-hostnames yes\n  sentinel announce-hostnames yes\n  \
+         sentinel monitor m redis-0.redis 6379 2\ncontainer: {args: [sh, -c, 'exec redis-server \
+         --replica-announce-ip $HOSTNAME.redis']}",
     ]),
     repair: Some(repair),
     ..Rule::UNKNOWN
@@ -45,7 +49,8 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
         .flat_map(View::monitors)
         .find(|(_, monitor)| is_listed_twice(&monitor.reachable_replicas))?;
     let why = format!(
-        "no Redis is master: the Sentinels listed {} twice, promoted it, and then made it follow itself",
+        "no Redis is master: the Sentinels listed {} twice, promoted it, and then made it follow \
+         itself",
         member.pod
     );
     let place = context.facts.monitor_line(context.facts.server_of(sentinel));
@@ -55,7 +60,8 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
 fn predict(facts: &Facts<'_>) -> Vec<Explanation> {
     let warn = |(_, monitor): (&Server, &Monitor)| {
         let why = format!(
-            "a second failover may leave no master: the Sentinels would know {} by that name and by its address",
+            "a second failover may leave no master: the Sentinels would know {} by that name and \
+             by its address",
             monitor.host
         );
         facts.warn(why).at(monitor.place.clone()).of_event(Event::Failover)
@@ -74,7 +80,8 @@ fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     Some(edits)
 }
 
-/// A Sentinel that monitors the first of several pods by its name, while the pods announce their addresses.
+/// A Sentinel that monitors the first of several pods by its name, while the pods announce their
+/// addresses.
 fn monitor_by_name<'a>(facts: &Facts<'a>) -> Option<(&'a Server, &'a Monitor)> {
     let server = &facts.redis.server;
     let first_pod = format!("{}-0.", server.id.workload.name);

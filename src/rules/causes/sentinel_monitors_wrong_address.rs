@@ -13,9 +13,10 @@ pub(in crate::rules) const RULE: Rule = Rule {
     id: "sentinel-monitors-wrong-address",
     title: "A Sentinel monitors an address that is not the master",
     category: Category::Sentinel,
-    explanation: "The address in `sentinel monitor` must lead to the current master only. Loopback, an old pod address and a Service in \
-        front of several pods do not.",
-    fix: "At each start, ask the other Sentinels for the master and monitor that pod's stable DNS name.",
+    explanation: "The address in `sentinel monitor` must lead to the current master only. \
+                  Loopback, an old pod address and a Service in front of several pods do not.",
+    fix: "At each start, ask the other Sentinels for the master and monitor that pod's stable DNS \
+          name.",
     confirm,
     check,
     example: Some([

@@ -9,7 +9,8 @@ pub(super) const RULE: Rule = Rule {
     id: "sentinel-never-starts",
     title: "The container starts Redis, but never its Sentinel",
     category: Category::Sentinel,
-    explanation: "The command of the Redis container also starts Sentinel, and no Sentinel answers. After `redis-server &&`, it would start only when Redis has ended.",
+    explanation: "The command of the Redis container also starts Sentinel, and no Sentinel \
+                  answers. After `redis-server &&`, it would start only when Redis has ended.",
     fix: "Run Sentinel in a container of its own.",
     confirm,
     ..Rule::UNKNOWN

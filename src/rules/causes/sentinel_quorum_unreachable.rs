@@ -11,8 +11,8 @@ pub(super) const RULE: Rule = Rule {
     id: "sentinel-quorum-unreachable",
     title: "Too few Sentinels are left to agree on a failover",
     category: Category::Sentinel,
-    explanation: "A failover needs the quorum and a majority of all Sentinels. Those in the master's pod or on its node are lost with \
-        it.",
+    explanation: "A failover needs the quorum and a majority of all Sentinels. Those in the \
+                  master's pod or on its node are lost with it.",
     fix: "Run at least three Sentinels on different nodes, with a majority of them as the quorum.",
     predict,
     confirm,
@@ -50,7 +50,8 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
         format!("the quorum is {quorum} and there are {all} Sentinels")
     } else {
         format!(
-            "{left} of {all} Sentinels were left, and a failover needs the quorum of {quorum} and a majority of {majority}"
+            "{left} of {all} Sentinels were left, and a failover needs the quorum of {quorum} and \
+             a majority of {majority}"
         )
     };
     let explanation = Explanation::new(server, why).roles(context.view());
@@ -91,8 +92,13 @@ fn predict(facts: &Facts<'_>) -> Vec<Explanation> {
     near.filter_map(|sentinel| {
         let monitor = sentinel.monitors.iter().max_by_key(|monitor| monitor.quorum)?;
         let quorum = monitor.quorum.filter(|quorum| u64::from(*quorum) > all)?;
-        let why = format!("a failover may never begin: the quorum is {quorum} and the number of Sentinels is {all}");
-        let explanation = Explanation::new(&sentinel.server, why).at(monitor.place.clone()).fails(facts.scale_source(&sentinel.server));
+        let why = format!(
+            "a failover may never begin: the quorum is {quorum} and the number of Sentinels is \
+             {all}"
+        );
+        let explanation = Explanation::new(&sentinel.server, why)
+            .at(monitor.place.clone())
+            .fails(facts.scale_source(&sentinel.server));
         let fix = if all < 3 {
             format!("{} If you need no failover, set the quorum to {all}.", RULE.fix)
         } else {
@@ -103,7 +109,8 @@ fn predict(facts: &Facts<'_>) -> Vec<Explanation> {
     .collect()
 }
 
-/// The quorum needs every Sentinel, and one is lost with the master's pod. Fewer than three have a rule of their own.
+/// The quorum needs every Sentinel, and one is lost with the master's pod. Fewer than three have a
+/// rule of their own.
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
     let sentinels = facts.sentinels();
     let beside = sentinels
@@ -122,7 +129,8 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
     }
 
     let why = format!(
-        "no failover would begin while the master's pod is gone: the quorum is {all} of {all} Sentinels, and one is in that pod"
+        "no failover would begin while the master's pod is gone: the quorum is {all} of {all} \
+         Sentinels, and one is in that pod"
     );
     Some(
         Explanation::new(&beside.server, why)

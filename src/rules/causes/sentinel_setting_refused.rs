@@ -13,8 +13,10 @@ pub(super) const RULE: Rule = Rule {
     id: "sentinel-setting-refused",
     title: "Sentinel refuses a line of its config file",
     category: Category::Sentinel,
-    explanation: "A Sentinel exits at a `sentinel` line with an unknown option, wrong arguments, or a master that it does not monitor.",
-    fix: "Correct the line. An option for a master needs the name that `sentinel monitor` gives it.",
+    explanation: "A Sentinel exits at a `sentinel` line with an unknown option, wrong arguments, \
+                  or a master that it does not monitor.",
+    fix: "Correct the line. An option for a master needs the name that `sentinel monitor` gives \
+          it.",
     confirm,
     check,
     example: Some([

@@ -14,14 +14,17 @@ pub(super) const RULE: Rule = Rule {
     id: "sentinels-share-id",
     title: "Several Sentinels have one id",
     category: Category::Sentinel,
-    explanation: "A Sentinel ignores every message that carries its own id. Sentinels with the same id never meet, so they have no quorum. \
-        With a quorum of 1, each fails over by itself.",
+    explanation: "A Sentinel ignores every message that carries its own id. Sentinels with the \
+                  same id never meet, so they have no quorum. With a quorum of 1, each fails over \
+                  by itself.",
     fix: "Remove `sentinel myid` from the file that they share, or derive it from the pod's name.",
     confirm,
     check,
     example: Some([
-        "sentinel.conf: |\n  sentinel myid 0123456789abcdef0123456789abcdef01234567\n  sentinel monitor m 10.0.0.1 6379 2",
-        "sentinel.conf: |\n  sentinel myid ID-FROM-THE-POD-NAME\n  sentinel monitor m 10.0.0.1 6379 2",
+        "sentinel.conf: |\n  sentinel myid 0123456789abcdef0123456789abcdef01234567\n  sentinel \
+         monitor m 10.0.0.1 6379 2",
+        "sentinel.conf: |\n  sentinel myid ID-FROM-THE-POD-NAME\n  sentinel monitor m 10.0.0.1 \
+         6379 2",
     ]),
     repair: Some(repair),
     ..Rule::UNKNOWN
@@ -31,7 +34,8 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
     let member = if context.is(&[ProblemKind::SentinelWithoutPeers]) {
         context.member()?
     } else {
-        // They may have failed over one against the other before any fault, which makes this the first symptom.
+        // They may have failed over one against the other before any fault, which makes this the
+        // first symptom.
         context.problem_of(&[ProblemKind::SentinelWithoutMaster, ProblemKind::ReplicaNotSynced])?;
         context
             .monitors()

@@ -10,7 +10,8 @@ pub(super) const RULE: Rule = Rule {
     id: "server-daemonizes",
     title: "A server goes to the background, and its container exits",
     category: Category::Start,
-    explanation: "With `daemonize yes`, the first process of Redis or Sentinel exits at once. A container ends with its first process.",
+    explanation: "With `daemonize yes`, the first process of Redis or Sentinel exits at once. A \
+                  container ends with its first process.",
     fix: "Set `daemonize no`.",
     confirm,
     check,

@@ -13,13 +13,16 @@ use crate::{
 pub(super) const RULE: Rule = Rule {
     id: "service-selects-replicas",
     title: "A Service leads writers to replicas",
-    explanation: "A Service spreads connections over all pods that it selects. Those that reach a replica get `READONLY`.",
-    fix: "Let the Service select only the current master, or let clients find the master through Sentinel.",
+    explanation: "A Service spreads connections over all pods that it selects. Those that reach a \
+                  replica get `READONLY`.",
+    fix: "Let the Service select only the current master, or let clients find the master through \
+          Sentinel.",
     confirm,
     predict,
     check,
     example: Some([
-        "spec: {replicas: 3}\ncontainer: {args: [sh, -c, '[ $HOSTNAME = redis-0 ] || set -- --replicaof redis-0.peers 6379; exec redis-server $@']}",
+        "spec: {replicas: 3}\ncontainer: {args: [sh, -c, '[ $HOSTNAME = redis-0 ] || set -- \
+         --replicaof redis-0.peers 6379; exec redis-server $@']}",
         "spec: {replicas: 3}\nredis.conf: replicaof redis-0.redis 6379",
     ]),
     repair: Some(repair),
@@ -100,7 +103,8 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
     explain(facts, mixed(facts).find(|service| !facts.is_watched() || is_used(&service.key.name))?)
 }
 
-/// Without a client in the files, a run asks the Sentinels. Clients may not, if only Redis has a Service with an address.
+/// Without a client in the files, a run asks the Sentinels. Clients may not, if only Redis has a
+/// Service with an address.
 fn predict(facts: &Facts<'_>) -> Vec<Explanation> {
     let is_only_way = |_: &&ServicePort| {
         let sentinels = facts.sentinels();

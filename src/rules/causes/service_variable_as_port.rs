@@ -10,14 +10,16 @@ use crate::{
 pub(super) const RULE: Rule = Rule {
     id: "service-variable-as-port",
     title: "A variable that Kubernetes sets for a Service is used as a port",
-    explanation: "For a Service `redis`, Kubernetes sets `REDIS_PORT=tcp://10.0.0.1:6379` in every pod of its namespace. A script that \
-        expects a number there gives Redis that address, and Redis exits.",
+    explanation: "For a Service `redis`, Kubernetes sets `REDIS_PORT=tcp://10.0.0.1:6379` in \
+                  every pod of its namespace. A script that expects a number there gives Redis \
+                  that address, and Redis exits.",
     fix: "Set `enableServiceLinks: false` in the pod, or set the variable in the container.",
     confirm,
     check,
     example: Some([
         "container: {args: [sh, -c, 'exec redis-server --port ${REDIS_PORT:-6379}']}",
-        "container: {args: [sh, -c, 'exec redis-server --port ${REDIS_PORT:-6379}']}\npod: {enableServiceLinks: false}",
+        "container: {args: [sh, -c, 'exec redis-server --port ${REDIS_PORT:-6379}']}\npod: \
+         {enableServiceLinks: false}",
     ]),
     repair: Some(repair),
     ..Rule::UNKNOWN
@@ -26,7 +28,8 @@ pub(super) const RULE: Rule = Rule {
 fn confirm(context: &Context<'_>) -> Option<Explanation> {
     let crash = super::container_does_not_start::logged(context, Logged::RefusedLine)
         .filter(|crash| crash.why.contains("tcp://"))?;
-    let why = "the server does not start: in place of a port it gets the address that Kubernetes puts into a Service's variable";
+    let why = "the server does not start: in place of a port it gets the address that Kubernetes \
+               puts into a Service's variable";
     Some(Explanation { why: why.into(), evidence: vec![crash.why], ..crash })
 }
 
@@ -51,7 +54,8 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
         .map(|service| format!("{}_PORT", service.key.name.to_uppercase().replace('-', "_")))
         .find(is_used)?;
     let why = format!(
-        "Redis would refuse to start: Kubernetes sets {variable} to an address such as tcp://10.0.0.1:6379"
+        "Redis would refuse to start: Kubernetes sets {variable} to an address such as \
+         tcp://10.0.0.1:6379"
     );
     Some(facts.warn(why).at(port.place.clone()).fails(Source::Written))
 }

@@ -19,7 +19,8 @@ pub(super) const RULE: Rule = Rule {
     id: "sigterm-not-delivered",
     title: "SIGTERM does not reach Redis",
     category: Category::DataRisk,
-    explanation: "Only the first process of a container gets SIGTERM. A shell does not pass it on, so Redis is killed without saving.",
+    explanation: "Only the first process of a container gets SIGTERM. A shell does not pass it \
+                  on, so Redis is killed without saving.",
     fix: "Start Redis with `exec redis-server`, so that it is the first process of the container.",
     confirm,
     explain_sign,
@@ -38,8 +39,10 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
     context.observation.event.filter(|event| event.spec().graceful)?;
     let ready = runs_as_child(context.old_log()?)?;
     context.observation.faults.iter().find(|fault| fault.outlived_grace)?;
-    let explanation =
-        context.explain("Redis was killed before it could save: it is not the container's first process, and its log shows no SIGTERM");
+    let explanation = context.explain(
+        "Redis was killed before it could save: it is not the container's first process, and its \
+         log shows no SIGTERM",
+    );
     let released = Some(Cause {
         text: super::grace_period_too_short::KILLED.to_owned(),
         place: context.field("command").or(explanation.place.clone()),
@@ -55,13 +58,15 @@ fn explain_sign(facts: &Facts<'_>, sign: &Sign<'_>) -> Option<Explanation> {
     let server = facts.server_of(sign.server().filter(|_| sign.kind == SignKind::Killed)?);
     runs_as_child(sign.log()?)?;
     let why = format!(
-        "{} was killed at the end of its grace period: it is not the container's first process, and its log shows no SIGTERM",
+        "{} was killed at the end of its grace period: it is not the container's first process, \
+         and its log shows no SIGTERM",
         sign.who()
     );
     Some(sign.explain(facts, why).at(start(facts, server)).hint_if(!sign.is_of_redis()))
 }
 
-/// A line of a server that is not the first process and got no SIGTERM. A log line begins with the process id and the role.
+/// A line of a server that is not the first process and got no SIGTERM. A log line begins with the
+/// process id and the role.
 fn runs_as_child(log: &Log) -> Option<&str> {
     let is_of_child = |line: &&str| {
         let stamp = line.split(' ').next().and_then(|stamp| stamp.split_once(':'));

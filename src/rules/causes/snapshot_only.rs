@@ -7,7 +7,8 @@ pub(in crate::rules) const RULE: Rule = Rule {
     title: "A killed Redis loses the writes since its last snapshot",
     category: Category::NoAppendOnlyFile,
     explanation: "Without the append-only file, a kill loses every write since the last snapshot.",
-    fix: "Run `CONFIG SET appendonly yes` first and wait for the rewrite, or Redis restarts empty. Then set `appendonly yes`.",
+    fix: "Run `CONFIG SET appendonly yes` first and wait for the rewrite, or Redis restarts \
+          empty. Then set `appendonly yes`.",
     confirm,
     check,
     example: Some(["redis.conf: appendonly no", "redis.conf: save 60 1"]),
@@ -22,7 +23,8 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
     {
         return None;
     }
-    let why = "appendonly is off: Redis loses what it has written since its last snapshot when it is killed";
+    let why = "appendonly is off: Redis loses what it has written since its last snapshot when it \
+               is killed";
     Some(super::persistence_off::advise_append_only(
         context,
         context.explain(why).at(context.server().config.place_of("appendonly")),

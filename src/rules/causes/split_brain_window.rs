@@ -9,8 +9,10 @@ use crate::{
 pub(super) const RULE: Rule = Rule {
     id: "split-brain-window",
     title: "Two masters take writes for a limited time",
-    explanation: "An old master takes writes until it notices that its peers have left. Settings limit this time and cannot remove it.",
-    fix: "Lower `min-replicas-max-lag`, or `cluster-node-timeout` in a Redis Cluster. Confirm important writes with `WAIT`.",
+    explanation: "An old master takes writes until it notices that its peers have left. Settings \
+                  limit this time and cannot remove it.",
+    fix: "Lower `min-replicas-max-lag`, or `cluster-node-timeout` in a Redis Cluster. Confirm \
+          important writes with `WAIT`.",
     inspect,
     ..Rule::UNKNOWN
 };

@@ -11,8 +11,10 @@ pub(in crate::rules) const RULE: Rule = Rule {
     id: "split-brain-writes",
     title: "The old master takes writes after a replica was promoted",
     category: Category::DataRisk,
-    explanation: "A master that is cut off keeps acknowledging writes, and drops them when it rejoins as a replica.",
-    fix: "Set `min-replicas-to-write 1`, and `min-replicas-max-lag` to the seconds of writes that you can lose.",
+    explanation: "A master that is cut off keeps acknowledging writes, and drops them when it \
+                  rejoins as a replica.",
+    fix: "Set `min-replicas-to-write 1`, and `min-replicas-max-lag` to the seconds of writes that \
+          you can lose.",
     confirm,
     inspect,
     check,
@@ -43,8 +45,13 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
     } else if minimum.is_some_and(|minimum| minimum != "0") {
         context
             .explain(why)
-            .at(context.setting("min-replicas-max-lag").or_else(|| context.setting("min-replicas-to-write")))
-            .fix("Shorten the window with a small, positive `min-replicas-max-lag`, or confirm writes with `WAIT`.")
+            .at(context
+                .setting("min-replicas-max-lag")
+                .or_else(|| context.setting("min-replicas-to-write")))
+            .fix(
+                "Shorten the window with a small, positive `min-replicas-max-lag`, or confirm \
+                 writes with `WAIT`.",
+            )
     } else {
         advise(
             context.facts,
@@ -72,7 +79,8 @@ fn inspect(facts: &Facts<'_>, observation: &Observation) -> Vec<Explanation> {
     }]
 }
 
-/// The setting that limits how long an old master takes writes. The error is the one that turns the limit off.
+/// The setting that limits how long an old master takes writes. The error is the one that turns the
+/// limit off.
 pub(super) fn bound(
     facts: &Facts<'_>,
     observation: &Observation,
@@ -107,7 +115,8 @@ pub(super) fn about_master(
 
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
     let is_unguarded = facts.is_watched() && facts.known("min-replicas-to-write", "0")? == "0";
-    let why = "a master that is cut off would keep taking writes and drop them later: min-replicas-to-write is 0";
+    let why = "a master that is cut off would keep taking writes and drop them later: \
+               min-replicas-to-write is 0";
     is_unguarded.then(|| advise(facts, facts.warn_of("min-replicas-to-write", why)))
 }
 

@@ -9,11 +9,12 @@ pub(super) const RULE: Rule = Rule {
     id: "stale-master-wipes-successor",
     title: "The promoted Redis follows the old master again and loses its writes",
     category: Category::DataRisk,
-    explanation: "A master that returns during a failover stays master until the Sentinels reach it. If its successor restarts in that \
-        time and follows it, a full resync drops its newer data. With that replica, the stale master also passes `min-replicas-to-write`. \
-        One of the two data sets is lost.",
-    fix: "At each start, ask all Sentinels and follow the master with the highest `config-epoch`. If that is this pod, wait until they \
-        have promoted a replica.",
+    explanation: "A master that returns during a failover stays master until the Sentinels reach \
+                  it. If its successor restarts in that time and follows it, a full resync drops \
+                  its newer data. With that replica, the stale master also passes \
+                  `min-replicas-to-write`. One of the two data sets is lost.",
+    fix: "At each start, ask all Sentinels and follow the master with the highest `config-epoch`. \
+          If that is this pod, wait until they have promoted a replica.",
     confirm,
     repair: Some(start_script::follow_sentinels),
     ..Rule::UNKNOWN

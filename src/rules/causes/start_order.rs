@@ -14,9 +14,10 @@ use crate::{
 pub(super) const RULE: Rule = Rule {
     id: "start-order",
     title: "A workload fails if it starts before Redis is up",
-    explanation: "A Sentinel, a replica or a Job that looks for Redis only once fails if all manifests are applied together. An init \
-        container that has succeeded does not run again. The run starts such a workload again once Redis is up, and tests the result. \
-        It is an error if one file, chart or kustomization has both.",
+    explanation: "A Sentinel, a replica or a Job that looks for Redis only once fails if all \
+                  manifests are applied together. An init container that has succeeded does not \
+                  run again. The run starts such a workload again once Redis is up, and tests the \
+                  result. It is an error if one file, chart or kustomization has both.",
     fix: "Let its script try again until Redis answers.",
     confirm,
     check,
@@ -61,7 +62,8 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
         .find(|workload| workload.object.key().to_string() == start.workload)?;
     let lookup = facts.set.commands(&workload).into_iter().find(Command::is_redis_cli);
     let why = format!(
-        "{} failed when it started together with Redis, and worked when the run started it afterwards",
+        "{} failed when it started together with Redis, and worked when the run started it \
+         afterwards",
         start.workload
     );
 
@@ -90,7 +92,8 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
     facts.sentinels().into_iter().find_map(|sentinel| asks_once(facts, sentinel))
 }
 
-/// A Sentinel whose init container writes the answer of Redis into `sentinel monitor`, even if there is none.
+/// A Sentinel whose init container writes the answer of Redis into `sentinel monitor`, even if
+/// there is none.
 fn asks_once(facts: &Facts<'_>, sentinel: &Sentinel) -> Option<Explanation> {
     let server = &sentinel.server;
     let is_beside_redis =
@@ -121,7 +124,8 @@ fn asks_once(facts: &Facts<'_>, sentinel: &Sentinel) -> Option<Explanation> {
         return None;
     }
 
-    let why = "Sentinel would not start before Redis is up: its init container asks for the master once, and goes on without an answer";
+    let why = "Sentinel would not start before Redis is up: its init container asks for the \
+               master once, and goes on without an answer";
     Some(
         Explanation::new(server, why)
             .at(question.place.clone())

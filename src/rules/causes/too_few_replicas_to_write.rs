@@ -10,7 +10,8 @@ use std::cmp::Ordering;
 pub(super) const RULE: Rule = Rule {
     id: "too-few-replicas-to-write",
     title: "The master refuses writes for lack of replicas",
-    explanation: "A master refuses writes while it has fewer replicas in sync than `min-replicas-to-write`.",
+    explanation: "A master refuses writes while it has fewer replicas in sync than \
+                  `min-replicas-to-write`.",
     fix: "Lower `min-replicas-to-write`, or run more replicas.",
     confirm,
     check,
@@ -40,12 +41,14 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
     let why = match wanted.cmp(&replicas) {
         Ordering::Greater => {
             format!(
-                "the master would refuse all writes: min-replicas-to-write is {wanted} and there are {replicas} replicas"
+                "the master would refuse all writes: min-replicas-to-write is {wanted} and there \
+                 are {replicas} replicas"
             )
         }
         Ordering::Equal if facts.is_watched() => {
             format!(
-                "after a failover the master would refuse all writes until the old one returns: min-replicas-to-write is {wanted} of {replicas} replicas"
+                "after a failover the master would refuse all writes until the old one returns: \
+                 min-replicas-to-write is {wanted} of {replicas} replicas"
             )
         }
         _ => return None,
@@ -60,7 +63,8 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
     Some(if wanted > replicas { explanation.fails(source) } else { explanation })
 }
 
-/// Only while one replica is still required: without any, a master that is cut off would take writes.
+/// Only while one replica is still required: without any, a master that is cut off would take
+/// writes.
 fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     let wanted = facts.replicas()?.checked_sub(1).filter(|wanted| *wanted > 0)?;
     facts.configure("min-replicas-to-write", &wanted.to_string())

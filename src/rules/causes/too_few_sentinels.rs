@@ -5,7 +5,8 @@ use crate::rules::{Facts, Rule, explanation::Explanation};
 pub(in crate::rules) const RULE: Rule = Rule {
     id: "too-few-sentinels",
     title: "There are fewer than three Sentinels",
-    explanation: "A failover needs a majority of all Sentinels. With one or two, the majority is all of them.",
+    explanation: "A failover needs a majority of all Sentinels. With one or two, the majority is \
+                  all of them.",
     fix: "Run three Sentinels on different nodes.",
     check,
     example: Some([

@@ -12,9 +12,11 @@ use crate::{
 pub(super) const RULE: Rule = Rule {
     id: "unplanned-restart",
     title: "A container restarts unexpectedly",
-    explanation: "A container in a pod of Redis or Sentinel restarted more often than the fault explains, and then ran. Each further restart \
-        waits longer. A failed start of another container than Redis is only a hint.",
-    fix: "Read the log of its previous run. If it needs another pod or a DNS name, let its script wait for that.",
+    explanation: "A container in a pod of Redis or Sentinel restarted more often than the fault \
+                  explains, and then ran. Each further restart waits longer. A failed start of \
+                  another container than Redis is only a hint.",
+    fix: "Read the log of its previous run. If it needs another pod or a DNS name, let its script \
+          wait for that.",
     explain_sign,
     ..Rule::UNKNOWN
 };
@@ -32,7 +34,10 @@ fn explain_sign(facts: &Facts<'_>, sign: &Sign<'_>) -> Option<Explanation> {
     } else if let Some(probe) = probe {
         explain(&format!("its {probe} probe failed"))
             .at(sign.field(facts, &format!("/{probe}Probe")))
-            .fix("Let the probe test only its own container, and not the master or another pod. Check the time that it allows.")
+            .fix(
+                "Let the probe test only its own container, and not the master or another pod. \
+                 Check the time that it allows.",
+            )
     } else {
         let failed_start = sign
             .server()

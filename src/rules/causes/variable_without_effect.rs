@@ -12,15 +12,17 @@ use crate::{
 pub(super) const RULE: Rule = Rule {
     id: "variable-without-effect",
     title: "A variable has no effect on Redis",
-    explanation: "Variables such as `REDIS_PASSWORD` configure Bitnami's image. The official image ignores them unless a command or \
-        script passes them on. Redis itself fills in no variable: in a config file, or in an argument without a shell, `${NAME}` is \
-        just that text.",
+    explanation: "Variables such as `REDIS_PASSWORD` configure Bitnami's image. The official \
+                  image ignores them unless a command or script passes them on. Redis itself \
+                  fills in no variable: in a config file, or in an argument without a shell, \
+                  `${NAME}` is just that text.",
     fix: "Pass the value as an argument of `redis-server`, or remove the variable.",
     predict,
     check: unfilled,
     example: Some([
         "container: {env: [{name: REDIS_PASSWORD, value: example}]}",
-        "container: {env: [{name: REDIS_PASSWORD, value: example}], args: [--requirepass, $(REDIS_PASSWORD)]}",
+        "container: {env: [{name: REDIS_PASSWORD, value: example}], args: [--requirepass, \
+         $(REDIS_PASSWORD)]}",
     ]),
     sketch: Some(sketch),
     ..Rule::UNKNOWN
@@ -90,7 +92,8 @@ fn predict(facts: &Facts<'_>) -> Vec<Explanation> {
             .map(|(pointer, _)| container.workload.object.place_of(&format!("{pointer}/name")))
             .or_else(|| facts.field(server, "envFrom"));
         let why = format!(
-            "Redis may run without {setting}: the official image ignores {name}, and no command or script refers to it"
+            "Redis may run without {setting}: the official image ignores {name}, and no command \
+             or script refers to it"
         );
         let first =
             if setting == "appendonly" { " Run `CONFIG SET appendonly yes` first." } else { "" };
@@ -135,19 +138,32 @@ fn unfilled(facts: &Facts<'_>) -> Option<Explanation> {
     let has_script = facts.has_start_script();
     candidates.find_map(|(name, setting)| {
         // A script can edit a file of the host, but none of a ConfigMap.
-        let is_in_file = files.iter().any(|file| file.has_line(&setting.place)) && !(has_script && facts.is_compose(server));
-        let mut names = setting.values.iter().filter_map(|value| Some(value.strip_prefix('$')?.trim_matches(['{', '}', '(', ')'])));
-        let variable = names.find(|name| environment.iter().any(|variable| variable.name == *name))?;
+        let is_in_file = files.iter().any(|file| file.has_line(&setting.place))
+            && !(has_script && facts.is_compose(server));
+        let mut names = setting
+            .values
+            .iter()
+            .filter_map(|value| Some(value.strip_prefix('$')?.trim_matches(['{', '}', '(', ')'])));
+        let variable =
+            names.find(|name| environment.iter().any(|variable| variable.name == *name))?;
         (is_in_file || !has_script && !setting.open).then(|| {
             let why = format!(
-                "{name} is the text of a placeholder and not the value of {variable}: Redis fills in no variable, and no script does"
+                "{name} is the text of a placeholder and not the value of {variable}: Redis fills \
+                 in no variable, and no script does"
             );
             let fix = if facts.is_compose(server) {
-                format!("Pass `--{name}` in `command`, where Compose fills in variables with one dollar sign.")
+                format!(
+                    "Pass `--{name}` in `command`, where Compose fills in variables with one \
+                     dollar sign."
+                )
             } else {
                 format!("Pass `--{name}` and `$({variable})` in `args`.")
             };
-            facts.warn(why).at(setting.place.clone()).fix(fix).rests_on(Source::inferred("no tool fills it in before it is deployed"))
+            facts
+                .warn(why)
+                .at(setting.place.clone())
+                .fix(fix)
+                .rests_on(Source::inferred("no tool fills it in before it is deployed"))
         })
     })
 }

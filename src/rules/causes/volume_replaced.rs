@@ -10,9 +10,10 @@ pub(super) const RULE: Rule = Rule {
     id: rule_ids::VOLUME_REPLACED,
     title: "The change can leave Redis without its old volume",
     category: Category::DataLeftBehind,
-    explanation: "The new pod mounts another claim, or none. The claims of a StatefulSet are named after it and its template, so a new \
-        name means a new, empty claim.",
-    fix: "Keep the old names, or mount the old claim with `claimName`. Otherwise stop the writers and copy the data to the new volume first.",
+    explanation: "The new pod mounts another claim, or none. The claims of a StatefulSet are \
+                  named after it and its template, so a new name means a new, empty claim.",
+    fix: "Keep the old names, or mount the old claim with `claimName`. Otherwise stop the writers \
+          and copy the data to the new volume first.",
     confirm,
     ..Rule::UNKNOWN
 };

@@ -9,8 +9,9 @@ use crate::rules::{
 pub(super) const RULE: Rule = Rule {
     id: "warning-event",
     title: "Kubernetes reports a warning",
-    explanation: "Kubernetes recorded a warning that neither the start nor the fault explains. It may come from the test cluster, so it is a \
-        hint, unless a pod of Redis or Sentinel was evicted.",
+    explanation: "Kubernetes recorded a warning that neither the start nor the fault explains. It \
+                  may come from the test cluster, so it is a hint, unless a pod of Redis or \
+                  Sentinel was evicted.",
     explain_sign,
     ..Rule::UNKNOWN
 };

@@ -12,7 +12,8 @@ use crate::{
 const FEWEST_NODES_WITH_REPLICAS: u64 = 6;
 
 impl<'a> Facts<'a> {
-    /// The containers in the namespace of a cluster node that may run `redis-cli --cluster` or `CLUSTER REPLICATE`.
+    /// The containers in the namespace of a cluster node that may run `redis-cli --cluster` or
+    /// `CLUSTER REPLICATE`.
     pub(in crate::rules) fn cluster_setups(&self) -> Vec<Container<'a>> {
         if !self.redis.is_cluster() {
             return Vec::new();

@@ -57,7 +57,8 @@ impl<'a> Facts<'a> {
         })
     }
 
-    /// The Sentinels of its workload, and those with a workload of their own that watch it or its master.
+    /// The Sentinels of its workload, and those with a workload of their own that watch it or its
+    /// master.
     pub(in crate::rules) fn sentinels(&self) -> Vec<&'a Sentinel> {
         let own = &self.redis.server.id.workload;
         let near = self.roles.sentinels.iter().filter(|one| {
@@ -70,7 +71,8 @@ impl<'a> Facts<'a> {
                 .iter()
                 .any(|one| one.server.id == redis.server.id || self.may_follow(redis, one))
         };
-        // Sentinels that name no Redis belong to those that have no others, replicas first. So their own faults are always found.
+        // Sentinels that name no Redis belong to those that have no others, replicas first. So
+        // their own faults are always found.
         let takes_strays = LazyCell::new(|| {
             let rank = |redis: &Redis| {
                 (near.iter().any(|(_, watched)| covers(watched, redis)), !redis.replicates)

@@ -84,20 +84,40 @@ pub(crate) fn predict(
 pub(crate) fn without_redis(set: &Index<'_>, applications: &Applications) -> Vec<Finding> {
     let rule = &connections::HOST_NOT_FOUND;
     let unserved = applications.connections.iter().filter_map(|connection| {
-        let (client, host) = (set.get(&connection.workload)?, connection.address.split(':').next()?);
-        let is_bare = host.starts_with(char::is_alphabetic) && !host.contains(['.', ',']) && host != "localhost";
-        // Docker's names are all known. In a cluster, a namespace without a Redis counts as the outside.
-        let is_missing =
-            connection.fault.as_ref().map_or(connection.is_external && !client.is_of_compose(), |fault| fault.kind == FaultKind::Host);
+        let (client, host) =
+            (set.get(&connection.workload)?, connection.address.split(':').next()?);
+        let is_bare = host.starts_with(char::is_alphabetic)
+            && !host.contains(['.', ','])
+            && host != "localhost";
+        // Docker's names are all known. In a cluster, a namespace without a Redis counts as the
+        // outside.
+        let is_missing = connection
+            .fault
+            .as_ref()
+            .map_or(connection.is_external && !client.is_of_compose(), |fault| {
+                fault.kind == FaultKind::Host
+            });
         if !is_bare || !is_missing || set.named("Service", client.namespace(), host).is_some() {
             return None;
         }
-        let (name, address, setting) = (connection.client(), &connection.address, &connection.setting);
-        let why = format!("{name} cannot use {address} ({setting}): these files have no Redis, and nothing named {host}");
-        let explanation = Explanation { subject: connection.workload.to_string(), why, ..Explanation::default() };
-        let explanation = explanation.at(connection.place.clone()).fix(format!("Add a Redis named {host}, or correct the address."));
-        let explanation = explanation.rests_on(Source::inferred("the application uses this host and no other files deploy it"));
-        Some(Draft::new(rule, explanation.hint_if(client.development().is_some()).predicted()).finish())
+        let (name, address, setting) =
+            (connection.client(), &connection.address, &connection.setting);
+        let why = format!(
+            "{name} cannot use {address} ({setting}): these files have no Redis, and nothing \
+             named {host}"
+        );
+        let explanation =
+            Explanation { subject: connection.workload.to_string(), why, ..Explanation::default() };
+        let explanation = explanation
+            .at(connection.place.clone())
+            .fix(format!("Add a Redis named {host}, or correct the address."));
+        let explanation = explanation.rests_on(Source::inferred(
+            "the application uses this host and no other files deploy it",
+        ));
+        Some(
+            Draft::new(rule, explanation.hint_if(client.development().is_some()).predicted())
+                .finish(),
+        )
     });
     unserved.collect()
 }
@@ -167,7 +187,8 @@ impl<'a> Facts<'a> {
                 .any(|name| self.redis.server.config.setting(name).is_some())
     }
 
-    /// Whether the append-only file and snapshots are on; `None` if only the running container knows.
+    /// Whether the append-only file and snapshots are on; `None` if only the running container
+    /// knows.
     pub(super) fn persistence(&self) -> Option<(bool, bool)> {
         let append_only = self.known("appendonly", "no")?.eq_ignore_ascii_case("yes");
         let saves = !self.redis.server.config.saves().is_empty();
@@ -196,7 +217,8 @@ impl<'a> Facts<'a> {
         self.redis.server.replicas.unwrap_or(1)
     }
 
-    /// Whether a shell or an init container runs before Redis, and may write its files or its arguments.
+    /// Whether a shell or an init container runs before Redis, and may write its files or its
+    /// arguments.
     pub(super) fn has_start_script(&self) -> bool {
         let Some(container) = self.container(&self.redis.server) else { return true };
         let mut words = ["command", "args"]
@@ -216,7 +238,8 @@ impl<'a> Facts<'a> {
         self.pods() > 1 && has_copies && !self.is_compose(&self.redis.server)
     }
 
-    /// Whether a probe, such as `livenessProbe`, passes only on `PONG`; `None` if there is none or a script decides.
+    /// Whether a probe, such as `livenessProbe`, passes only on `PONG`; `None` if there is none or
+    /// a script decides.
     pub(super) fn needs_pong(&self, probe: &str) -> Option<bool> {
         let commands = self.probe_commands(probe);
         let is_given = |word: &str| commands.iter().any(|command| command.is_given(word));

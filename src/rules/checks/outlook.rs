@@ -1,4 +1,5 @@
-//! Says in one line what a Redis keeps and who reaches it. What the manifests leave to a run is unknown.
+//! Says in one line what a Redis keeps and who reaches it. What the manifests leave to a run is
+//! unknown.
 
 use crate::{
     base::assumption::{Claim, Topic, hold},

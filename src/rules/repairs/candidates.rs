@@ -1,4 +1,5 @@
-//! Guesses which values may give a chart a wanted change, the likeliest first. Only rendering decides.
+//! Guesses which values may give a chart a wanted change, the likeliest first. Only rendering
+//! decides.
 
 use super::wanted::Want;
 use crate::{
@@ -8,7 +9,8 @@ use crate::{
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Words in the keys of values that protect a Redis, beside those of credentials. No repair changes them.
+/// Words in the keys of values that protect a Redis, beside those of credentials. No repair changes
+/// them.
 const PROTECTING: [&str; 4] = ["acl", "tls", "ssl", "networkpolic"];
 /// Words in the keys of values for extra settings, and in those of values for something else.
 const SETTINGS: [&str; 6] = ["conf", "flag", "arg", "setting", "opt", "param"];

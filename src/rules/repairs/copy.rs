@@ -1,4 +1,5 @@
-//! A repaired copy of manifests in memory, with which a run goes on after a fault that keeps them from starting.
+//! A repaired copy of manifests in memory, with which a run goes on after a fault that keeps them
+//! from starting.
 
 use super::{concerned, edits, guard};
 use crate::{

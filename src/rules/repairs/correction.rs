@@ -1,4 +1,5 @@
-//! Advice for a setting or a field that a step found wrong. The rules come first; otherwise its edit must pass the guard.
+//! Advice for a setting or a field that a step found wrong. The rules come first; otherwise its
+//! edit must pass the guard.
 
 use super::{
     correction_edits::{OF_A_MASTER, has, has_all, is_of_sentinel, server_of},
@@ -14,7 +15,8 @@ use crate::{
 };
 use serde_json::Value;
 
-/// The advice for the corrections of a step that failed at `place`, and the line to edit. `None` if no edit is known to be right.
+/// The advice for the corrections of a step that failed at `place`, and the line to edit. `None` if
+/// no edit is known to be right.
 pub(crate) async fn advise_corrections(
     facts: &Facts<'_>,
     asked: &Fix,
@@ -59,7 +61,8 @@ fn advised(facts: &Facts<'_>, asked: &Fix, place: Option<Place>) -> Option<Findi
             let passed = guard::judge_correction(facts.set.all, &proposal.after).ok()?;
             fix.caution(passed.cautions(), passed.preparations);
         }
-        // Scripts often write the options of Sentinel from variables. The guard protects none of them.
+        // Scripts often write the options of Sentinel from variables. The guard protects none of
+        // them.
         None if matches!(&asked.corrections[..], [Correction::Setting { name, .. }] if is_of_sentinel(name)) =>
             {}
         None => return None,
@@ -67,7 +70,8 @@ fn advised(facts: &Facts<'_>, asked: &Fix, place: Option<Place>) -> Option<Findi
     Some(Finding { fix: Some(fix), ..finding })
 }
 
-/// The finding of a rule that knows why the wanted values are not in force, such as a config file that Redis does not read.
+/// The finding of a rule that knows why the wanted values are not in force, such as a config file
+/// that Redis does not read.
 fn cause_elsewhere(facts: &Facts<'_>, wanted: &Finding) -> Option<Finding> {
     for mut cause in check(facts.set, facts.roles, |_| facts.usage.clone()) {
         if cause.subject != wanted.subject || !causes::is_about_ignored_setting(&cause.id) {
@@ -159,7 +163,8 @@ spec:
         command: [redis-sentinel, /conf/sentinel.conf]
         volumeMounts: [{name: conf, mountPath: /conf}]
       volumes: [{name: conf, configMap: {name: conf}}]
-  volumeClaimTemplates: [{metadata: {name: data}, spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}}]
+  volumeClaimTemplates: [{metadata: {name: data}, spec: {accessModes: [ReadWriteOnce], resources: \
+                             {requests: {storage: 1Gi}}}}]
 ";
     const LIMIT: &str = "/spec/template/spec/containers/0/resources/limits/memory";
 

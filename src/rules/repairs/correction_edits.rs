@@ -28,7 +28,8 @@ pub(super) fn server_of<'a>(facts: &Facts<'a>, name: &str) -> Option<&'a Server>
     }
 }
 
-/// The edits of the settings, and the addressed set after all corrections. `None` unless it then has each value.
+/// The edits of the settings, and the addressed set after all corrections. `None` unless it then
+/// has each value.
 pub(super) fn apply(
     mut set: ManifestSet,
     facts: &Facts<'_>,

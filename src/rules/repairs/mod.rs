@@ -29,7 +29,8 @@ use serde_json::{Value, json};
 pub(crate) use trial::{Reader, new_findings, try_advice};
 pub(crate) use values::advise_values;
 
-/// The edits that may remove a finding: of a chart's values if it has some, or else of its lines. `None` if its rule knows none.
+/// The edits that may remove a finding: of a chart's values if it has some, or else of its lines.
+/// `None` if its rule knows none.
 pub(crate) async fn repair(
     set: &ManifestSet,
     releases: &Releases,
@@ -45,7 +46,8 @@ pub(crate) async fn repair(
         .or_else(|| edits_of(Rule::with_id(&finding.id)?.repair?, index, usage, finding))
 }
 
-/// The Redis of a finding. One about Sentinels or a Service may belong to any Redis of its namespace.
+/// The Redis of a finding. One about Sentinels or a Service may belong to any Redis of its
+/// namespace.
 pub(crate) fn concerned<'r>(
     roles: &'r Roles,
     finding: &Finding,
@@ -114,7 +116,8 @@ impl Facts<'_> {
         rolls.then(|| Edit::set(object, "/spec/strategy", json!({"type": "Recreate"})))
     }
 
-    /// The group to which a new disk must belong, unless the pod names one or Redis takes the disk over by itself.
+    /// The group to which a new disk must belong, unless the pod names one or Redis takes the disk
+    /// over by itself.
     pub(super) fn needed_group(&self) -> Option<u64> {
         let (image, context) = (&self.redis.server.id.image, |field: &str| {
             self.value(&format!("securityContext/{field}"))
@@ -138,7 +141,8 @@ impl Facts<'_> {
         json!({"metadata": {"name": name}, "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}})
     }
 
-    /// A volume of this name on the claim that is meant for this Redis, or else on a new claim, with the edits that the claim needs.
+    /// A volume of this name on the claim that is meant for this Redis, or else on a new claim,
+    /// with the edits that the claim needs.
     pub(super) fn claim_volume(&self, name: &str) -> Option<(Value, Vec<Edit>)> {
         let object = self.object()?;
         let volume =
@@ -190,7 +194,8 @@ impl Facts<'_> {
             .max_by_key(|(line, place)| (place.column == 0, std::cmp::Reverse(line.len())))
     }
 
-    /// The lines of a script that start this server: often one for the first pod and one for the others.
+    /// The lines of a script that start this server: often one for the first pod and one for the
+    /// others.
     pub(super) fn script_lines(&self, server: &Server) -> Vec<(String, Place)> {
         let named: Vec<_> =
             self.start_lines(server).into_iter().filter(|(_, place)| place.column == 0).collect();
@@ -210,7 +215,8 @@ impl Facts<'_> {
             .collect()
     }
 
-    /// Runs a script before the server and gives it further arguments. `command` is what the container's own command becomes.
+    /// Runs a script before the server and gives it further arguments. `command` is what the
+    /// container's own command becomes.
     pub(super) fn wrap(
         &self,
         server: &Server,
@@ -273,7 +279,8 @@ impl Facts<'_> {
         Some(format!("{}-{ordinal}.{}", object.name(), object.str_at("/spec/serviceName")?))
     }
 
-    /// Makes a word the first argument of the server. Only for a sketch: a file may have variables where the objects have values.
+    /// Makes a word the first argument of the server. Only for a sketch: a file may have variables
+    /// where the objects have values.
     pub(super) fn first_argument(&self, server: &Server, word: &str) -> Option<Edit> {
         let container = self.container(server)?;
         let words =
@@ -339,7 +346,8 @@ impl Facts<'_> {
         }
     }
 
-    /// Sets `sentinel NAME yes` where it is written, or above the line of this monitor, or else on the command line.
+    /// Sets `sentinel NAME yes` where it is written, or above the line of this monitor, or else on
+    /// the command line.
     pub(super) fn enable_in_sentinel(
         &self,
         sentinel: &Server,
@@ -370,7 +378,8 @@ impl Facts<'_> {
         Edit::replace(place, "", line, longer.unwrap_or_else(|| line.to_owned()))
     }
 
-    /// Changes a setting of Redis where it is written, or adds it to the config file or the command line.
+    /// Changes a setting of Redis where it is written, or adds it to the config file or the command
+    /// line.
     pub(super) fn configure(&self, name: &str, value: &str) -> Option<Vec<Edit>> {
         let (server, config) = (&self.redis.server, &self.redis.server.config);
         if let Some(setting) = config.setting(name) {

@@ -1,4 +1,5 @@
-//! The repair of a finding, applied to objects in memory. Advice takes its cautions and its values from it.
+//! The repair of a finding, applied to objects in memory. Advice takes its cautions and its values
+//! from it.
 
 use super::{correction_edits, edits_of, guard};
 use crate::{
@@ -55,7 +56,8 @@ pub(super) fn is_sketched(finding: &Finding) -> bool {
 
 /// Adds to the advice what the guard says of its repair.
 pub(in crate::rules) fn add_cautions(facts: &Facts<'_>, finding: &mut Finding) {
-    // A sketch may invent a value, so it only tells which of the risks that its rule fears are real.
+    // A sketch may invent a value, so it only tells which of the risks that its rule fears are
+    // real.
     let is_feared =
         finding.fix.as_ref().is_some_and(|fix| !fix.safe_for_existing_data) && is_sketched(finding);
     if facts.usage.needs_no_advice || !is_feared && !is_advised(finding) {

@@ -1,4 +1,5 @@
-//! How a repair can harm data that a run does not have. Each function returns what to do before the rollout.
+//! How a repair can harm data that a run does not have. Each function returns what to do before the
+//! rollout.
 
 use crate::manifest::{
     Difference, Index, Object, Quantity,
@@ -7,7 +8,8 @@ use crate::manifest::{
 };
 use serde_json::Value;
 
-/// The settings besides `appendonly` that decide which files Redis loads and whether it accepts them, with their defaults.
+/// The settings besides `appendonly` that decide which files Redis loads and whether it accepts
+/// them, with their defaults.
 const LOADING: [(&str, &str); 7] = [
     ("dir", "./"),
     ("dbfilename", "dump.rdb"),
@@ -18,7 +20,8 @@ const LOADING: [(&str, &str); 7] = [
     ("cluster-config-file", "nodes.conf"),
 ];
 
-/// All words of a setting. Redis refuses a line with too many, so removing those puts the setting in force.
+/// All words of a setting. Redis refuses a line with too many, so removing those puts the setting
+/// in force.
 fn setting<'r>(redis: &'r Redis, name: &str, default: &'r str) -> Vec<&'r str> {
     redis.server.config.setting(name).map_or_else(
         || vec![default],
@@ -30,7 +33,8 @@ fn changes(old: &Redis, new: &Redis, name: &str, default: &str) -> bool {
     setting(old, name, default) != setting(new, name, default)
 }
 
-/// Whether no volume kept the files of Redis, and it gets none that exists already. Docker Compose keeps an anonymous volume.
+/// Whether no volume kept the files of Redis, and it gets none that exists already. Docker Compose
+/// keeps an anonymous volume.
 pub(super) fn has_no_old_files(set: &Index<'_>, old: &Redis, new: &Redis) -> bool {
     let Some(workload) =
         set.get(&old.server.id.workload).filter(|workload| !workload.is_of_compose())
@@ -47,10 +51,12 @@ pub(super) fn has_no_old_files(set: &Index<'_>, old: &Redis, new: &Redis) -> boo
 
 pub(super) fn append_only(old: &Redis, new: &Redis) -> Option<String> {
     let step = if setting(new, "appendonly", "no") == ["no"] {
-        "With appendonly off, Redis ignores an append-only file of an earlier version. Back the data up, and run `SAVE` before the rollout."
+        "With appendonly off, Redis ignores an append-only file of an earlier version. Back the \
+         data up, and run `SAVE` before the rollout."
     } else {
-        "With appendonly on, Redis ignores a snapshot of an earlier version and later overwrites it. Back the data up. Before the rollout, \
-        run `CONFIG SET appendonly yes` on a Redis that has loaded the snapshot, and wait for the rewrite."
+        "With appendonly on, Redis ignores a snapshot of an earlier version and later overwrites \
+         it. Back the data up. Before the rollout, run `CONFIG SET appendonly yes` on a Redis that \
+         has loaded the snapshot, and wait for the rewrite."
     };
     changes(old, new, "appendonly", "no").then(|| step.into())
 }
@@ -80,8 +86,8 @@ pub(super) fn other_data(sides: [(&Index<'_>, &Redis); 2]) -> Option<String> {
         .collect();
     (!changed.is_empty()).then(|| {
         format!(
-            "The change to {} decides which data Redis loads, and an earlier version may have left some. Back the data up, and move it to \
-            where Redis will load it from.",
+            "The change to {} decides which data Redis loads, and an earlier version may have \
+             left some. Back the data up, and move it to where Redis will load it from.",
             changed.join(" and ")
         )
     })
@@ -98,14 +104,16 @@ pub(super) fn kept_file(difference: &Difference) -> Option<String> {
             .filter(|word| *word == "rm")
             .count()
     };
-    let step = "Redis will load the files that its start removed until now. Back the data up, and check that they are not outdated.";
+    let step = "Redis will load the files that its start removed until now. Back the data up, and \
+                check that they are not outdated.";
     (removals(difference.after.as_ref()) < removals(difference.before.as_ref()))
         .then(|| step.into())
 }
 
 pub(super) fn eviction(old: &Redis, new: &Redis) -> Option<String> {
     let (name, never) = ("maxmemory-policy", "noeviction");
-    let step = "With the new `maxmemory-policy`, a full Redis deletes keys. Check that it holds none that must be kept.";
+    let step = "With the new `maxmemory-policy`, a full Redis deletes keys. Check that it holds \
+                none that must be kept.";
     (changes(old, new, name, never) && setting(new, name, never) != [never]).then(|| step.into())
 }
 
@@ -119,25 +127,28 @@ pub(super) fn lower_maxmemory(set: &Index<'_>, old: &Redis, new: &Redis) -> Opti
     );
     most.is_none_or(|most| maxmemory < most).then(|| {
         format!(
-            "Check that `used_memory` of `INFO memory` is below {} MiB: above it, Redis refuses writes or evicts keys.",
+            "Check that `used_memory` of `INFO memory` is below {} MiB: above it, Redis refuses \
+             writes or evicts keys.",
             maxmemory >> 20
         )
     })
 }
 
-/// A script that creates the first append-only file does not replace an old one, and a run has none.
+/// A script that creates the first append-only file does not replace an old one, and a run has
+/// none.
 pub(super) fn stale_file((old, new): (&Object, &Object)) -> Option<String> {
     // A backup sidecar may name the file already.
     let mentions = |object: &Object| object.json.to_string().matches("appendonly.aof").count();
-    let step = "Back the data up. If appendonly was ever on, as before a rollback, Redis loads the old append-only file: run \
-        `CONFIG SET appendonly yes` before the rollout, and wait for the rewrite.";
+    let step = "Back the data up. If appendonly was ever on, as before a rollback, Redis loads \
+                the old append-only file: run `CONFIG SET appendonly yes` before the rollout, and \
+                wait for the rewrite.";
     (mentions(new) > mentions(old)).then(|| step.into())
 }
 
 /// The API server refuses a change to the claim templates of a StatefulSet.
 pub(super) fn claim_templates((old, new): (&Object, &Object)) -> Option<String> {
-    let step = "The claim templates of a StatefulSet cannot change. Back the data up, delete the StatefulSet with `--cascade=orphan`, and \
-        then roll the change out.";
+    let step = "The claim templates of a StatefulSet cannot change. Back the data up, delete the \
+                StatefulSet with `--cascade=orphan`, and then roll the change out.";
     (old.at("/spec/volumeClaimTemplates") != new.at("/spec/volumeClaimTemplates"))
         .then(|| step.into())
 }
@@ -158,7 +169,8 @@ pub(super) fn other_claim(difference: &Difference) -> Option<String> {
 pub(super) fn lower_memory_limit(old: Option<u64>, new: Option<u64>) -> Option<String> {
     let limit = new.filter(|new| old.is_none_or(|old| *new < old))?;
     Some(format!(
-        "Check that `used_memory_rss` of `INFO memory` is well below {} MiB: at its limit, Redis is killed.",
+        "Check that `used_memory_rss` of `INFO memory` is well below {} MiB: at its limit, Redis \
+         is killed.",
         limit >> 20
     ))
 }

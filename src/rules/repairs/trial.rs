@@ -1,4 +1,5 @@
-//! Follows advice in memory, and runs the rules again on each Redis that reads a changed line. It renders nothing.
+//! Follows advice in memory, and runs the rules again on each Redis that reads a changed line. It
+//! renders nothing.
 
 use super::{
     Shift, concerned,
@@ -24,7 +25,8 @@ use std::{
 
 /// Advice names at most so many findings that it brings to its own Redis.
 const MOST_NAMED: usize = 2;
-const FIX_BESIDE_A_CACHE: &str = "Move the data that must be kept to a Redis of its own. This one is a cache, which needs eviction.";
+const FIX_BESIDE_A_CACHE: &str = "Move the data that must be kept to a Redis of its own. This one \
+                                  is a cache, which needs eviction.";
 
 /// What a trial means for advice.
 enum Outcome {
@@ -47,7 +49,8 @@ pub(crate) struct Reader {
     pub(crate) redactor: Redactor,
 }
 
-/// Adds to the advice of each finding what else it would break, or withdraws it. Each finding comes with the name of its reader.
+/// Adds to the advice of each finding what else it would break, or withdraws it. Each finding comes
+/// with the name of its reader.
 pub(crate) fn try_advice<'f>(
     readers: &[Reader],
     config: &Config,
@@ -225,7 +228,8 @@ impl<'t> Site<'t> {
         }
     }
 
-    /// The line of the user's files that decides a value of its chart, and whether a new value goes into that file.
+    /// The line of the user's files that decides a value of its chart, and whether a new value goes
+    /// into that file.
     fn value(&self, key: &str) -> Option<(Place, bool)> {
         let values =
             self.reader.releases.values_for(self.set.get(&self.redis.server.id.workload)?)?;
@@ -358,14 +362,16 @@ impl<'t> Trials<'t> {
         })
     }
 
-    /// The sites without this finding that read a changed line and may suffer from it, each with what it brings.
+    /// The sites without this finding that read a changed line and may suffer from it, each with
+    /// what it brings.
     fn on_others(&self, tried: &Tried<'t>) -> Vec<(Site<'t>, Vec<Finding>)> {
         let mut changed = BTreeMap::<usize, Vec<Difference>>::new();
         for (difference, line) in &tried.changes {
             let Some((above, place)) = line else { continue };
             for &(index, object, at) in self.fields().get(place).into_iter().flatten() {
                 let pointer = [at, &difference.pointer[above.len()..]].concat();
-                // One line of a Compose file gives several fields, and a file may have another key in each ConfigMap.
+                // One line of a Compose file gives several fields, and a file may have another key
+                // in each ConfigMap.
                 let is_same = at == above.as_str()
                     || difference.before.as_ref().is_some_and(Value::is_string);
                 if is_same
@@ -424,7 +430,8 @@ impl Tried<'_> {
     /// The sentences that its advice lacks.
     fn conditions(&self, others: &[(Site<'_>, Vec<Finding>)]) -> String {
         let own = self.brings.iter().take(MOST_NAMED).map(|new| {
-            // Without a line of their own files, variants keep the same advice and are reported together.
+            // Without a line of their own files, variants keep the same advice and are reported
+            // together.
             let place = new.place.as_ref().filter(|place| {
                 self.finding.place.as_ref().is_none_or(|own| own.file != place.file)
             });
@@ -464,7 +471,8 @@ impl Tried<'_> {
         let at_risk: Vec<_> = others().map(|(site, _)| site).filter(|_| is_risky).collect();
         let shared = match (harmed.first(), at_risk.first()) {
             (Some((site, new)), _) => Some(format!(
-                " Do that for this Redis only. The line is shared with {}{}, which would get {}: {}",
+                " Do that for this Redis only. The line is shared with {}{}, which would get {}: \
+                 {}",
                 name(site),
                 more(harmed.len()),
                 new.id,

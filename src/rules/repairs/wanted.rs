@@ -12,7 +12,8 @@ use std::collections::{BTreeMap, BTreeSet};
 /// Settings of which every line counts, not only the last.
 const REPEATED: [&str; 5] =
     ["save", "rename-command", "user", "loadmodule", "client-output-buffer-limit"];
-/// The settings and fields that a chart may put behind one switch for persistence. The guard sees that none gets weaker.
+/// The settings and fields that a chart may put behind one switch for persistence. The guard sees
+/// that none gets weaker.
 const PERSISTENCE: [&str; 4] = ["appendonly", "appendfsync", "save", "dir"];
 const STORAGE: [&str; 4] =
     ["volumes", "volumeMounts", "volumeClaimTemplates", "persistentVolumeClaimRetentionPolicy"];
@@ -164,7 +165,8 @@ pub(super) struct Wanted {
 }
 
 impl Wanted {
-    /// What differs in `after`. `needs_claim` is a Redis that needs one, even if the repair knows no edit for that.
+    /// What differs in `after`. `needs_claim` is a Redis that needs one, even if the repair knows
+    /// no edit for that.
     pub(super) fn of(before: &Rendering, after: &Rendering, needs_claim: Option<&Redis>) -> Self {
         let mut fields = before.set.differences(&after.set);
         let removed = before.lost_words(after, &fields);
@@ -203,7 +205,8 @@ impl Wanted {
         Self { wants, removed, spared: BTreeSet::new() }
     }
 
-    /// A `maxmemory` that suits this workload does not suit one with another memory limit, although both may read one config file.
+    /// A `maxmemory` that suits this workload does not suit one with another memory limit, although
+    /// both may read one config file.
     pub(super) fn spare_other_sizes(&mut self, before: &Rendering, workload: &ObjectKey) {
         let index = Index::of(&before.set);
         let limit =
@@ -219,7 +222,8 @@ impl Wanted {
         matches!(self.wants.first(), Some(Want::Claim(..)))
     }
 
-    /// Whether all that differs in `after` is wanted or serves what is. A switch may bring all that belongs to persistence.
+    /// Whether all that differs in `after` is wanted or serves what is. A switch may bring all that
+    /// belongs to persistence.
     pub(super) fn explains(&self, before: &Rendering, after: &Rendering, is_switch: bool) -> bool {
         let settings: Vec<_> = before.changed_settings(after).collect();
         let is_wanted = |(key, value): &(&SettingKey, Option<&String>)| {

@@ -1,4 +1,5 @@
-//! How much of a cluster a case may need, judged by its steps and its manifests. In doubt it needs all.
+//! How much of a cluster a case may need, judged by its steps and its manifests. In doubt it needs
+//! all.
 
 use super::{Case, sharing::PODS_OF_AN_EVENT};
 use crate::{
@@ -9,9 +10,11 @@ use crate::{
 use cucumber::gherkin::StepType;
 use std::collections::BTreeSet;
 
-/// So many Redis and Sentinel pods fit on few nodes at once, if each has the largest requests of a small deployment.
+/// So many Redis and Sentinel pods fit on few nodes at once, if each has the largest requests of a
+/// small deployment.
 const PODS_ON_FEW_NODES: usize = 8;
-/// What a small deployment may request for each of its Redis and Sentinel pods: millicores, and bytes.
+/// What a small deployment may request for each of its Redis and Sentinel pods: millicores, and
+/// bytes.
 const SMALL_REQUESTS: [u64; 2] = [450, 3 << 29];
 
 impl Case {
@@ -57,7 +60,8 @@ impl Case {
 fn fits_few_nodes(set: &ManifestSet, servers: u64) -> bool {
     let (mut apart, mut requests) = (0_u64, [0_u64; 2]);
     for workload in set.workloads() {
-        // A DaemonSet has as many pods as there are nodes, and a port of a node keeps the pods of other scenarios away too.
+        // A DaemonSet has as many pods as there are nodes, and a port of a node keeps the pods of
+        // other scenarios away too.
         let Some(pods) = workload.replicas().filter(|_| !takes_a_host_port(workload)) else {
             return false;
         };

@@ -1,4 +1,5 @@
-//! Guesses how long a case takes on a cluster, from its tags, its steps and its manifests. It reads nothing of the machine.
+//! Guesses how long a case takes on a cluster, from its tags, its steps and its manifests. It reads
+//! nothing of the machine.
 
 use super::Case;
 use crate::{
@@ -25,7 +26,8 @@ const NODES: Duration = Duration::from_secs(15);
 /// A step refuses a longer one.
 const LONGEST_WAIT: Duration = Duration::from_hours(24);
 
-/// The time from the first step to the last. A case that shares a deployment does not pay for its start.
+/// The time from the first step to the last. A case that shares a deployment does not pay for its
+/// start.
 pub(crate) async fn expected_time(case: &Case) -> Duration {
     let steps = &case.scenario.steps;
     let count = |number: usize| u32::try_from(number).unwrap_or(u32::MAX);

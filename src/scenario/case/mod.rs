@@ -1,4 +1,5 @@
-//! What is tried and where: a scenario of a system, perhaps under a mutant, and the places where such cases run; it runs no scenario.
+//! What is tried and where: a scenario of a system, perhaps under a mutant, and the places where
+//! such cases run; it runs no scenario.
 
 mod demand;
 mod estimate;
@@ -32,9 +33,11 @@ use std::{path::Path, sync::Arc, time::Duration};
 pub(crate) use subject::{Crash, FirstStart, OldManifests, Parts};
 pub use subject::{Rendered, Subject, Variant};
 
-/// The tag of scenarios which guarantee that the manifests start. A pod that does not start violates them and blocks the others.
+/// The tag of scenarios which guarantee that the manifests start. A pod that does not start
+/// violates them and blocks the others.
 pub(crate) const DEPLOYS: &str = "deploys";
-/// The tag of scenarios which guarantee that metrics can be scraped. An exporter that crashes violates them.
+/// The tag of scenarios which guarantee that metrics can be scraped. An exporter that crashes
+/// violates them.
 pub(crate) const METRICS: &str = "metrics";
 /// The tag of scenarios that try a guarantee in a further way. They form an ignored test.
 pub(crate) const VARIANT: &str = "variant";
@@ -56,7 +59,8 @@ pub trait Provider: Send + Sync {
     /// [`TargetError`] when there is none to be had.
     async fn start(&self, name: &str, alone: bool) -> Result<Arc<dyn Target>, TargetError>;
 
-    /// Whether all places are on one cluster, so that a case that needs it for itself waits for all others.
+    /// Whether all places are on one cluster, so that a case that needs it for itself waits for all
+    /// others.
     fn is_shared(&self) -> bool {
         false
     }
@@ -67,11 +71,13 @@ pub trait Provider: Send + Sync {
         false
     }
 
-    /// Says that no case which is still to run needs more than a few nodes. It may be called before [`Self::prepare`].
+    /// Says that no case which is still to run needs more than a few nodes. It may be called before
+    /// [`Self::prepare`].
     #[doc(hidden)]
     fn needs_few_nodes(&self) {}
 
-    /// Installs an operator for the whole run, and waits until it runs. Returns a remark if it was left out.
+    /// Installs an operator for the whole run, and waits until it runs. Returns a remark if it was
+    /// left out.
     ///
     /// # Errors
     /// It does not start; the error has its log.
@@ -87,7 +93,8 @@ pub trait Provider: Send + Sync {
         Ok(None)
     }
 
-    /// What anything may take for which no manifest and no document gives a time, such as a start beyond its probes.
+    /// What anything may take for which no manifest and no document gives a time, such as a start
+    /// beyond its probes.
     fn patience(&self) -> Duration {
         Duration::from_mins(1)
     }
@@ -166,7 +173,8 @@ impl Case {
         cases
     }
 
-    /// The same cases without events that Docker Compose does not know, where the set was made from its file.
+    /// The same cases without events that Docker Compose does not know, where the set was made from
+    /// its file.
     pub async fn known_to_compose(cases: Vec<Self>) -> Vec<Self> {
         let mut known = Vec::new();
         for case in cases {
@@ -179,9 +187,11 @@ impl Case {
         known
     }
 
-    /// The same cases, those of a generic feature once for each Redis where their set has several; the scenario's name then says which.
+    /// The same cases, those of a generic feature once for each Redis where their set has several;
+    /// the scenario's name then says which.
     ///
-    /// A set that cannot be read keeps its cases: their first step reports why. No name keeps a password.
+    /// A set that cannot be read keeps its cases: their first step reports why. No name keeps a
+    /// password.
     pub async fn for_each_redis(cases: Vec<Self>) -> Vec<Self> {
         let mut all = Vec::new();
         for case in passwords::hide_in_names(cases).await {
@@ -202,7 +212,8 @@ impl Case {
         all
     }
 
-    /// Whether the run of its event at another member of its set stands for it. From then on, that run answers for both.
+    /// Whether the run of its event at another member of its set stands for it. From then on, that
+    /// run answers for both.
     pub(crate) async fn is_represented(&self) -> bool {
         let Some((redis, event)) = self.redis.zip(self.tagged_event()) else { return false };
         let subject = &self.subject;
@@ -232,7 +243,8 @@ impl Case {
         sets.represented_by(redis, event)
     }
 
-    /// The cases of [`Self::for_each_redis`] without those of these workloads. One always stays, so that there is a report.
+    /// The cases of [`Self::for_each_redis`] without those of these workloads. One always stays, so
+    /// that there is a report.
     pub(crate) fn without_redis(mut cases: Vec<Self>, workloads: &[String]) -> Vec<Self> {
         let is_skipped = |case: &mut Self| {
             workloads.iter().any(|name| case.scenario.name.ends_with(&format!(" — {name}")))
@@ -241,7 +253,8 @@ impl Case {
         if cases.is_empty() { skipped.into_iter().take(1).collect() } else { cases }
     }
 
-    /// The same cases without the events that the manifests rule out, such as a failover of a single Redis.
+    /// The same cases without the events that the manifests rule out, such as a failover of a
+    /// single Redis.
     pub(crate) async fn applicable(cases: Vec<Self>) -> Vec<Self> {
         let mut applicable = Vec::new();
         for case in Self::known_to_compose(cases).await {
@@ -321,13 +334,15 @@ impl Case {
         self.scenario.tags.iter().any(|own| own == tag)
     }
 
-    /// Whether the feature is for any manifest set, so that nothing is promised but by the manifests.
+    /// Whether the feature is for any manifest set, so that nothing is promised but by the
+    /// manifests.
     #[must_use]
     pub fn is_generic(&self) -> bool {
         crate::verdicts::is_generic(&self.guarantee)
     }
 
-    /// Whether the guarantee is of a document that comes with the program, and not of a user's own feature.
+    /// Whether the guarantee is of a document that comes with the program, and not of a user's own
+    /// feature.
     pub(crate) fn is_built_in(&self) -> bool {
         self.built_in().is_some()
     }
@@ -347,7 +362,8 @@ impl Case {
         self.scenario.tags.iter().find_map(|tag| tag.parse().ok()).filter(|_| self.is_generic())
     }
 
-    /// Its event, or else its guarantee: the cases of one system that have the same make up one test, and stay in one shard.
+    /// Its event, or else its guarantee: the cases of one system that have the same make up one
+    /// test, and stay in one shard.
     pub(crate) fn test_id(&self) -> &str {
         self.tagged_event().map_or(self.guarantee.as_str(), |event| event.name())
     }

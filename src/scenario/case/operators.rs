@@ -1,4 +1,5 @@
-//! Learns what an operator makes of each resource, by applying it once. Those objects then count as manifests.
+//! Learns what an operator makes of each resource, by applying it once. Those objects then count as
+//! manifests.
 
 use super::{Provider, Subject};
 use crate::{
@@ -202,7 +203,8 @@ impl Discovery<'_> {
             }
             applied => applied?,
         };
-        let remedy = "on kind or k3d, add --with and the operator's manifests or chart; on an existing cluster, install the operator";
+        let remedy = "on kind or k3d, add --with and the operator's manifests or chart; on an \
+                      existing cluster, install the operator";
         let is_missing = target.get(&resource.key()).await?.is_none();
         Ok(is_missing.then(|| {
             format!(
@@ -218,7 +220,8 @@ impl Discovery<'_> {
         resource: &Object,
     ) -> Result<String, TargetError> {
         let mut parts = vec![format!(
-            "no operator made a StatefulSet or Deployment with Redis for it within {} s; it must accept the resource and watch all namespaces",
+            "no operator made a StatefulSet or Deployment with Redis for it within {} s; it must \
+             accept the resource and watch all namespaces",
             FIRST_WORKLOAD.as_secs()
         )];
         parts.extend(

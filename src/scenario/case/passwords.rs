@@ -1,10 +1,12 @@
-//! Takes passwords out of the names of cases, before a report, a folder or a namespace is named after them.
+//! Takes passwords out of the names of cases, before a report, a folder or a namespace is named
+//! after them.
 
 use super::Case;
 use crate::{base::redact::Redactor, plan::spec::Scenario};
 use std::sync::Arc;
 
-/// Steps use these as passwords that must fail. A hole in "a wrong password is refused" would hide nothing.
+/// Steps use these as passwords that must fail. A hole in "a wrong password is refused" would hide
+/// nothing.
 const ADJECTIVES: [&str; 8] =
     ["wrong", "bad", "invalid", "incorrect", "old", "new", "other", "another"];
 

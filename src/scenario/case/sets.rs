@@ -1,4 +1,5 @@
-//! Chooses the members of a set of Redis at which an event runs. Their results stand for the others.
+//! Chooses the members of a set of Redis at which an event runs. Their results stand for the
+//! others.
 
 use crate::{
     manifest::{
@@ -98,7 +99,8 @@ impl Sets {
         let subject = index.get(&own.workload)?.subject();
         let others = others.join(", ");
         Some(format!(
-            "{subject} is tested in the place of {others}: they are one set, and configured alike; {NOT_RESTARTED}"
+            "{subject} is tested in the place of {others}: they are one set, and configured \
+             alike; {NOT_RESTARTED}"
         ))
     }
 
@@ -161,7 +163,8 @@ fn includes(tested: &Usage, other: &Usage, is_cluster: bool) -> bool {
         .all(|wanted| tested.connections.iter().any(|tried| stands_for(tried, wanted, is_cluster)))
 }
 
-/// Whether they are one connection, or two of one client that differ only in the member which they name.
+/// Whether they are one connection, or two of one client that differ only in the member which they
+/// name.
 fn stands_for(tried: &Connection, wanted: &Connection, is_cluster: bool) -> bool {
     if (&tried.place, &tried.address, &tried.dial) == (&wanted.place, &wanted.address, &wanted.dial)
     {

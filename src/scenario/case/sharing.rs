@@ -1,4 +1,5 @@
-//! Where cases run: each in a place of its own, and those that disturb nobody in one together; what they do there is not known here.
+//! Where cases run: each in a place of its own, and those that disturb nobody in one together; what
+//! they do there is not known here.
 
 use super::{Case, Provider, expected_time};
 use crate::{
@@ -18,13 +19,17 @@ use std::{
 };
 use tokio::sync::OnceCell;
 
-/// The tag of scenarios that disturb everything that runs on the same cluster: the loss of a node, another default class.
+/// The tag of scenarios that disturb everything that runs on the same cluster: the loss of a node,
+/// another default class.
 pub const DISRUPTIVE: &str = "disruptive";
-/// The tag of scenarios that change nothing of the deployment they look at, keys and tenants of their own apart, so that one serves them all.
+/// The tag of scenarios that change nothing of the deployment they look at, keys and tenants of
+/// their own apart, so that one serves them all.
 pub const SHARED: &str = "shared";
-/// The tag of scenarios that spend their time waiting for what fields and defaults impose: they take no work from others, and begin beside them.
+/// The tag of scenarios that spend their time waiting for what fields and defaults impose: they
+/// take no work from others, and begin beside them.
 pub(crate) const WAITS: &str = "waits";
-/// So many pods of an event count as one: without applications and exporters, they mostly wait for their probes.
+/// So many pods of an event count as one: without applications and exporters, they mostly wait for
+/// their probes.
 pub(crate) const PODS_OF_AN_EVENT: usize = 3;
 
 impl Case {
@@ -45,7 +50,8 @@ impl Case {
     }
 }
 
-/// What cases must have in common to share a place: the manifests, what changes them, and which of several runs it is.
+/// What cases must have in common to share a place: the manifests, what changes them, and which of
+/// several runs it is.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Deployment {
     system: String,
@@ -98,7 +104,8 @@ impl Places {
         Self { provider, common: Mutex::new(common), disturbing: AtomicUsize::new(disturbing) }
     }
 
-    /// Whether a case that keeps its place keeps others waiting: on a cluster that all share, some wait until nobody else has a place.
+    /// Whether a case that keeps its place keeps others waiting: on a cluster that all share, some
+    /// wait until nobody else has a place.
     pub fn are_waited_for(&self) -> bool {
         self.provider.is_shared() && self.disturbing.load(Ordering::Relaxed) > 0
     }
@@ -125,14 +132,16 @@ impl Places {
         cell.get_or_try_init(|| self.provider.start(&name, false)).await.cloned()
     }
 
-    /// What was applied in a place that the case shares, and what that came to: the first case applies it for all, since to apply it
-    /// again would undo what others have started there since. `None` for a case that has a place of its own.
+    /// What was applied in a place that the case shares, and what that came to: the first case
+    /// applies it for all, since to apply it again would undo what others have started there since.
+    /// `None` for a case that has a place of its own.
     pub fn applied(&self, case: &Case) -> Option<Arc<AppliedOnce>> {
         let deployment = Deployment::of(case)?;
         self.common().get(&deployment).map(|common| Arc::clone(&common.applied))
     }
 
-    /// The record of what is done to start the deployment of a case. Cases that share a place get the same one.
+    /// The record of what is done to start the deployment of a case. Cases that share a place get
+    /// the same one.
     pub(crate) fn interventions(&self, case: &Case) -> SharedInterventions {
         let Some(deployment) = Deployment::of(case) else { return Arc::default() };
         self.common()
@@ -141,7 +150,8 @@ impl Places {
             .unwrap_or_default()
     }
 
-    /// The case needs its place no more: what is its own goes down, what it shares when it was the last.
+    /// The case needs its place no more: what is its own goes down, what it shares when it was the
+    /// last.
     ///
     /// # Errors
     /// Something of it stays.
@@ -180,14 +190,16 @@ impl Places {
 
 /// The order in which cases begin, by their index, each with how much of a machine it takes.
 ///
-/// Those that only read the files report first. Those that need a cluster for themselves follow, while there is nobody to wait for; then
-/// the long ones; those that share a place follow each other, so that nobody who waits for them keeps them from coming to an end. Of the
-/// others those that deploy more and take longer come first: a case that begins late ends late.
+/// Those that only read the files report first. Those that need a cluster for themselves follow,
+/// while there is nobody to wait for; then the long ones; those that share a place follow each
+/// other, so that nobody who waits for them keeps them from coming to an end. Of the others those
+/// that deploy more and take longer come first: a case that begins late ends late.
 pub async fn order(cases: &[Case]) -> Vec<(usize, usize)> {
     order_on(cases, false).await
 }
 
-/// The same. If the cluster can `remove_nodes`, the cases that need all of them come before those that do not.
+/// The same. If the cluster can `remove_nodes`, the cases that need all of them come before those
+/// that do not.
 pub(crate) async fn order_on(cases: &[Case], remove_nodes: bool) -> Vec<(usize, usize)> {
     let mut keyed = Vec::with_capacity(cases.len());
     for (index, case) in cases.iter().enumerate() {

@@ -1,4 +1,5 @@
-//! What a run has learned about starting a system's manifests: which starts fail for certain, and which faults a copy has repaired.
+//! What a run has learned about starting a system's manifests: which starts fail for certain, and
+//! which faults a copy has repaired.
 
 use crate::{
     manifest::{ManifestSet, Place},
@@ -13,7 +14,8 @@ use std::{
 };
 use tokio::sync::{Notify, watch};
 
-/// A crash that the files do not explain may be a race. It is certain once so many starts ended with it, and none succeeded.
+/// A crash that the files do not explain may be a race. It is certain once so many starts ended
+/// with it, and none succeeded.
 const SAME_CRASHES: usize = 3;
 /// Each repair can cost another start.
 const MOST_REPAIRS: usize = 5;
@@ -71,7 +73,8 @@ struct Repair {
 struct Repairs {
     are_allowed: bool,
     all: Vec<Repair>,
-    /// How many of them scenarios use. It grows only while none runs, because some share a deployment.
+    /// How many of them scenarios use. It grows only while none runs, because some share a
+    /// deployment.
     adopted: usize,
 }
 
@@ -81,7 +84,8 @@ pub(crate) struct Starts {
     tries: watch::Sender<BTreeMap<StartKey, Tries>>,
     repairs: Mutex<Repairs>,
     repair_proposed: Notify,
-    /// Errors that no scenario may report, because it failed by another fault. Each has the cause with which a scenario would report it.
+    /// Errors that no scenario may report, because it failed by another fault. Each has the cause
+    /// with which a scenario would report it.
     errors: Mutex<Vec<(Finding, Option<Cause>)>>,
 }
 
@@ -130,7 +134,8 @@ impl Starts {
         lock(&self.repairs).are_allowed = true;
     }
 
-    /// Keeps the repair of this finding for the next round, if its rule knows one that fits the manifests.
+    /// Keeps the repair of this finding for the next round, if its rule knows one that fits the
+    /// manifests.
     pub(crate) fn propose_repair(&self, manifests: &Arc<ManifestSet>, finding: &Finding) {
         let finding = Finding {
             place: finding.place.clone().map(|place| self.original_place(place)),

@@ -198,7 +198,8 @@ impl Subject {
         }
     }
 
-    /// Something that the reader must know of the system as a whole; said once, however many scenarios see it.
+    /// Something that the reader must know of the system as a whole; said once, however many
+    /// scenarios see it.
     pub fn remark(&self, remark: impl Into<String>) {
         self.remarks.lock().unwrap_or_else(PoisonError::into_inner).insert(remark.into());
     }
@@ -247,7 +248,8 @@ impl Subject {
             .clone()
     }
 
-    /// The set with the objects of `--with`. They replace those of the same name, unless the set is a variant that changes them.
+    /// The set with the objects of `--with`. They replace those of the same name, unless the set is
+    /// a variant that changes them.
     pub(crate) async fn supply(&self, set: Arc<ManifestSet>) -> Rendered {
         if self.with.is_empty() {
             return Ok(set);
@@ -274,7 +276,8 @@ impl Subject {
         Ok(Arc::new(supplied))
     }
 
-    /// The objects of a path of `--with`. Those without a namespace get the one that was inferred for the set.
+    /// The objects of a path of `--with`. Those without a namespace get the one that was inferred
+    /// for the set.
     async fn render_beside(&self, path: &Path, set: &ManifestSet) -> Rendered {
         let mut with = self.render(path).await?;
         if let Some((namespace, evidence)) = set.inferred_namespace() {
@@ -285,7 +288,8 @@ impl Subject {
         Ok(with)
     }
 
-    /// Infers the namespace of a set with the objects of `--with`: the host names may be in a supplied ConfigMap.
+    /// Infers the namespace of a set with the objects of `--with`: the host names may be in a
+    /// supplied ConfigMap.
     fn infer_namespace(&self, set: &mut ManifestSet) {
         let has_releases = self
             .releases()
@@ -295,7 +299,8 @@ impl Subject {
         }
     }
 
-    /// Of the set that is applied what its Redis needs, and what has nothing to do with it in one sentence.
+    /// Of the set that is applied what its Redis needs, and what has nothing to do with it in one
+    /// sentence.
     pub async fn needed(&self) -> Needed {
         let needed = self.needed.get_or_init(|| async {
             let set = self.manifests().await?;
@@ -426,7 +431,8 @@ impl Subject {
         self.manifests().await.is_ok_and(|set| set.objects.iter().any(Object::is_of_compose))
     }
 
-    /// The Redis of the set that is applied, in its order, each by a name of its own; none where the set cannot be read.
+    /// The Redis of the set that is applied, in its order, each by a name of its own; none where
+    /// the set cannot be read.
     pub async fn redis(&self) -> Vec<String> {
         let Ok((set, _)) = self.needed().await else { return Vec::new() };
         let all: Vec<ContainerId> =
@@ -444,7 +450,8 @@ impl Subject {
             .collect()
     }
 
-    /// How many pods have Redis or a Sentinel, at least one: so much of a machine a scenario takes that deploys it.
+    /// How many pods have Redis or a Sentinel, at least one: so much of a machine a scenario takes
+    /// that deploys it.
     pub async fn weight(&self) -> usize {
         *self.weight.get_or_init(|| self.weigh()).await
     }
@@ -479,7 +486,8 @@ impl Subject {
         }
     }
 
-    /// Makes the secrets among its Helm values known, and those of its variants, as far as they are rendered.
+    /// Makes the secrets among its Helm values known, and those of its variants, as far as they are
+    /// rendered.
     pub(crate) fn teach_secrets(&self, redactor: &Redactor) {
         self.options.charts.teach_secrets(redactor, self.options.root());
         if self.config.systems.own.contains_key(&self.system.name) {
@@ -551,7 +559,8 @@ impl Subject {
         self.render(path).await
     }
 
-    /// The errors that the copy of the manifests, on which scenarios run, does not have. Empty if they run on the user's own.
+    /// The errors that the copy of the manifests, on which scenarios run, does not have. Empty if
+    /// they run on the user's own.
     pub(crate) fn repaired_errors(&self) -> Vec<Finding> {
         let of_start = self.starts.repaired_faults().into_iter().map(rules::repaired_in_copy);
         self.build_repairs().iter().map(rules::repaired_build).chain(of_start).collect()
@@ -562,7 +571,8 @@ impl Subject {
         self.releases().map_or(&[], |releases| &releases.repaired)
     }
 
-    /// The Compose file beside the manifests. Services that it builds run the images of the manifests.
+    /// The Compose file beside the manifests. Services that it builds run the images of the
+    /// manifests.
     async fn compose_project(&self) -> Option<Variant> {
         let root = self.options.root();
         let folder = neighbourhood(&self.system.tree, root).into_iter().find(|folder| {

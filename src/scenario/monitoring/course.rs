@@ -1,10 +1,12 @@
-//! What Prometheus sees of a master, its replicas and the cache's client while one thing changes: the series that alerts are tested with.
+//! What Prometheus sees of a master, its replicas and the cache's client while one thing changes:
+//! the series that alerts are tested with.
 
 use super::{Sample, query::Labels};
 use crate::plan::built_in::BuiltIns;
 use std::{collections::BTreeMap, str::FromStr, time::Duration};
 
-const OWN_METRIC: &str = "For any other metric write `When the metric \"NAME\" is 600` and `Then the alert \"NAME\" fires within 5 minutes`";
+const OWN_METRIC: &str = "For any other metric write `When the metric \"NAME\" is 600` and `Then \
+                          the alert \"NAME\" fires within 5 minutes`";
 
 /// Something with a threshold, in the words and the unit of features.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -316,7 +318,8 @@ impl State {
         }
     }
 
-    /// Every series, of the exporters first; the first pod is the master, and trouble comes to the last.
+    /// Every series, of the exporters first; the first pod is the master, and trouble comes to the
+    /// last.
     fn shown(&self, built_ins: BuiltIns, pods: &[Labels]) -> Vec<(Sample, Value)> {
         const ASKED: f64 = 100.0;
         let mut shown = Vec::new();

@@ -32,7 +32,8 @@ pub struct Dashboard {
 pub struct Panel {
     /// Its title.
     pub title: String,
-    /// Queries, with a span of five minutes wherever Grafana chooses one, and other variables at what they are at first.
+    /// Queries, with a span of five minutes wherever Grafana chooses one, and other variables at
+    /// what they are at first.
     pub queries: Vec<String>,
 }
 
@@ -62,7 +63,8 @@ impl Dashboard {
         })
     }
 
-    /// The document's dashboard file nearest to these manifests. The search does not leave their repository.
+    /// The document's dashboard file nearest to these manifests. The search does not leave their
+    /// repository.
     pub(crate) fn file_near(manifests: &Path) -> Option<PathBuf> {
         let absolute = manifests.canonicalize().ok()?;
         let levels =

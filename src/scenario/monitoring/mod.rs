@@ -1,4 +1,5 @@
-//! Reads alerts, dashboards and what exporters show, and lets promtool judge rules; it knows no cluster.
+//! Reads alerts, dashboards and what exporters show, and lets promtool judge rules; it knows no
+//! cluster.
 
 mod course;
 mod dashboard;

@@ -64,7 +64,8 @@ pub(crate) fn scrapes_more_than(set: &ManifestSet, exporter: &Exporter) -> bool 
         || !set.of_kind("ServiceMonitor").all(is_for_exporter)
 }
 
-/// Whether a PodMonitor or a ServiceMonitor selects something of the manifests that is not the exporter.
+/// Whether a PodMonitor or a ServiceMonitor selects something of the manifests that is not the
+/// exporter.
 pub(crate) fn selects_more_than(set: &ManifestSet, exporter: &Exporter) -> bool {
     let own = set.get(&exporter.id.workload).and_then(Workload::of);
     let is_own = |service: &Object| {
@@ -170,7 +171,8 @@ pub fn target(set: &ManifestSet, exporter: &Exporter, pod: &str) -> Labels {
         .collect()
 }
 
-/// The labels that the ServiceMonitor sets by `jobLabel`, `targetLabels` and relabelings to a constant.
+/// The labels that the ServiceMonitor sets by `jobLabel`, `targetLabels` and relabelings to a
+/// constant.
 fn configured_labels<'set>(
     set: &'set ManifestSet,
     exporter: &Exporter,
@@ -256,7 +258,8 @@ spec: { selector: { matchLabels: { app: redis } }, endpoints: [{ port: metrics }
     #[rstest::rstest]
     #[case("jobLabel: app, endpoints: [{ port: metrics }]", "redis")]
     #[case(
-        "endpoints: [{ targetPort: 9121, relabelings: [{ targetLabel: job, replacement: cache }] }]",
+        "endpoints: [{ targetPort: 9121, relabelings: [{ targetLabel: job, replacement: cache }] \
+         }]",
         "cache"
     )]
     fn a_monitor_may_name_the_job(#[case] spec: &str, #[case] job: &str) {

@@ -1,4 +1,5 @@
-//! Finds the selectors of a PromQL query; it evaluates nothing, and what a function may take is promtool's to judge.
+//! Finds the selectors of a PromQL query; it evaluates nothing, and what a function may take is
+//! promtool's to judge.
 //!
 //! The grammar: <https://prometheus.io/docs/prometheus/latest/querying/basics/>.
 

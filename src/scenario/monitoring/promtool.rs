@@ -34,7 +34,8 @@ pub enum Otherwise {
 pub enum PromtoolError {
     /// There is none.
     #[error(
-        "there is no promtool in PATH (Debian, Ubuntu: apt-get install prometheus, and keep its service from starting)"
+        "there is no promtool in PATH (Debian, Ubuntu: apt-get install prometheus, and keep its \
+         service from starting)"
     )]
     Missing,
     /// It does not run, or its files cannot be written.
@@ -54,7 +55,8 @@ impl Promtool {
         which::which("promtool").map(Self).map_err(|_| PromtoolError::Missing)
     }
 
-    /// Whether Prometheus would load these queries, each under a title of its own; the inner error is promtool's words.
+    /// Whether Prometheus would load these queries, each under a title of its own; the inner error
+    /// is promtool's words.
     ///
     /// # Errors
     /// [`PromtoolError`] where it gave no result.

@@ -36,7 +36,8 @@ impl Selector {
             && self.matchers.iter().all(|matcher| matcher.asks.holds(sample.label(&matcher.label)))
     }
 
-    /// The labels, with their values, by which it misses the nearest series of its name. Empty if it finds one, or none has its name.
+    /// The labels, with their values, by which it misses the nearest series of its name. Empty if
+    /// it finds one, or none has its name.
     pub(super) fn missed_labels<'s>(
         &self,
         series: impl Iterator<Item = &'s Sample>,
@@ -93,7 +94,8 @@ impl Sample {
         Some(Self { value: rest.split_whitespace().next()?.parse().ok()?, ..Self::named(series)? })
     }
 
-    /// The series that a name and its labels mean: `jobs{queue="mail"}`. `None` for any other query.
+    /// The series that a name and its labels mean: `jobs{queue="mail"}`. `None` for any other
+    /// query.
     pub(crate) fn named(series: &str) -> Option<Self> {
         let [Selector { text, name, matchers }] = Selector::of(series).ok()?.try_into().ok()?;
         if name.is_empty() || text.trim() != series.trim() {
@@ -141,8 +143,9 @@ impl Sample {
 mod tests {
     use super::*;
 
-    const SCRAPE: &str = "# HELP redis_up Information about the Redis instance\n# TYPE redis_up gauge\nredis_up 1\n\
-        redis_commands_total{cmd=\"client|setname\"} 2.5e+06 1797500952000\nredis_errors_total{err=\"a \\\"b\\\" } c\"} +Inf\n";
+    const SCRAPE: &str = "# HELP redis_up Information about the Redis instance\n# TYPE redis_up \
+                          gauge\nredis_up 1\nredis_commands_total{cmd=\"client|setname\"} 2.5e+06 \
+                          1797500952000\nredis_errors_total{err=\"a \\\"b\\\" } c\"} +Inf\n";
 
     #[test]
     fn every_line_of_a_scrape_is_a_series() {
@@ -195,7 +198,8 @@ mod tests {
 
     #[test]
     fn a_query_has_all_its_selectors() {
-        let lag = "redis_master_repl_offset - on (instance) group_right redis_connected_slave_offset_bytes > 33554432";
+        let lag = "redis_master_repl_offset - on (instance) group_right \
+                   redis_connected_slave_offset_bytes > 33554432";
         let both = Selector::of(&format!("max_over_time(({lag})[10m:1m]) or {{__name__=\"up\"}}"))
             .expect("a query");
         let names: Vec<&str> = both.iter().map(Selector::name).collect();

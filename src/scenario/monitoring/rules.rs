@@ -1,4 +1,5 @@
-//! The rules of a manifest set: in PrometheusRules, and in files for Prometheus that ConfigMaps hold.
+//! The rules of a manifest set: in PrometheusRules, and in files for Prometheus that ConfigMaps
+//! hold.
 
 use super::{Course, Sample, Selector};
 use crate::{
@@ -175,8 +176,8 @@ fn groups(object: &Object) -> Vec<(Vec<Value>, Option<Place>)> {
     }
 }
 
-/// A file for Prometheus with the rules that have something to look at in this course, in one group, so that each sees what those before it
-/// recorded. Others would miss what is not there.
+/// A file for Prometheus with the rules that have something to look at in this course, in one
+/// group, so that each sees what those before it recorded. Others would miss what is not there.
 pub(super) fn file(rules: &[Rule], course: &Course) -> Value {
     let is_recorded = |selector: &Selector| {
         rules.iter().any(|rule| !rule.is_alert && rule.name == selector.name())

@@ -1,4 +1,5 @@
-//! Finds the term of an alert that makes it fire too late, too early or never: a label matcher, its `for`, or its metric.
+//! Finds the term of an alert that makes it fire too late, too early or never: a label matcher, its
+//! `for`, or its metric.
 
 use super::{Course, Rule, Sample, Selector};
 use crate::manifest::Place;
@@ -85,7 +86,8 @@ pub(super) fn with_recordings<'r>(alert: &'r Rule, rules: &'r [Rule]) -> Vec<&'r
     }
 }
 
-/// The rules, with alerts that fire as late as they do if a change comes just after their groups were evaluated.
+/// The rules, with alerts that fire as late as they do if a change comes just after their groups
+/// were evaluated.
 pub(crate) fn at_latest(rules: &[Rule]) -> Vec<Rule> {
     rules
         .iter()
@@ -168,7 +170,8 @@ pub(crate) fn why_silent(
     if all.is_empty() { Vec::from_iter(missing_alert(rules, course, what)) } else { all }
 }
 
-/// The change for an alert that divides counters as they are. Any other wrong `expr` has too many possible corrections.
+/// The change for an alert that divides counters as they are. Any other wrong `expr` has too many
+/// possible corrections.
 fn missing_rate(parts: &[&Rule]) -> Option<String> {
     if parts.iter().any(|rule| rule.query().contains('[') || rule.query().contains(" offset ")) {
         return None;
@@ -178,7 +181,8 @@ fn missing_rate(parts: &[&Rule]) -> Option<String> {
     };
     let ratio = parts.iter().find(|rule| rule.query().contains('/') && is_of_counters(rule))?;
     Some(format!(
-        "In {}, put each counter into `rate(…[5m])`. Without it, the ratio is the average since the start.",
+        "In {}, put each counter into `rate(…[5m])`. Without it, the ratio is the average since \
+         the start.",
         ratio.name
     ))
 }

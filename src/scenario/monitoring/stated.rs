@@ -49,7 +49,8 @@ impl<'r> Inputs<'r> {
         !self.found.is_empty() && (self.missed.is_empty() || !self.fires_on_absence)
     }
 
-    /// A selector that the steps should have given a value: beside others that have one, or because they left out its labels.
+    /// A selector that the steps should have given a value: beside others that have one, or because
+    /// they left out its labels.
     pub(crate) fn unstated(&self, course: &Course) -> Option<&'r Selector> {
         let lacks_labels = |selector: &Selector| {
             let labels = selector.missed_labels(course.series());

@@ -52,7 +52,8 @@ pub(crate) struct Ended {
 }
 
 impl Call<'_> {
-    /// Runs it to its end, and passes on the outcome of each test as it comes. Dropping the future kills the child.
+    /// Runs it to its end, and passes on the outcome of each test as it comes. Dropping the future
+    /// kills the child.
     pub(crate) async fn run(
         self,
         mut on_test: impl FnMut(String, TestOutcome),
@@ -65,7 +66,8 @@ impl Call<'_> {
         self.run_until(&CancellationToken::new(), on_result).await
     }
 
-    /// Passes on each [`Message::Test`] and [`Message::Scenario`]. At `stop` the child is interrupted, and cleans up before this returns.
+    /// Passes on each [`Message::Test`] and [`Message::Scenario`]. At `stop` the child is
+    /// interrupted, and cleans up before this returns.
     pub(crate) async fn run_until(
         self,
         stop: &CancellationToken,

@@ -1,4 +1,5 @@
-//! What a team's own code asks of a running scenario, and the replies. A step in Rust asks over a channel, and a fixture over a pipe.
+//! What a team's own code asks of a running scenario, and the replies. A step in Rust asks over a
+//! channel, and a fixture over a pipe.
 
 use super::{DecodeError, decode, encode};
 use crate::verdicts::finding::Finding;

@@ -1,8 +1,9 @@
-//! The typed request and reply between a run (`verify` in a child process) and its callers: `gate`, `fix`, test programs and fixtures.
+//! The typed request and reply between a run (`verify` in a child process) and its callers: `gate`,
+//! `fix`, test programs and fixtures.
 //!
-//! The request is one argument, so it follows the command into the node and into a container. The reply is one line of JSON on standard
-//! output for each [`Message`]. Both carry the version of the program that wrote them. A fixture then writes one line to standard input
-//! for each [`Ask`].
+//! The request is one argument, so it follows the command into the node and into a container. The
+//! reply is one line of JSON on standard output for each [`Message`]. Both carry the version of the
+//! program that wrote them. A fixture then writes one line to standard input for each [`Ask`].
 
 mod child;
 mod conversation;

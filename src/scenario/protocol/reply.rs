@@ -15,7 +15,8 @@ pub(crate) enum Message {
     Waiting(String),
     /// All scenarios of a test have ended.
     Test { name: String, outcome: TestOutcome },
-    /// A scenario of a comparison has ended. The results at the end may add that another fault blocked it.
+    /// A scenario of a comparison has ended. The results at the end may add that another fault
+    /// blocked it.
     Scenario(Box<ScenarioResult>),
     /// The report, in the format of `--format`.
     Report(String),
@@ -51,7 +52,8 @@ impl FromStr for Message {
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum TestOutcome {
-    /// `notes` are what "ok" would hide: changes of the manifests, warnings, tolerated losses and second attempts.
+    /// `notes` are what "ok" would hide: changes of the manifests, warnings, tolerated losses and
+    /// second attempts.
     Passed {
         notes: Vec<String>,
     },

@@ -15,11 +15,13 @@ const FLAG: &str = "--request=";
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum Request {
-    /// Test the manifests as they are, with no repaired copy and no documents. The reply ends with the results.
+    /// Test the manifests as they are, with no repaired copy and no documents. The reply ends with
+    /// the results.
     Compare(Comparison),
     /// Test all that the config file names. The reply has the outcome of each test as it comes.
     Tests(TestFilter),
-    /// Do what standard input asks until it ends. The first ask has the steps that start the deployment, which may hold a password.
+    /// Do what standard input asks until it ends. The first ask has the steps that start the
+    /// deployment, which may hold a password.
     Serve,
 }
 
@@ -31,8 +33,8 @@ pub(crate) enum TestFilter {
 }
 
 impl TestFilter {
-    /// Names the skipped tests, so that events which only the run finds still run. Linux limits an argument to 128 KiB, so a long list
-    /// gives way to a shorter one of the selected tests.
+    /// Names the skipped tests, so that events which only the run finds still run. Linux limits an
+    /// argument to 128 KiB, so a long list gives way to a shorter one of the selected tests.
     pub(crate) fn new(selected: Vec<String>, skipped: Vec<String>) -> Self {
         let is_long = skipped.iter().map(String::len).sum::<usize>() > 64 * 1024;
         if is_long && selected.len() < skipped.len() {

@@ -1,4 +1,5 @@
-//! Starts the program for a fixture, and passes questions to it. The run ends with its standard input, so also with a killed test.
+//! Starts the program for a fixture, and passes questions to it. The run ends with its standard
+//! input, so also with a killed test.
 
 use super::{
     DecodeError, Message, Request, VERSION,
@@ -24,7 +25,8 @@ const LAST_LINES: usize = 20;
 
 type Input = Arc<Mutex<Option<ChildStdin>>>;
 
-/// A run that serves one deployment. Dropping it waits for its end, so the sender of its questions must be dropped first.
+/// A run that serves one deployment. Dropping it waits for its end, so the sender of its questions
+/// must be dropped first.
 pub(crate) struct Served {
     input: Input,
     thread: Option<JoinHandle<()>>,
@@ -148,7 +150,8 @@ impl Program {
                 // Later errors follow from the first.
                 Ok(Message::Failed(error)) => self.error = self.error.take().or(Some(error)),
                 Ok(_) | Err(DecodeError::Foreign) => {}
-                // It is of another build, so no later reply counts. It would wait for the next question.
+                // It is of another build, so no later reply counts. It would wait for the next
+                // question.
                 Err(error) => {
                     close(&self.input);
                     (self.error, self.has_accepted) = (
@@ -185,7 +188,8 @@ impl Program {
     }
 }
 
-/// Cargo keeps the source of this library, and a program that is built from it speaks the same protocol.
+/// Cargo keeps the source of this library, and a program that is built from it speaks the same
+/// protocol.
 fn installation() -> String {
     let enabled = build::target_features();
     let features = if enabled.is_empty() {
@@ -196,8 +200,9 @@ fn installation() -> String {
     let command = format!("cargo install --locked --path '{SOURCE}'{features}");
     let main = "fn main() -> std::process::ExitCode { redis_conformance::cli::main() }";
     format!(
-        "this library needs redis-conformance {VERSION}. `cargo test` builds it if your crate has {EXAMPLE} with this line:\n  {main}\n\
-         For a doctest or a copied test, name that program in REDIS_CONFORMANCE. To install it instead, run: {command}"
+        "this library needs redis-conformance {VERSION}. `cargo test` builds it if your crate has \
+         {EXAMPLE} with this line:\n  {main}\nFor a doctest or a copied test, name that program \
+         in REDIS_CONFORMANCE. To install it instead, run: {command}"
     )
 }
 

@@ -1,4 +1,5 @@
-//! Makes an answer of each violation: an error with the document's section, what was seen, the line and the change.
+//! Makes an answer of each violation: an error with the document's section, what was seen, the line
+//! and the change.
 
 use crate::{
     scenario::{
@@ -12,7 +13,8 @@ use crate::{
     },
 };
 
-/// Completes the findings of a result. `advice` is that of the step that failed; a cause that a rule found comes first.
+/// Completes the findings of a result. `advice` is that of the step that failed; a cause that a
+/// rule found comes first.
 pub(super) fn complete(case: &Case, result: &mut ScenarioResult, mut advice: Advice) {
     // The lines that a repair has added are not in the user's files.
     let of_findings = result.findings.iter_mut().flat_map(|finding| &mut finding.place);
@@ -64,7 +66,8 @@ pub(super) fn complete(case: &Case, result: &mut ScenarioResult, mut advice: Adv
     withdraw_if_blocked(case, result);
 }
 
-/// A blocked guarantee is not violated, so no error names it or its section. A mutant may be killed by a precondition.
+/// A blocked guarantee is not violated, so no error names it or its section. A mutant may be killed
+/// by a precondition.
 pub(super) fn withdraw_if_blocked(case: &Case, result: &mut ScenarioResult) {
     if result.is_blocked() && case.mutant.is_none() {
         result.findings.retain(|finding| {

@@ -109,7 +109,8 @@ impl Attempt {
         if self.reason.is_some() { Throttle::up_to(of_run).jobs.div_ceil(4) } else { of_run }
     }
 
-    /// A repetition excuses a time, and never a loss. If only an earlier attempt lost writes, its result counts, with the new time.
+    /// A repetition excuses a time, and never a loss. If only an earlier attempt lost writes, its
+    /// result counts, with the new time.
     pub(super) fn keep_what_was_seen_earlier(&self, result: &mut ScenarioResult) {
         let is_bad_too = matches!(result.outcome, Outcome::Failed { .. })
             || result.survival.as_ref().is_some_and(|event| event.loses());
@@ -191,7 +192,8 @@ impl Retry {
         Some(Self::WithFewerJobs { message, writes })
     }
 
-    /// Looks for lost writes in an attempt that ended before its steps did so, and names them in its outcome.
+    /// Looks for lost writes in an attempt that ended before its steps did so, and names them in
+    /// its outcome.
     pub(super) async fn with_lost_writes(
         self,
         round: &Round<'_>,

@@ -78,8 +78,8 @@ pub(super) fn described(lines: &[Line], problem: &str) -> String {
         .join("\n")
 }
 
-/// An error for each definition of a system whose name, or one of whose uses, is also a built-in step of any keyword, and
-/// for each step in Rust that cannot run.
+/// An error for each definition of a system whose name, or one of whose uses, is also a built-in
+/// step of any keyword, and for each step in Rust that cannot run.
 ///
 /// # Errors
 /// The features cannot be read again.

@@ -1,4 +1,5 @@
-//! Decides which failed scenarios never got to their own guarantee, because another fault was in the way.
+//! Decides which failed scenarios never got to their own guarantee, because another fault was in
+//! the way.
 
 use super::side_checks::Depth;
 use crate::{
@@ -37,7 +38,8 @@ pub(super) fn mark(cases: &[Case], results: &mut [ScenarioResult]) {
             }) {
                 return !case.is_tagged(METRICS);
             }
-            // A runbook applies the user's own files, and a variant may fail before the repair is known.
+            // A runbook applies the user's own files, and a variant may fail before the repair is
+            // known.
             if case
                 .subject
                 .starts
@@ -67,7 +69,8 @@ pub(super) fn mark(cases: &[Case], results: &mut [ScenarioResult]) {
     }
 }
 
-/// If the unchanged manifests do not deploy, the scenarios that only met the consequences get that failure.
+/// If the unchanged manifests do not deploy, the scenarios that only met the consequences get that
+/// failure.
 fn spread_failed_deployments(cases: &[Case], results: &mut [ScenarioResult]) {
     for (index, case) in cases
         .iter()

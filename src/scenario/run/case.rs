@@ -140,7 +140,8 @@ impl Runner {
         if !may_be_our_load || !self.is_only_late(attempt.index, case, world, end).await {
             return None;
         }
-        // This leaves the warnings about the whole run in the world, and the next attempt keeps them.
+        // This leaves the warnings about the whole run in the world, and the next attempt keeps
+        // them.
         let mut if_in_time = End::new(Outcome::Passed);
         self.earn_tick(attempt.index, case, world, &mut if_in_time).await;
         Retry::after_late_step(end).filter(|_| if_in_time.outcome == Outcome::Passed)
@@ -232,7 +233,8 @@ impl Runner {
     }
 }
 
-/// Whether the case would deploy a fault that another start has confirmed, and that the copy of the next round does not have.
+/// Whether the case would deploy a fault that another start has confirmed, and that the copy of the
+/// next round does not have.
 fn awaits_repair(case: &Case) -> bool {
     case.subject.starts.has_new_repairs() && case.mutant.is_none() && !case.reads_only_files()
 }

@@ -26,8 +26,8 @@ use std::{
     sync::Arc,
 };
 
-/// The mistakes in these cases of one subject, in the order of their lines. Each message begins with its file and line.
-/// The subject gets a remark with the workloads that a run would start.
+/// The mistakes in these cases of one subject, in the order of their lines. Each message begins
+/// with its file and line. The subject gets a remark with the workloads that a run would start.
 ///
 /// # Errors
 /// The features cannot be read again.
@@ -121,7 +121,8 @@ struct DryRun<'a> {
     /// The search for the nearest step is slow, and a mistake is often copied.
     known: HashMap<(StepType, String), Needs>,
     redactor: Redactor,
-    /// By its place and its first line: a wrong step of a definition is one mistake, however often it is used.
+    /// By its place and its first line: a wrong step of a definition is one mistake, however often
+    /// it is used.
     found: BTreeMap<(Place, String), String>,
     /// The workloads that start: by the variant, and by the properties of a case that decide them.
     started: BTreeMap<(String, [bool; 3]), Vec<String>>,
@@ -179,14 +180,16 @@ impl DryRun<'_> {
                 .any(|object| object.is_called(name) && object.starts_pods())
             {
                 let problem = format!(
-                    "systems.{system}.start in the config file: the manifests have no workload {name}; correct or remove it"
+                    "systems.{system}.start in the config file: the manifests have no workload \
+                     {name}; correct or remove it"
                 );
                 self.add(Place::default(), problem);
             }
         }
     }
 
-    /// Follows the manifests that the steps speak of. Where they are not known, no object counts as missing.
+    /// Follows the manifests that the steps speak of. Where they are not known, no object counts as
+    /// missing.
     async fn scenario(&mut self, case: &Case, own_set: Option<&Arc<ManifestSet>>) {
         let (mut set, mut has_more) = (own_set.cloned(), false);
         for (index, step) in case.scenario.steps.iter().enumerate() {
@@ -243,14 +246,16 @@ impl DryRun<'_> {
         }
     }
 
-    /// The kind and name of each object that a step needs. A step that cannot run is recorded, and needs none.
+    /// The kind and name of each object that a step needs. A step that cannot run is recorded, and
+    /// needs none.
     fn objects_of(&mut self, step: &Step, lines: &[Line]) -> Vec<(&'static str, String)> {
         let find = || needed_objects(step, self.subject.config.built_ins, self.own);
         let objects = self.known.entry((step.ty, step.value.clone())).or_insert_with(find).clone();
         objects.inspect_err(|problem| self.add_step(lines, problem)).unwrap_or_default()
     }
 
-    /// The objects of a variant. A derived one may have more than the manifests, so they are not known.
+    /// The objects of a variant. A derived one may have more than the manifests, so they are not
+    /// known.
     async fn variant(
         &self,
         name: &str,

@@ -1,4 +1,5 @@
-//! How a scenario has ended. The steps begin this record, each later stage may change it, and it becomes the scenario's result.
+//! How a scenario has ended. The steps begin this record, each later stage may change it, and it
+//! becomes the scenario's result.
 
 use super::tick::Tick;
 use crate::{

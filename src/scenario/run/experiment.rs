@@ -1,4 +1,5 @@
-//! The one way in which mutants and general mistakes are tried: the baseline, a cheap first round, and a second for what is still open.
+//! The one way in which mutants and general mistakes are tried: the baseline, a cheap first round,
+//! and a second for what is still open.
 
 use crate::{
     report::Purpose,
@@ -6,7 +7,8 @@ use crate::{
     verdicts::{ScenarioResult, mistakes::MutationRun},
 };
 
-/// Changes to the manifests of one system, with the scenarios that should notice them. It runs nothing itself.
+/// Changes to the manifests of one system, with the scenarios that should notice them. It runs
+/// nothing itself.
 pub(crate) trait Experiment {
     /// Its scenarios on the unchanged manifests.
     fn baseline(&self) -> &[Case];

@@ -13,7 +13,8 @@ use crate::{
 use cucumber::gherkin::StepType;
 use std::time::Duration;
 
-/// After a failed start, runs the checks that follow it without the target. The first one that the files violate ends the scenario instead.
+/// After a failed start, runs the checks that follow it without the target. The first one that the
+/// files violate ends the scenario instead.
 pub(super) async fn judge(case: &Case, world: &mut World, end: &mut End) {
     let Some(start) = end.failure.as_ref().filter(|failure| failure.is_violation()) else { return };
     if !world.has_only_files() || case.mutant.is_some() {

@@ -42,7 +42,8 @@ fn is_open_fault(subject: &Subject, finding: &Finding) -> bool {
     (finding.severity == Severity::Error || may_stop_redis) && !is_accepted
 }
 
-/// One line for each reason why a server cannot be tested. `stand_ins` is given if no image can be pulled.
+/// One line for each reason why a server cannot be tested. `stand_ins` is given if no image can be
+/// pulled.
 pub(crate) async fn obstacles(subject: &Subject, stand_ins: Option<&Programs>) -> Vec<String> {
     let Ok(set) = subject.manifests().await else { return Vec::new() };
     let untested = subject

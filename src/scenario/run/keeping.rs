@@ -18,7 +18,8 @@ use std::{
 #[derive(Default)]
 pub struct Keeping {
     most: usize,
-    /// System, guarantee and scenario: a second repetition of what is kept already shows nothing new.
+    /// System, guarantee and scenario: a second repetition of what is kept already shows nothing
+    /// new.
     chosen: RefCell<BTreeSet<[String; 3]>>,
     kept: RefCell<Vec<Kept>>,
     let_go: Cell<usize>,
@@ -40,7 +41,8 @@ impl Keeping {
         Self { most, ..Self::default() }
     }
 
-    /// Leaves interrupted scenarios up until [`Self::clean_up`], so that the report does not wait for that.
+    /// Leaves interrupted scenarios up until [`Self::clean_up`], so that the report does not wait
+    /// for that.
     pub(crate) fn with_late_cleanup(self) -> Self {
         Self { interrupted: Some(RefCell::default()), ..self }
     }
@@ -57,8 +59,8 @@ impl Keeping {
         })
     }
 
-    /// Whether a scenario that has ended so is to stay up: it is violated or broken, there is something to look at, it keeps no others
-    /// waiting, and there is room.
+    /// Whether a scenario that has ended so is to stay up: it is violated or broken, there is
+    /// something to look at, it keeps no others waiting, and there is room.
     pub(super) fn takes(
         &self,
         case: &Case,
@@ -93,7 +95,8 @@ impl Keeping {
         self.kept.take()
     }
 
-    /// How many were taken down since there was no room, since another repetition of theirs is kept, or since all others waited for them.
+    /// How many were taken down since there was no room, since another repetition of theirs is
+    /// kept, or since all others waited for them.
     #[must_use]
     pub fn let_go(&self) -> usize {
         self.let_go.get()

@@ -1,6 +1,7 @@
 //! Measures whether the run waits for a processor, and starts fewer scenarios while it does.
 //!
-//! On `local`, the process that runs the steps is also kubelet, DNS and Service. When it waits, probes and elections time out.
+//! On `local`, the process that runs the steps is also kubelet, DNS and Service. When it waits,
+//! probes and elections time out.
 
 use std::{
     fs,
@@ -57,7 +58,8 @@ fn time_in_run_queue() -> Duration {
         .map_or(Duration::ZERO, Duration::from_nanos)
 }
 
-/// How many of the allowed jobs the machine can take. It rises slowly, because a scenario causes most of its load after its start.
+/// How many of the allowed jobs the machine can take. It rises slowly, because a scenario causes
+/// most of its load after its start.
 pub(super) struct Throttle {
     pub(super) jobs: usize,
     least: usize,

@@ -1,4 +1,5 @@
-//! The experiment with the general mistakes in a system: first whether Redis starts with each and takes it, then every scenario under it.
+//! The experiment with the general mistakes in a system: first whether Redis starts with each and
+//! takes it, then every scenario under it.
 
 use super::{
     NOTHING_TO_CHANGE,
@@ -37,7 +38,8 @@ pub(crate) struct Challenge {
     candidates: Vec<Candidate>,
     targeted: Vec<Targeted>,
     is_target_in_use: bool,
-    /// They start each Redis with and without each mistake. A fatal start is thus awaited once, and not by every scenario.
+    /// They start each Redis with and without each mistake. A fatal start is thus awaited once, and
+    /// not by every scenario.
     starts: Vec<Case>,
 }
 
@@ -77,7 +79,8 @@ impl Experiment for Challenge {
         &self.cases
     }
 
-    /// A general mistake names no step that must fail, so a guarantee that is red already would seem to notice each.
+    /// A general mistake names no step that must fail, so a guarantee that is red already would
+    /// seem to notice each.
     fn needs_baseline(&self) -> bool {
         true
     }
@@ -205,7 +208,8 @@ impl Challenge {
         self.cases.iter().filter(|case| case.feature == feature && case.guarantee == id).collect()
     }
 
-    /// Whether the guarantee held under a mistake that it should notice. A check of recovery may leave the data to another guarantee.
+    /// Whether the guarantee held under a mistake that it should notice. A check of recovery may
+    /// leave the data to another guarantee.
     fn touches(&self, mistake: &Mistake, fate: &MistakeFate, guarantee: &Challenged) -> bool {
         let has_held = guarantee.mistakes.iter().any(|attempt| {
             attempt.mutant == mistake.mutant.name && attempt.reaction == Reaction::Holds
@@ -233,7 +237,8 @@ impl Challenge {
                 .any(targeted::checks_data)
     }
 
-    /// `unchanged` has the starts without a mistake, by their Redis and settings. Mistakes share them.
+    /// `unchanged` has the starts without a mistake, by their Redis and settings. Mistakes share
+    /// them.
     fn add_starts(
         &mut self,
         mistake: &'static Mistake,
@@ -581,7 +586,8 @@ mod tests {
     use rstest::rstest;
     use std::cell::RefCell;
 
-    const REDIS: &str = "{apiVersion: v1, kind: Pod, metadata: {name: kv, labels: {app: kv}}, spec: {containers: [{name: kv, image: 'redis:7'}]}}";
+    const REDIS: &str = "{apiVersion: v1, kind: Pod, metadata: {name: kv, labels: {app: kv}}, \
+                         spec: {containers: [{name: kv, image: 'redis:7'}]}}";
 
     fn case(id: &str, first: &str) -> Case {
         let step = |ty, text: &str| {
@@ -618,7 +624,8 @@ mod tests {
         }
     }
 
-    /// `failures` has the number of the step at which these fail: `before` and `after` for the starts, `RUN-1` and `READ-1`.
+    /// `failures` has the number of the step at which these fail: `before` and `after` for the
+    /// starts, `RUN-1` and `READ-1`.
     fn challenge(
         name: &str,
         failures: &[(&str, usize)],

@@ -1,6 +1,8 @@
-//! Runs cases: a scenario of a system, perhaps under a mutant, each in a world of its own; it judges only whether a mutant was noticed.
+//! Runs cases: a scenario of a system, perhaps under a mutant, each in a world of its own; it
+//! judges only whether a mutant was noticed.
 //!
-//! Cucumber gives the phrases and their functions; the loop is ours, since a case is more than a scenario (`docs/decisions/0003-own-executor.md`).
+//! Cucumber gives the phrases and their functions; the loop is ours, since a case is more than a
+//! scenario (`docs/decisions/0003-own-executor.md`).
 
 mod answer;
 mod attempt;
@@ -94,8 +96,8 @@ pub struct Runner {
 }
 
 impl Runner {
-    /// Runs all cases, those first that keep others waiting, and gives their results in the order of the cases.
-    /// `finished` gets each result as it comes.
+    /// Runs all cases, those first that keep others waiting, and gives their results in the order
+    /// of the cases. `finished` gets each result as it comes.
     ///
     /// Must be polled on one thread (a `LocalSet` or `block_on`): steps are not `Send`.
     pub(crate) async fn run_reporting(
@@ -229,7 +231,8 @@ impl Runner {
         }
     }
 
-    /// Passes on what a step waits for; whatever the words of a wait quote, no secret of theirs is shown.
+    /// Passes on what a step waits for; whatever the words of a wait quote, no secret of theirs is
+    /// shown.
     fn waits_of(&self, index: usize) -> impl Fn(Option<Waiting>) + Send + Sync + use<> {
         let (events, redactor) = (self.events.clone(), self.store.redactor().clone());
         move |waiting| {

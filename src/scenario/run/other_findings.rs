@@ -1,4 +1,5 @@
-//! Adds to the verdict of a system what none of its scenarios reports: the findings of `check`, and crashes behind another fault.
+//! Adds to the verdict of a system what none of its scenarios reports: the findings of `check`, and
+//! crashes behind another fault.
 
 use crate::{
     base::redact::Redactor,
@@ -12,7 +13,8 @@ use crate::{
     },
 };
 
-/// An error of `check` fails the run only if that `is_whole`: the exit code of a narrower run is about the scenarios that were chosen.
+/// An error of `check` fails the run only if that `is_whole`: the exit code of a narrower run is
+/// about the scenarios that were chosen.
 pub(crate) async fn add_other_findings(
     verdict: &mut Verdict,
     subject: &Subject,
@@ -80,7 +82,8 @@ pub(crate) async fn add_other_findings(
     }
 }
 
-/// The predictions whose cause is not known. A guarantee's own finding has the cause of the only prediction for its line.
+/// The predictions whose cause is not known. A guarantee's own finding has the cause of the only
+/// prediction for its line.
 fn not_yet_reported(
     predictions: &[Finding],
     known: &[Finding],
@@ -95,7 +98,8 @@ fn not_yet_reported(
                 || is_alone && is_of_guarantee(other) && other.place == predicted.place
         })
     };
-    // What the files leave open, the scenarios have tried. But none enforces the policy of a network plugin.
+    // What the files leave open, the scenarios have tried. But none enforces the policy of a
+    // network plugin.
     let was_tried = |predicted: &Finding| {
         predicted.severity == Severity::Untested && !rules::is_about_connection(predicted)
     };

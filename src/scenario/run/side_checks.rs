@@ -1,4 +1,5 @@
-//! Finds the guarantees of which only side checks could run. They are not tested, whatever those checks say.
+//! Finds the guarantees of which only side checks could run. They are not tested, whatever those
+//! checks say.
 
 use crate::{
     plan::spec::Property,
@@ -34,7 +35,8 @@ impl Depth {
     }
 }
 
-/// Marks each scenario that could not run and that no passed one replaces. Each result belongs to the case with the same index.
+/// Marks each scenario that could not run and that no passed one replaces. Each result belongs to
+/// the case with the same index.
 pub(crate) fn mark_untried(cases: &[Case], results: &mut [ScenarioResult]) {
     let key = |case: &Case| (case.subject.system.name.clone(), case.guarantee.clone());
     let mut deepest = BTreeMap::<_, Option<Depth>>::new();

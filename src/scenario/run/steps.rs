@@ -57,7 +57,8 @@ impl Runner {
         end
     }
 
-    /// Whether a time is all that the scenario has missed. The steps after the late one run for this, so that a repetition hides no loss.
+    /// Whether a time is all that the scenario has missed. The steps after the late one run for
+    /// this, so that a repetition hides no loss.
     pub(super) async fn is_only_late(
         &self,
         index: usize,
@@ -91,7 +92,8 @@ impl Runner {
         }
     }
 
-    /// Names the step in the progress and in the timeline. Before a fault, a demo shows the healthy deployment for a moment.
+    /// Names the step in the progress and in the timeline. Before a fault, a demo shows the healthy
+    /// deployment for a moment.
     async fn announce(
         &self,
         case_index: usize,
@@ -122,7 +124,8 @@ impl Runner {
         }
     }
 
-    /// Calls the function of the step, and reports its waits and its clients meanwhile. `None` if the run is interrupted.
+    /// Calls the function of the step, and reports its waits and its clients meanwhile. `None` if
+    /// the run is interrupted.
     async fn call(&self, case_index: usize, step: &BoundStep, world: &mut World) -> Option<Step> {
         let clients = world.clients();
         tokio::select! {
@@ -133,7 +136,8 @@ impl Runner {
     }
 }
 
-/// Whether the line that begins with this step injects a fault. The line of a definition has several steps.
+/// Whether the line that begins with this step injects a fault. The line of a definition has
+/// several steps.
 fn line_injects_fault(scenario: &Scenario, first: usize) -> bool {
     let mut of_line = (first..scenario.steps.len())
         .take_while(|index| *index == first || scenario.continues(*index));
@@ -157,7 +161,8 @@ pub(super) async fn explain(world: &World, step: &BoundStep, failure: Failure) -
     with_fix(world, step, world.explained(failure)).await
 }
 
-/// Ends the scenario with the failure, unless the step is only recommended. Says whether the next step runs.
+/// Ends the scenario with the failure, unless the step is only recommended. Says whether the next
+/// step runs.
 fn fail_or_warn(
     scenario: &Scenario,
     step_index: usize,

@@ -1,4 +1,5 @@
-//! Makes a mutant for each setting and field that a scenario checks, and says which scenarios the other mistakes touch.
+//! Makes a mutant for each setting and field that a scenario checks, and says which scenarios the
+//! other mistakes touch.
 
 use crate::{
     manifest::{ManifestSet, Roles},
@@ -97,7 +98,8 @@ fn free_name(change: &Counterexample, taken: &[Targeted]) -> String {
     name
 }
 
-/// Only the check with this index, on the files. A changed field may keep a pod from starting, or give it privileges.
+/// Only the check with this index, on the files. A changed field may keep a pod from starting, or
+/// give it privileges.
 fn without_deployment(case: &Case, index: usize, set: &ManifestSet) -> Case {
     let given = match last_named(case, index, "variant") {
         Some(variant) => format!("the manifests of the variant \"{variant}\""),
@@ -130,7 +132,8 @@ fn last_named<'c>(case: &'c Case, index: usize, kind: &str) -> Option<&'c str> {
         .map(|(_, name)| name)
 }
 
-/// The steps that can violate the guarantee, with their index. Preconditions and recommendations cannot.
+/// The steps that can violate the guarantee, with their index. Preconditions and recommendations
+/// cannot.
 fn decisive_steps(case: &Case) -> impl Iterator<Item = (usize, (&Step, StepType))> {
     let required = case
         .scenario

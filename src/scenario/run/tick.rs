@@ -1,4 +1,5 @@
-//! Decides what a scenario has earned whose steps have all passed. A step asks a narrow question; these are about the whole run.
+//! Decides what a scenario has earned whose steps have all passed. A step asks a narrow question;
+//! these are about the whole run.
 
 use crate::{
     base::assumption::Assumption,

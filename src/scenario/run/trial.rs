@@ -27,7 +27,8 @@ pub struct Trial {
 }
 
 impl Trial {
-    /// The trials of every mutant that `selected` takes and whose guarantee one of the subjects has.
+    /// The trials of every mutant that `selected` takes and whose guarantee one of the subjects
+    /// has.
     #[must_use]
     pub(crate) fn among(
         built_ins: BuiltIns,
@@ -45,7 +46,8 @@ impl Trial {
                 if baseline.is_empty() {
                     continue;
                 }
-                // A document states the rule first and the special cases, at which such a mutant aims, afterwards.
+                // A document states the rule first and the special cases, at which such a mutant
+                // aims, afterwards.
                 let mut mutated: Vec<Case> = baseline
                     .iter()
                     .rev()

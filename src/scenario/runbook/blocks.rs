@@ -1,4 +1,5 @@
-//! Reads a Markdown document: its shell blocks and its tables, each with file, line and heading. The only place that knows Markdown.
+//! Reads a Markdown document: its shell blocks and its tables, each with file, line and heading.
+//! The only place that knows Markdown.
 
 use crate::manifest::Place;
 use pulldown_cmark::{CodeBlockKind, Event, Options, Parser, Tag, TagEnd};
@@ -206,7 +207,8 @@ impl Document {
 }
 
 impl Block {
-    /// Leaves out every command that the predicate names; a command with continuation lines is one. The numbers of other lines stay.
+    /// Leaves out every command that the predicate names; a command with continuation lines is one.
+    /// The numbers of other lines stay.
     ///
     /// # Errors
     /// [`MarkdownError::NothingToEdit`] where it names none: `wanted` says what was looked for.
@@ -261,7 +263,8 @@ impl Block {
     }
 }
 
-/// The lines of a text, with their ends; a line that ends in a backslash belongs together with the next.
+/// The lines of a text, with their ends; a line that ends in a backslash belongs together with the
+/// next.
 fn commands(text: &str) -> Vec<&str> {
     let mut commands = Vec::new();
     let mut start = 0;
@@ -314,7 +317,11 @@ mod tests {
     use super::*;
     use rstest::rstest;
 
-    const TEXT: &str = "# Redis\n\n```bash\nls\n```\n\n## Back up `it`\n\n1. first\n\n   ```bash\n   # runbook: backup\n   kubectl exec x -- \\\n     redis-cli --rdb /tmp/a\n   kubectl cp a b\n   ```\n\n```yaml\na: 1\n```\n\n| Server | Redis DB | Port |\n|---|---|---|\n| `postgres` | 0 | 8001 |\n| calculator | N/A |\n";
+    const TEXT: &str = "# Redis\n\n```bash\nls\n```\n\n## Back up `it`\n\n1. first\n\n   \
+                        ```bash\n   # runbook: backup\n   kubectl exec x -- \\\n     redis-cli \
+                        --rdb /tmp/a\n   kubectl cp a b\n   ```\n\n```yaml\na: 1\n```\n\n| Server \
+                        | Redis DB | Port |\n|---|---|---|\n| `postgres` | 0 | 8001 |\n| \
+                        calculator | N/A |\n";
 
     fn document() -> Document {
         Document::parse(TEXT, Path::new("README.md"))

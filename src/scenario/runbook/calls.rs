@@ -1,4 +1,5 @@
-//! Finds the calls of `kubectl` and `docker` in a script, and in the scripts that it names, without running them.
+//! Finds the calls of `kubectl` and `docker` in a script, and in the scripts that it names, without
+//! running them.
 
 use super::verbs::{has_variable_verb, refusal_by_docker, unsupported};
 use std::{
@@ -29,7 +30,8 @@ pub(crate) struct Calls {
 }
 
 impl Calls {
-    /// `folder` is where the script runs, if that exists before the run. Only files below it or the repository's `root` are read.
+    /// `folder` is where the script runs, if that exists before the run. Only files below it or the
+    /// repository's `root` are read.
     pub(crate) fn of(script: &str, root: &Path, folder: Option<&Path>) -> Self {
         Reader {
             root,
@@ -40,7 +42,8 @@ impl Calls {
         .script(script)
     }
 
-    /// The same for a command on this machine, which runs in `root` with the machine's own `docker`.
+    /// The same for a command on this machine, which runs in `root` with the machine's own
+    /// `docker`.
     pub(crate) fn on_this_machine(script: &str, root: &Path) -> Self {
         Reader { root, folder: Some(root.into()), has_real_docker: true, read: BTreeSet::new() }
             .script(script)
@@ -189,7 +192,8 @@ fn without_here_documents(script: &str) -> String {
     kept.join("\n").replace("\\\n", " ")
 }
 
-/// The script cut at each operator outside quotes, without its comments, up to the `end` of a substitution.
+/// The script cut at each operator outside quotes, without its comments, up to the `end` of a
+/// substitution.
 fn commands(letters: &mut Chars<'_>, end: Option<char>, depth: usize) -> Vec<String> {
     let mut all = Vec::new();
     let mut command = String::new();

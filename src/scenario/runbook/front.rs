@@ -1,4 +1,5 @@
-//! A `kubectl` for a person: a runbook's own, at a path that can be called from any terminal of this machine.
+//! A `kubectl` for a person: a runbook's own, at a path that can be called from any terminal of
+//! this machine.
 
 use super::{RunbookError, scope::Scope, server::Server};
 use crate::{manifest::LoadOptions, targets::Target};

@@ -1,4 +1,5 @@
-//! Keeps a procedure from the user's own Docker, cluster and Redis when it does not look its tools up on the PATH.
+//! Keeps a procedure from the user's own Docker, cluster and Redis when it does not look its tools
+//! up on the PATH.
 //!
 //! It prevents accidents and is no sandbox: a procedure still has the user's files and network.
 
@@ -24,7 +25,8 @@ use tokio::{
 /// A script may name these folders although they are not on the PATH.
 const USUAL_FOLDERS: [&str; 7] =
     ["/bin", "/sbin", "/usr/bin", "/usr/sbin", "/usr/local/bin", "/opt/homebrew/bin", "/snap/bin"];
-/// Variables with these beginnings choose a daemon or a cluster. In a pod, `KUBERNETES_SERVICE_HOST` does.
+/// Variables with these beginnings choose a daemon or a cluster. In a pod,
+/// `KUBERNETES_SERVICE_HOST` does.
 const OF_CONNECTIONS: [&str; 6] = [
     "DOCKER_CONTEXT",
     "DOCKER_TLS",
@@ -44,7 +46,8 @@ pub(super) struct Isolation {
 }
 
 impl Isolation {
-    /// Points every client of Docker and Kubernetes that the command starts to a port which refuses it.
+    /// Points every client of Docker and Kubernetes that the command starts to a port which refuses
+    /// it.
     pub(super) async fn of(command: &mut Command, server: &Server) -> io::Result<Self> {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
         let address = listener.local_addr()?;
@@ -82,8 +85,8 @@ impl Isolation {
         self.has_refused.load(Ordering::Relaxed)
     }
 
-    /// Starts the command. Where this process may mount, the command sees `program` at the path of each installed tool,
-    /// and cannot write to the `protected` folders.
+    /// Starts the command. Where this process may mount, the command sees `program` at the path of
+    /// each installed tool, and cannot write to the `protected` folders.
     pub(super) fn spawn(
         &self,
         command: &mut Command,
@@ -100,7 +103,8 @@ impl Isolation {
             .unwrap_or_else(|panic| std::panic::resume_unwind(panic))
     }
 
-    /// The files behind the installed tools. One that serves other names too, such as `busybox` or `snap`, is left out.
+    /// The files behind the installed tools. One that serves other names too, such as `busybox` or
+    /// `snap`, is left out.
     fn files(&self) -> BTreeSet<PathBuf> {
         let files = self.installed.iter().filter_map(|(path, _)| path.canonicalize().ok());
         files.filter(|file| Tool::named(&file.to_string_lossy()).is_some()).collect()
@@ -121,7 +125,8 @@ fn installed_tools() -> Vec<(PathBuf, Tool)> {
     installed
 }
 
-/// Bash functions for the clients of Redis, which take no address from a variable. They work without a mount, and with any PATH.
+/// Bash functions for the clients of Redis, which take no address from a variable. They work
+/// without a mount, and with any PATH.
 fn redirections(installed: &[(PathBuf, Tool)]) -> String {
     let mut functions = BTreeSet::new();
     for (path, _) in installed.iter().filter(|(_, tool)| *tool == Tool::RedisClient) {
@@ -140,7 +145,8 @@ fn needs_no_quotes(word: &str) -> bool {
     word.chars().all(|letter| letter.is_ascii_alphanumeric() || "/._-@+".contains(letter))
 }
 
-/// Mounts the program over these files and makes the folders read-only, for this thread only. It does nothing if it may not mount.
+/// Mounts the program over these files and makes the folders read-only, for this thread only. It
+/// does nothing if it may not mount.
 #[cfg(target_os = "linux")]
 fn cover(files: &BTreeSet<PathBuf>, program: &Path, protected: &[PathBuf]) -> io::Result<()> {
     use nix::{

@@ -1,4 +1,5 @@
-//! The program behind `kubectl` and the other tools in a runbook, and of what `verify --keep` keeps: hands its arguments to the harness and shows what comes back.
+//! The program behind `kubectl` and the other tools in a runbook, and of what `verify --keep`
+//! keeps: hands its arguments to the harness and shows what comes back.
 //!
 //! It understands nothing itself, so that parsing, printing and refusing are in one place.
 
@@ -18,7 +19,8 @@ use std::{
     thread,
 };
 
-/// What a shell reports of a program that wrote to a closed pipe: 128 + SIGPIPE, as the real `kubectl` ends.
+/// What a shell reports of a program that wrote to a closed pipe: 128 + SIGPIPE, as the real
+/// `kubectl` ends.
 const CLOSED_PIPE: u8 = 141;
 
 /// Whether this program was started under the name of a runbook's tool, such as `kubectl`.
@@ -49,7 +51,8 @@ fn call() -> Result<u8, String> {
     let program = own_name();
     let outside = || {
         format!(
-            "this {program} is redis-conformance and works in its runbooks only ({SOCKET} is not set), or by the whole path that `verify --keep` prints"
+            "this {program} is redis-conformance and works in its runbooks only ({SOCKET} is not \
+             set), or by the whole path that `verify --keep` prints"
         )
     };
     let broken_off =
@@ -94,8 +97,8 @@ fn call() -> Result<u8, String> {
     }
 }
 
-/// The socket above the directory of the file that was called by its path: a person's terminal needs no environment, and none of
-/// another target leads astray.
+/// The socket above the directory of the file that was called by its path: a person's terminal
+/// needs no environment, and none of another target leads astray.
 fn beside() -> Option<PathBuf> {
     let called = PathBuf::from(env::args_os().next()?);
     let bin = called.parent().filter(|bin| !bin.as_os_str().is_empty())?;

@@ -1,4 +1,5 @@
-//! Runs runbooks as written: blocks of Markdown under bash, with a `kubectl` and a `docker` on their PATH that map to the target's verbs.
+//! Runs runbooks as written: blocks of Markdown under bash, with a `kubectl` and a `docker` on
+//! their PATH that map to the target's verbs.
 //!
 //! It judges nothing: what a block printed and how it ended goes back to the step that asked.
 

@@ -1,4 +1,5 @@
-//! Output that cannot grow without bound: its beginning, its end, and how much was left out between.
+//! Output that cannot grow without bound: its beginning, its end, and how much was left out
+//! between.
 
 use std::collections::VecDeque;
 

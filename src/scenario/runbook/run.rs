@@ -31,13 +31,16 @@ use tokio::{
     time::timeout,
 };
 
-/// Between SIGTERM and SIGKILL for a block that ran out of time, and for output that is still on its way.
+/// Between SIGTERM and SIGKILL for a block that ran out of time, and for output that is still on
+/// its way.
 const GRACE: Duration = Duration::from_secs(1);
-/// A runbook that reaches another kubectl than ours, by its full path, must not find the user's own cluster.
+/// A runbook that reaches another kubectl than ours, by its full path, must not find the user's own
+/// cluster.
 const NO_CLUSTER: &str = "/dev/null";
 /// Why a block has no verdict if a real client has connected to the address that it was given.
-const REAL_CLIENT: &str = "a program of this machine tried to reach Docker or a cluster and was refused; \
-    call `docker` and `kubectl` by these names, which act on the scenario";
+const REAL_CLIENT: &str = "a program of this machine tried to reach Docker or a cluster and was \
+                           refused; call `docker` and `kubectl` by these names, which act on the \
+                           scenario";
 /// Where the block's own shell is to note the line that failed.
 const FAILED_LINE: &str = "REDIS_CONFORMANCE_FAILED_LINE";
 
@@ -118,7 +121,8 @@ impl RunbookOutput {
         self.ended == Ended::Code(0)
     }
 
-    /// All of it as text for the evidence: how it ended, what was changed, both streams, and each call of `kubectl`.
+    /// All of it as text for the evidence: how it ended, what was changed, both streams, and each
+    /// call of `kubectl`.
     #[must_use]
     pub fn transcript(&self) -> String {
         let lines = |title: &str, text: &str| {
@@ -156,7 +160,8 @@ pub struct Runbook {
 }
 
 impl Runbook {
-    /// Runs blocks with this very program as their `kubectl`; sockets are made in `room`, which should lie on a local file system.
+    /// Runs blocks with this very program as their `kubectl`; sockets are made in `room`, which
+    /// should lie on a local file system.
     ///
     /// # Errors
     /// [`RunbookError::NoRoom`] where this program's path cannot be found.
@@ -178,7 +183,8 @@ impl Runbook {
         self
     }
 
-    /// Runs a block with `bash -euo pipefail` in a directory, ends all its processes at its end or after `limit`, and gives what came of it.
+    /// Runs a block with `bash -euo pipefail` in a directory, ends all its processes at its end or
+    /// after `limit`, and gives what came of it.
     ///
     /// When the future is dropped, its processes are ended too.
     ///
@@ -239,7 +245,8 @@ impl Runbook {
         let stderr = child.stderr.take().map(|stream| keep(&mut readers, stream));
         let ended = wait(&mut child, &group, limit).await.map_err(no_shell)?;
         drop(group);
-        // What has left the group may hold the streams open for ever; what it writes is not waited for.
+        // What has left the group may hold the streams open for ever; what it writes is not waited
+        // for.
         let _all_read =
             timeout(GRACE, async { while readers.join_next().await.is_some() {} }).await;
         let failed_line = tokio::fs::read_to_string(failed_line)
@@ -261,7 +268,8 @@ impl Runbook {
     }
 }
 
-/// The block, moved down so that bash counts the lines of the Markdown file; on the empty line before it a trap notes the line that fails.
+/// The block, moved down so that bash counts the lines of the Markdown file; on the empty line
+/// before it a trap notes the line that fails.
 fn script(block: &Block) -> String {
     let trap = format!("trap 'echo \"$LINENO\" > \"${FAILED_LINE}\"' ERR");
     let above = usize::try_from(block.place.line).unwrap_or(1).saturating_sub(2);

@@ -1,4 +1,5 @@
-//! The harness's side of our `kubectl`: a socket in a directory of its own, one connection a call, each carried out on the target.
+//! The harness's side of our `kubectl`: a socket in a directory of its own, one connection a call,
+//! each carried out on the target.
 
 use super::{
     kubectl::short_path,
@@ -48,7 +49,8 @@ pub struct KubectlCall {
     pub(crate) lifecycle: Lifecycle,
 }
 
-/// Why a call failed that the document may have right: then the step must not say that the runbook does not work.
+/// Why a call failed that the document may have right: then the step must not say that the runbook
+/// does not work.
 #[derive(Clone, Debug)]
 pub enum Trouble {
     /// The target lacks a capability.
@@ -91,7 +93,8 @@ pub(super) struct Server {
 }
 
 impl Server {
-    /// Begins to listen in a new directory within `room`, whose name begins with `name` and where each tool in `bin` leads to `program`.
+    /// Begins to listen in a new directory within `room`, whose name begins with `name` and where
+    /// each tool in `bin` leads to `program`.
     pub(super) async fn start(
         target: Arc<dyn Target>,
         room: &Path,
@@ -115,8 +118,8 @@ impl Server {
         Ok(Self { room, calls, listening })
     }
 
-    /// A file of the server, which goes with it: `bin`, which must come first on the PATH, the socket for `kubectl`, or one
-    /// for the run's own use.
+    /// A file of the server, which goes with it: `bin`, which must come first on the PATH, the
+    /// socket for `kubectl`, or one for the run's own use.
     pub(super) fn file(&self, name: &str) -> PathBuf {
         self.room.join(name)
     }
@@ -143,7 +146,8 @@ fn prepare(
     program: &Path,
     tools: &[(String, Tool)],
 ) -> io::Result<(PathBuf, net::UnixListener)> {
-    // A link into nothing would let the next kubectl on the PATH speak, to a cluster that is not meant.
+    // A link into nothing would let the next kubectl on the PATH speak, to a cluster that is not
+    // meant.
     fs::metadata(program)?;
     let room = own_directory(room, name)?;
     let bound = fs::create_dir(room.join("bin"))
@@ -326,7 +330,8 @@ async fn receive(mut reader: BufReader<OwnedReadHalf>, pieces: mpsc::Sender<Vec<
         if reader.read_exact(&mut piece).await.is_err() {
             return;
         }
-        // A verb that wants no more input has dropped the other end; the bytes are read all the same, to see the caller's end.
+        // A verb that wants no more input has dropped the other end; the bytes are read all the
+        // same, to see the caller's end.
         let _wanted = pieces.send(piece).await;
     }
 }

@@ -1,4 +1,5 @@
-//! The programs that a procedure does not get from this machine, because they would act on the user's own systems.
+//! The programs that a procedure does not get from this machine, because they would act on the
+//! user's own systems.
 
 use crate::base::products::FORKS;
 
@@ -24,7 +25,8 @@ const NAMES: [(Tool, &str); 8] = [
     (Tool::Sudo, "sudo doas"),
     (
         Tool::Outside,
-        "argocd crictl ctr flux helmfile k0s k3d k3s kind kubectx kubens microk8s minikube oc velero",
+        "argocd crictl ctr flux helmfile k0s k3d k3s kind kubectx kubens microk8s minikube oc \
+         velero",
     ),
     (Tool::Outside, "ansible ansible-playbook killall pkill scp service sftp ssh su systemctl"),
     (Tool::Outside, "aws az gcloud gsutil mc rclone restic s3cmd terraform tofu"),

@@ -1,4 +1,5 @@
-//! The words between our `kubectl` and the harness: one header line, then frames of tag, length and bytes.
+//! The words between our `kubectl` and the harness: one header line, then frames of tag, length and
+//! bytes.
 
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, path::PathBuf};
@@ -31,7 +32,8 @@ pub(super) struct Header {
 pub(super) enum Tag {
     /// To the harness: a piece of standard input; empty at its end.
     Input = b'i',
-    /// To the caller: standard input is wanted. Nothing reads it before, since it may belong to the next command of a script.
+    /// To the caller: standard input is wanted. Nothing reads it before, since it may belong to the
+    /// next command of a script.
     WantInput = b'w',
     /// To the caller: standard output.
     Out = b'o',

@@ -1,4 +1,5 @@
-//! Where the systems that come with the product lie: the checkout's files where there are any, else those in the program.
+//! Where the systems that come with the product lie: the checkout's files where there are any, else
+//! those in the program.
 
 use crate::{
     base::root::{Root, Under as _},
@@ -13,7 +14,8 @@ use std::{
 /// `features/` and `k8s/` as they were when the program was built.
 static EMBEDDED: &[(&str, &[u8])] = include!(concat!(env!("OUT_DIR"), "/embedded.rs"));
 
-/// The folder that holds `features/` and `k8s/`; `spare` is filled and taken where the current folder is no checkout.
+/// The folder that holds `features/` and `k8s/`; `spare` is filled and taken where the current
+/// folder is no checkout.
 ///
 /// # Errors
 /// When the embedded files cannot be written.
@@ -35,7 +37,8 @@ pub(crate) fn home(spare: &Path, root: &Root) -> Result<PathBuf, Problem> {
 /// What makes a folder a checkout.
 pub(crate) const CHECKOUT: [&str; 3] = ["Cargo.toml", "features", "k8s"];
 
-/// Whether the current folder has the sources of this package. A team's repository may have `features/` and `k8s/` too.
+/// Whether the current folder has the sources of this package. A team's repository may have
+/// `features/` and `k8s/` too.
 pub(crate) fn is_checkout(root: &Root) -> bool {
     CHECKOUT.iter().all(|name| Path::new(name).under(root).exists())
         && fs::read_to_string(Path::new("Cargo.toml").under(root))

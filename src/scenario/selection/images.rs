@@ -121,7 +121,8 @@ impl NeededImages {
     }
 }
 
-/// The manifests, those before an upgrade, and the variants. A run reports a variant that cannot be read only if it needs it.
+/// The manifests, those before an upgrade, and the variants. A run reports a variant that cannot be
+/// read only if it needs it.
 async fn sets_of(subject: &Subject) -> Result<Vec<Arc<ManifestSet>>, Arc<ManifestError>> {
     let mut sets = vec![subject.manifests().await?];
     sets.extend(subject.old().await.transpose()?);

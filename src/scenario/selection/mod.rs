@@ -1,4 +1,5 @@
-//! What the user chose to test, and where: systems or paths, values, guarantees and the target. It parses no command line.
+//! What the user chose to test, and where: systems or paths, values, guarantees and the target. It
+//! parses no command line.
 
 mod charts;
 mod choice;
@@ -32,7 +33,8 @@ pub(crate) struct Selection {
     pub(crate) names: Vec<String>,
     /// They replace those of the system. Several are one deployment.
     pub(crate) manifests: Vec<PathBuf>,
-    /// The names come from the config file, so the path of a system is read as that system reads it.
+    /// The names come from the config file, so the path of a system is read as that system reads
+    /// it.
     pub(crate) is_configured: bool,
     /// Several paths among the names are applied together, whether or not they need each other.
     pub(crate) is_one_deployment: bool,
@@ -53,7 +55,8 @@ pub(crate) struct Selection {
     pub(crate) applications: Option<Vec<String>>,
 }
 
-/// Whether nothing is at the path; a link that leads back to itself is something, which reading it will name.
+/// Whether nothing is at the path; a link that leads back to itself is something, which reading it
+/// will name.
 fn is_missing(path: &Path, root: &Root) -> bool {
     matches!(path.under(root).try_exists(), Ok(false))
 }
@@ -80,7 +83,8 @@ impl Selection {
         manifest::is_chart_reference(name, self.charts.chart_version.is_some(), self.trust.root())
     }
 
-    /// The files and folders of the command line that a run reads; a kustomization comes with what it builds on.
+    /// The files and folders of the command line that a run reads; a kustomization comes with what
+    /// it builds on.
     pub(crate) fn reads(&self, config: &Config) -> Vec<PathBuf> {
         let options = &self.load_options(config);
         let (roots, paths): (Vec<PathBuf>, Vec<PathBuf>) = self.manifests().partition(|path| {
@@ -158,7 +162,8 @@ impl Selection {
         }
     }
 
-    /// The same for a copy of the folder `here`. A file that is only in the `other` copy is left out; one in neither is that of `here`.
+    /// The same for a copy of the folder `here`. A file that is only in the `other` copy is left
+    /// out; one in neither is that of `here`.
     pub(crate) fn within(&self, copy: &Path, other: &Path, here: &Path) -> Self {
         let found = |path: &PathBuf| match (copy.join(path).exists(), other.join(path).exists()) {
             (true, _) => Some(path.clone()),
@@ -305,7 +310,8 @@ impl Selection {
                 )));
             }
             if !known.contains(&name.as_str()) && is_missing(Path::new(name), root) {
-                let wanted = "name a manifest file, a folder of manifests or a folder with a kustomization.yaml";
+                let wanted = "name a manifest file, a folder of manifests or a folder with a \
+                              kustomization.yaml";
                 return Err(Problem::usage(format!("{name} does not exist; {wanted}")));
             }
         }
@@ -316,7 +322,8 @@ impl Selection {
             let [name] = names.as_slice() else {
                 let example = config.built_ins.names().next().unwrap_or("SYSTEM");
                 return Err(Problem::usage(format!(
-                    "--manifests needs exactly one system, such as `verify {example} --manifests DIR`"
+                    "--manifests needs exactly one system, such as `verify {example} --manifests \
+                     DIR`"
                 )));
             };
             if !known.contains(&name.as_str()) {

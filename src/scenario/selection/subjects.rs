@@ -1,4 +1,5 @@
-//! From the names of a selection to what runs: systems as they are, and of each path its deployments.
+//! From the names of a selection to what runs: systems as they are, and of each path its
+//! deployments.
 
 use super::{
     Selection,
@@ -234,7 +235,8 @@ impl Selection {
         )
     }
 
-    /// The systems with their documents; `spare` holds what comes with the program where the current folder is no checkout.
+    /// The systems with their documents; `spare` holds what comes with the program where the
+    /// current folder is no checkout.
     ///
     /// # Errors
     /// A problem with a feature, or a guarantee that no document has.
@@ -292,7 +294,8 @@ impl Selection {
             })?;
             remarks.extend(is_built_in.then(|| {
                 format!(
-                    "the built-in guarantees of {name} were not tested: the config file has a system of that name; rename it to test both"
+                    "the built-in guarantees of {name} were not tested: the config file has a \
+                     system of that name; rename it to test both"
                 )
             }));
             return Ok((
@@ -343,7 +346,8 @@ impl Selection {
         for folder in [format!("k8s/{name}"), format!("./{name}")] {
             if self.manifests.is_empty() && Path::new(&folder).under(root).is_dir() {
                 remarks.push(format!(
-                    "{folder} was not tested: {name} has built-in example manifests; to test yours, add --manifests {folder}"
+                    "{folder} was not tested: {name} has built-in example manifests; to test \
+                     yours, add --manifests {folder}"
                 ));
             }
         }

@@ -1,4 +1,5 @@
-//! Turns the keys of a system in the config file into the flags of the same names, so that it is read as a path is.
+//! Turns the keys of a system in the config file into the flags of the same names, so that it is
+//! read as a path is.
 
 use super::{Charts, Selection};
 use crate::config_file::{Config, Source};
@@ -42,7 +43,8 @@ impl Selection {
             .collect()
     }
 
-    /// The system that the config file gives this path to, if the path alone would give other objects.
+    /// The system that the config file gives this path to, if the path alone would give other
+    /// objects.
     pub(super) fn system_at(&self, path: &Path, config: &Config) -> Option<Self> {
         let has_path = |source: &Source| {
             !source.is_one_path()

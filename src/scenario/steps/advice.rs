@@ -1,10 +1,12 @@
 //! The line and the change for a step that failed.
 //!
-//! The rules come first. Then comes what the step attached where it saw the fault: a correction, which must pass the guard, or a sentence.
+//! The rules come first. Then comes what the step attached where it saw the fault: a correction,
+//! which must pass the guard, or a sentence.
 //!
-//! A sentence that is right for every way in which the step can fail ends its doc comment, behind `Fix:` or `Unsafe fix:`.
-//! `{1}` stands for the first parameter of the step. A change that fits only some deployments has conditions, whose terms are in
-//! [`super::traits`]: `Fix with Sentinels, without a budget:`. `Fix otherwise:` applies if no earlier change does.
+//! A sentence that is right for every way in which the step can fail ends its doc comment, behind
+//! `Fix:` or `Unsafe fix:`. `{1}` stands for the first parameter of the step. A change that fits
+//! only some deployments has conditions, whose terms are in [`super::traits`]:
+//! `Fix with Sentinels, without a budget:`. `Fix otherwise:` applies if no earlier change does.
 
 use crate::{
     manifest::{Index, ManifestSet, Place, Roles, compose::in_compose_words, normal, roles::Redis},
@@ -81,7 +83,8 @@ fn fitting(changes: &[Change], holds: impl Fn(&str) -> bool) -> Option<Fix> {
     Fix::joined(fixes)
 }
 
-/// The failure of the present step with its fix: that of its definition, else its own, else that of its doc comment.
+/// The failure of the present step with its fix: that of its definition, else its own, else that of
+/// its doc comment.
 pub(crate) async fn with_fix(world: &World, step: &BoundStep, failure: Failure) -> Failure {
     let lines = world.stage.case.scenario.steps.fixes(world.step).iter();
     let defined: Vec<_> = lines
@@ -129,7 +132,8 @@ async fn advise_corrections(
             return None;
         }
         let text = format!(
-            "Use {value} only with `replicas: {tested}`, and change both together. These files have `replicas: {written}`."
+            "Use {value} only with `replicas: {tested}`, and change both together. These files \
+             have `replicas: {written}`."
         );
         return Some((Fix::advice(text, true), None));
     }
@@ -145,7 +149,8 @@ async fn advise_corrections(
     .await?;
     if edits_own_file && let Some(name) = &stage.overlay {
         fix.text = format!(
-            "{} The variant {name} shares this file: if only the variant needs the change, make it there.",
+            "{} The variant {name} shares this file: if only the variant needs the change, make \
+             it there.",
             fix.text
         );
     }
@@ -177,7 +182,8 @@ fn value_for_pod_count(correction: &Correction) -> Option<(String, Option<u64>)>
     }
 }
 
-/// The `replicas` of a server in the system's own manifests and in this scenario, if a variant or a procedure has scaled it.
+/// The `replicas` of a server in the system's own manifests and in this scenario, if a variant or a
+/// procedure has scaled it.
 async fn changed_pod_count(
     world: &World,
     own: &ManifestSet,
@@ -261,7 +267,8 @@ mod tests {
     const SINGLE: &str = "apiVersion: apps/v1
 kind: StatefulSet
 metadata: { name: redis }
-spec: { template: { spec: { containers: [{ name: redis, image: redis, args: [--appendonly, 'yes', --maxmemory, '0'] }] } } }
+spec: { template: { spec: { containers: [{ name: redis, image: redis, args: [--appendonly, 'yes', \
+                          --maxmemory, '0'] }] } } }
 ";
 
     fn with_traits<T>(manifests: &str, ask: impl FnOnce(&Traits<'_>) -> T) -> T {
@@ -296,7 +303,8 @@ spec: { template: { spec: { containers: [{ name: redis, image: redis, args: [--a
     #[case("maxUnavailable", false)]
     fn advice_knows_which_limit_a_budget_has(#[case] limit: &str, #[case] expected: bool) {
         let budget = format!(
-            "apiVersion: policy/v1\nkind: PodDisruptionBudget\nmetadata: {{ name: a }}\nspec: {{ {limit}: 1, selector: {{}} }}"
+            "apiVersion: policy/v1\nkind: PodDisruptionBudget\nmetadata: {{ name: a }}\nspec: {{ \
+             {limit}: 1, selector: {{}} }}"
         );
         assert_eq!(
             with_traits(&format!("{SINGLE}---\n{budget}"), |traits| traits

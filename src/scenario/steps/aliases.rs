@@ -1,4 +1,5 @@
-//! Released steps that mean nearly the same as a general one, which each comment names. Exact ones are in `src/plan/spec/aliases.feature`.
+//! Released steps that mean nearly the same as a general one, which each comment names. Exact ones
+//! are in `src/plan/spec/aliases.feature`.
 
 use crate::{
     plan::spec::declare,

@@ -38,7 +38,8 @@ pub(super) fn is_past_the_backup(world: &World) -> bool {
 pub(super) struct SlowSnapshots(Vec<Endpoint>);
 
 impl SlowSnapshots {
-    /// A few hundred keys are saved at once, so a backup that does not wait for its `BGSAVE` would be complete.
+    /// A few hundred keys are saved at once, so a backup that does not wait for its `BGSAVE` would
+    /// be complete.
     pub(super) async fn before(world: &mut World, commands: &str) -> Step<Self> {
         let mut slowed = Self::default();
         let has_bgsave = commands.to_uppercase().contains("BGSAVE");
@@ -91,7 +92,8 @@ impl SlowSnapshots {
         Ok(slowed)
     }
 
-    /// A snapshot that has begun stays slow. A Redis that has restarted meanwhile needs no reset, and may not answer.
+    /// A snapshot that has begun stays slow. A Redis that has restarted meanwhile needs no reset,
+    /// and may not answer.
     pub(super) async fn end(self, world: &mut World) -> Step {
         for endpoint in self.0 {
             let reply = world
@@ -112,7 +114,8 @@ fn count_keys(info: &str) -> u64 {
         .sum()
 }
 
-/// After a step has deleted the data between a backup and its restore, replaces the snapshots that still have it.
+/// After a step has deleted the data between a backup and its restore, replaces the snapshots that
+/// still have it.
 pub(super) async fn save_deletion(world: &mut World) -> Step {
     if !world.grounds.data_was_deleted || !may_restore_later(world) {
         return Ok(());
@@ -156,7 +159,8 @@ mod tests {
     fn the_keys_of_all_databases_count() {
         assert_eq!(
             super::count_keys(
-                "# Keyspace\r\ndb0:keys=300,expires=1,avg_ttl=0\r\ndb2:keys=7,expires=0,avg_ttl=0\r\n"
+                "# Keyspace\r\ndb0:keys=300,expires=1,avg_ttl=0\r\ndb2:keys=7,expires=0,avg_ttl=0\
+                 \r\n"
             ),
             307
         );

@@ -18,7 +18,8 @@ use cucumber::{
 };
 
 declare!(redis_answers: MayWrite);
-/// Asks the master, or with `CONFIG` and `ACL` each master. A list has spaces between its items; an error counts by its first word.
+/// Asks the master, or with `CONFIG` and `ACL` each master. A list has spaces between its items; an
+/// error counts by its first word.
 #[given(expr = "Redis answers {string} with {string}")]
 #[then(expr = "Redis answers {string} with {string}")]
 async fn redis_answers(
@@ -78,7 +79,8 @@ async fn compare_answer(world: &mut World, command: &str, expected: &str) -> Ste
 }
 
 declare!(there_is_no_finding: Names(1, "rule"));
-/// Fails if this rule, such as `snapshot-only`, finds its cause in the manifests or in the faults so far. It heals those that last.
+/// Fails if this rule, such as `snapshot-only`, finds its cause in the manifests or in the faults
+/// so far. It heals those that last.
 #[then(expr = "there is no finding {string}")]
 async fn there_is_no_finding(world: &mut World, id: String) -> Step {
     if !rules::ids().contains(&id.as_str()) {
@@ -102,7 +104,8 @@ async fn there_is_no_finding(world: &mut World, id: String) -> Step {
         Some(finding) => Err(Failure::violated(&finding.text).with_findings(findings)),
         None if is_observed || !has_fault && rules::needs_no_run(&id) => Ok(()),
         None => Err(Failure::skipped(format!(
-            "{id} was not ruled out; this step needs a fault after: Given clients have written keys"
+            "{id} was not ruled out; this step needs a fault after: Given clients have written \
+             keys"
         ))),
     }
 }

@@ -10,7 +10,8 @@ use std::{collections::BTreeMap, sync::Arc};
 #[derive(Default)]
 struct ClientPods(BTreeMap<String, Arc<Client>>);
 
-/// A client pod in this namespace, which policies let through. Its agent is not the one that polls Redis.
+/// A client pod in this namespace, which policies let through. Its agent is not the one that polls
+/// Redis.
 pub(super) async fn client_in(world: &mut World, namespace: &str) -> Step<Arc<Client>> {
     let target = world.stage.target().await?;
     admit_clients(target.as_ref(), namespace).await?;

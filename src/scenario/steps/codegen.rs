@@ -1,4 +1,5 @@
-//! What `#[given]`, `#[when]` and `#[then]` expand to. Two items differ from Cucumber's: `submit` and [`Expression`].
+//! What `#[given]`, `#[when]` and `#[then]` expand to. Two items differ from Cucumber's: `submit`
+//! and [`Expression`].
 
 use super::{
     Step, World,
@@ -34,7 +35,8 @@ pub(crate) struct Attribute {
 
 inventory::collect!(Attribute);
 
-/// Registers a step so that it returns its `Result`. Cucumber's own registration panics with the text of an error, which loses its type.
+/// Registers a step so that it returns its `Result`. Cucumber's own registration panics with the
+/// text of an error, which loses its type.
 macro_rules! register_step {
     // What the attribute hands over.
     ({
@@ -67,7 +69,8 @@ macro_rules! register_step {
             });
         };
     };
-    // Cucumber finds the text of each argument with seven closures of its own. One function does it for all.
+    // Cucumber finds the text of each argument with seven closures of its own. One function does it
+    // for all.
     (@body $step:tt [$($parsing:tt)*] let $name:ident = { let $pair:tt = $groups:ident.next() $($inline:tt)* }; $($rest:tt)*) => {
         ::cucumber::codegen::submit!(@body $step [$($parsing)* let $name = ::cucumber::codegen::next_argument(&mut $groups);] $($rest)*);
     };
@@ -81,7 +84,8 @@ macro_rules! register_step {
 }
 pub(crate) use register_step as submit;
 
-/// The text of the next parameter. One with several groups names them `__1_0`, `__1_1` and so on, and the first that has text counts.
+/// The text of the next parameter. One with several groups names them `__1_0`, `__1_1` and so on,
+/// and the first that has text counts.
 pub(crate) fn next_argument<'a>(
     groups: &mut (impl Iterator<Item = &'a (Option<String>, String)> + Clone),
 ) -> &'a str {
@@ -104,8 +108,8 @@ fn parameter_of(group: Option<&str>) -> Option<&str> {
     group?.strip_prefix("__")?.split('_').next()
 }
 
-/// One compiler of expressions for all steps. Each step has a type of its own for its parameters, so Cucumber's generic compiler would be
-/// built once for each.
+/// One compiler of expressions for all steps. Each step has a type of its own for its parameters,
+/// so Cucumber's generic compiler would be built once for each.
 pub(crate) struct Expression;
 
 impl Expression {

@@ -50,7 +50,8 @@ pub(super) struct Data {
     writing_since: usize,
     /// The databases that these steps wrote to.
     databases: BTreeSet<u32>,
-    /// The smallest bound on the loss that a fault has waited for, since the last check of such a bound.
+    /// The smallest bound on the loss that a fault has waited for, since the last check of such a
+    /// bound.
     aged_for: Option<Duration>,
     /// Set by the first fault, if the scenario allows a long loss.
     shortened: Option<Shortened>,
@@ -102,13 +103,17 @@ impl World {
         let (namespace, target) =
             (self.stage.redis()?.workload.namespace, self.stage.target().await?);
         if admit_clients(target.as_ref(), &namespace).await? {
-            self.stage.note("clients are let in by network policies of their own, beside those of the manifests");
+            self.stage.note(
+                "clients are let in by network policies of their own, beside those of the \
+                 manifests",
+            );
         }
         let client = client_or_new(self.data.client.take(), target, &namespace).await?;
         Ok(Arc::clone(self.data.client.insert(client)))
     }
 
-    /// What comes of one command, which is sent again as long as it meets no server: a busy cluster may not find a name for a moment.
+    /// What comes of one command, which is sent again as long as it meets no server: a busy cluster
+    /// may not find a name for a moment.
     pub(super) async fn reply(&mut self, endpoint: &Endpoint, words: &[&str]) -> Step<Reply> {
         let client = self.client().await?;
         Until::within(self.stage.default_timeout())
@@ -123,7 +128,8 @@ impl World {
             .await
     }
 
-    /// One command to Redis, which must answer; errors of Redis itself come back as an object with `error`.
+    /// One command to Redis, which must answer; errors of Redis itself come back as an object with
+    /// `error`.
     pub(crate) async fn command(&mut self, endpoint: &Endpoint, words: &[&str]) -> Step<Value> {
         match self.reply(endpoint, words).await?.answer {
             Answer::Value(value) => Ok(value.to_json()),
@@ -158,7 +164,8 @@ impl World {
             .collect())
     }
 
-    /// Before a fault, lets the writes grow older than the loss that the scenario allows. Otherwise it could not lose more than that.
+    /// Before a fault, lets the writes grow older than the loss that the scenario allows. Otherwise
+    /// it could not lose more than that.
     pub(super) async fn age_writes(&mut self, run: &Run) -> Step {
         let limits = self
             .stage
@@ -193,7 +200,8 @@ impl World {
     pub(super) async fn ledger(&mut self) -> Step<Ledger> {
         let run = self.run().await?;
         if run.has_own_clients() && run.write_progress().is_some() {
-            // A client that stopped while it waits for a connection would leave an outage without an end.
+            // A client that stopped while it waits for a connection would leave an outage without
+            // an end.
             run.await_masters(Some(RECONNECT)).await?;
             run.stop_clients().await?;
         }
@@ -202,7 +210,8 @@ impl World {
             .ok_or_else(nothing_written)
     }
 
-    /// Waits for recovery, as far as lasting faults allow, and compares the writes with what the masters have.
+    /// Waits for recovery, as far as lasting faults allow, and compares the writes with what the
+    /// masters have.
     pub(super) async fn comparison(&mut self) -> Step<(Ledger, Comparison)> {
         milder::require_finished_rollout(self).await?;
         updated_run(self).await?;
@@ -288,7 +297,8 @@ impl World {
     }
 }
 
-/// When each fault began. The first command or variant since the writes began counts too: it may hold up clients and end no process.
+/// When each fault began. The first command or variant since the writes began counts too: it may
+/// hold up clients and end no process.
 fn possible_faults_unix_ns(world: &World) -> Vec<u64> {
     let mut faults = world.faults_unix_ns();
     if let Some(acted) = world.fault.first_action_since(world.data.writing_since) {
@@ -335,7 +345,8 @@ fn record_writes(world: &mut World, data: run::Data) {
     );
 }
 
-/// A step has emptied this database, or all. That deletes the scenario's data only if clients have written there.
+/// A step has emptied this database, or all. That deletes the scenario's data only if clients have
+/// written there.
 pub(super) fn flushed(world: &mut World, database: Option<u32>) {
     world.grounds.data_was_deleted |= world
         .data
@@ -355,7 +366,8 @@ pub(crate) async fn keep_writing(world: &mut World, data: run::Data) -> Step {
     world.is_settled(&run, "before any fault", before).await.map_err(Failure::blocked)
 }
 
-/// Judges a long bound by the settings, once the shortened run has kept the older writes or lost some.
+/// Judges a long bound by the settings, once the shortened run has kept the older writes or lost
+/// some.
 async fn judge_shortened(
     world: &mut World,
     run: &Run,
@@ -409,7 +421,8 @@ async fn judge_shortened(
         (None, Some(changes)) => {
             if changes > 1 {
                 let why = format!(
-                    "may lose more: no save rule takes a snapshot within {} s for fewer than {changes} changes",
+                    "may lose more: no save rule takes a snapshot within {} s for fewer than \
+                     {changes} changes",
                     bound.as_secs()
                 );
                 world.not_asked("a quiet application".into(), &why);
@@ -423,7 +436,8 @@ async fn judge_shortened(
     Ok(())
 }
 
-/// When the last fault or other `When` step began, by the clock of the clients. Fails unless it came after the first writes.
+/// When the last fault or other `When` step began, by the clock of the clients. Fails unless it
+/// came after the first writes.
 pub(super) fn last_change_unix_ns(world: &World) -> Step<u64> {
     if world.fault.has_failed_before(world.step) {
         return Err(Failure::broken(Premise::ActionSucceeded.reason()));
@@ -432,7 +446,8 @@ pub(super) fn last_change_unix_ns(world: &World) -> Step<u64> {
         world.data.written.first().and_then(|(step, _)| world.fault.last_change_since(step + 1));
     let missing = || {
         Failure::broken(
-            "no fault follows the writes; add one or another `When` step, such as: When Redis is killed",
+            "no fault follows the writes; add one or another `When` step, such as: When Redis is \
+             killed",
         )
     };
     began.map(unix_ns).ok_or_else(missing)
@@ -445,21 +460,24 @@ fn nothing_written() -> Failure {
 }
 
 declare!(clients_have_written: RecordsWrites);
-/// Makes 300 writes to each master and records them. Streams get a consumer group and pending entries.
+/// Makes 300 writes to each master and records them. Streams get a consumer group and pending
+/// entries.
 #[given(expr = "clients have written {data}")]
 async fn clients_have_written(world: &mut World, data: words::Data) -> Step {
     if world.engine.impossible.is_some() { Ok(()) } else { write_data(world, data.0).await }
 }
 
 declare!(clients_keep_writing: RecordsWrites);
-/// Makes 200 writes per second until a step reads them back. The clients connect by the Service, the Sentinels or the cluster.
+/// Makes 200 writes per second until a step reads them back. The clients connect by the Service,
+/// the Sentinels or the cluster.
 #[given(expr = "clients keep writing {data}")]
 async fn clients_keep_writing(world: &mut World, data: words::Data) -> Step {
     keep_writing(world, data.0).await
 }
 
 declare!(writes_are_lost: ChecksWrites);
-/// Waits for recovery and reads back every write that Redis acknowledged. A changed value counts as lost. `all` documents a known loss.
+/// Waits for recovery and reads back every write that Redis acknowledged. A changed value counts as
+/// lost. `all` documents a known loss.
 #[then(expr = "{amount} acknowledged writes are lost")]
 async fn writes_are_lost(world: &mut World, all: words::Amount) -> Step {
     let (ledger, comparison) = world.comparison().await?;
@@ -523,7 +541,8 @@ pub(super) fn all_are_lost(
 }
 
 declare!(little_is_lost: LimitsLoss);
-/// Each fault may lose the writes of this time. A bound above 30 seconds is judged by the save rules and a shortened run.
+/// Each fault may lose the writes of this time. A bound above 30 seconds is judged by the save
+/// rules and a shortened run.
 #[then(expr = "at most {duration} of acknowledged writes are lost")]
 async fn little_is_lost(world: &mut World, limit: words::Duration) -> Step {
     if world.data.aged_for.is_some_and(|aged| aged < limit.0) {
@@ -538,7 +557,8 @@ async fn little_is_lost(world: &mut World, limit: words::Duration) -> Step {
     if earlier == 0 && comparison.phantom == 0 && Duration::from_millis(lost_ms) <= limit.0 {
         let first = ledger.writes.iter().find(|write| write.is_acknowledged());
         if first.is_some_and(|write| comparison.missed_unix_ns.contains(&write.answered_unix_ns)) {
-            let reason = "even the first write is lost, and it was not older than the bound; wait before the `When` step";
+            let reason = "even the first write is lost, and it was not older than the bound; wait \
+                          before the `When` step";
             return Err(Failure::skipped(format!("{reason}: {comparison}")));
         }
         let has_fault = world.fault.began().is_some();
@@ -561,9 +581,10 @@ async fn little_is_lost(world: &mut World, limit: words::Duration) -> Step {
 }
 
 declare!(the_outage_lasts: IgnoresData);
-/// Waits until the clients write again and stops them. Fails if any fault kept them from writing for longer than this.
-/// Fix with a lasting fault, without failover, without replicas: Add a replica and automatic failover.
-/// Fix with a lasting fault, without failover, with replicas: Add automatic failover, so that a replica takes over.
+/// Waits until the clients write again and stops them. Fails if any fault kept them from writing
+/// for longer than this. Fix with a lasting fault, without failover, without replicas: Add a
+/// replica and automatic failover. Fix with a lasting fault, without failover, with replicas: Add
+/// automatic failover, so that a replica takes over.
 #[then(expr = "the outage lasts at most {duration}")]
 async fn the_outage_lasts(world: &mut World, limit: words::Duration) -> Step {
     let run = updated_run(world).await?;
@@ -572,7 +593,8 @@ async fn the_outage_lasts(world: &mut World, limit: words::Duration) -> Step {
         let settling = run.await_masters(Some(limit.0.max(RECONNECT))).await?;
         world.is_settled(&run, "the outage has not ended", settling).await?;
         if !run.has_lasting_fault() {
-            // An old master takes writes until it ends or is demoted, so the outage may be still to come.
+            // An old master takes writes until it ends or is demoted, so the outage may be still to
+            // come.
             run.await_goal(Goal::Recovered, None).await?;
         }
     }
@@ -580,7 +602,8 @@ async fn the_outage_lasts(world: &mut World, limit: words::Duration) -> Step {
 }
 
 declare!(clients_were_without_redis: IgnoresData);
-/// Checks that background writes failed for a while and then succeeded again, or that the new pod took over without a gap.
+/// Checks that background writes failed for a while and then succeeded again, or that the new pod
+/// took over without a gap.
 #[then("clients were without Redis until the new pod was ready")]
 async fn clients_were_without_redis(world: &mut World) -> Step {
     let ledger = world.ledger().await?;
@@ -592,9 +615,9 @@ async fn clients_were_without_redis(world: &mut World) -> Step {
 }
 
 declare!(one_single_redis_answered: IgnoresData);
-/// Fails if clients reached more than one Redis at the same time, for example two pods behind one Service.
-/// Unsafe fix with several pods, without failover: Set `replicas: 1`.
-/// Fix with a rolling update: Set `strategy.type` to `Recreate`.
+/// Fails if clients reached more than one Redis at the same time, for example two pods behind one
+/// Service. Unsafe fix with several pods, without failover: Set `replicas: 1`. Fix with a rolling
+/// update: Set `strategy.type` to `Recreate`.
 #[then("only one Redis answered at any time")]
 async fn one_single_redis_answered(world: &mut World) -> Step {
     let (ledger, view) = (world.ledger().await?, world.run().await?.poll().await?);
@@ -615,7 +638,8 @@ async fn one_single_redis_answered(world: &mut World) -> Step {
     }
 }
 
-/// Writes this many small keys to database 0, for example enough to trigger a save rule. They count as acknowledged writes.
+/// Writes this many small keys to database 0, for example enough to trigger a save rule. They count
+/// as acknowledged writes.
 #[when(expr = "{int} keys are written")]
 async fn keys_are_written(world: &mut World, count: u64) -> Step {
     use Property::{ChecksBackup, ChecksRestore, ChecksWrites, LimitsLoss};

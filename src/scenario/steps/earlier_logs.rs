@@ -1,4 +1,5 @@
-//! Follows the logs of containers, because a deleted pod takes its log with it, and a denial is about that log too.
+//! Follows the logs of containers, because a deleted pod takes its log with it, and a denial is
+//! about that log too.
 
 use crate::{
     manifest::{ObjectKey, json::text},

@@ -38,9 +38,11 @@ pub struct Failure {
 pub(crate) enum Circumstance {
     /// The machine stalled, so the scenario runs once more.
     Stall,
-    /// A time limit was exceeded, perhaps by the load of other scenarios. It counts only if the scenario ran alone.
+    /// A time limit was exceeded, perhaps by the load of other scenarios. It counts only if the
+    /// scenario ran alone.
     Late,
-    /// A wait ended without the expected thing. If the run overloaded the machine, the scenario runs once more.
+    /// A wait ended without the expected thing. If the run overloaded the machine, the scenario
+    /// runs once more.
     Timeout,
     /// An upgrade has no data to keep.
     OldManifestsDoNotRun,
@@ -65,9 +67,11 @@ impl Failure {
         Self::of(Why::Violated(seen.clone())).titled(seen.lines().next().unwrap_or_default())
     }
 
-    /// Names the thing and what is wrong with it, for a message that is too long for that or holds a path or a log.
+    /// Names the thing and what is wrong with it, for a message that is too long for that or holds
+    /// a path or a log.
     ///
-    /// A text that cannot stand as a title changes nothing. So a title with values may follow one without.
+    /// A text that cannot stand as a title changes nothing. So a title with values may follow one
+    /// without.
     #[must_use]
     pub(crate) fn titled(self, title: &str) -> Self {
         if is_title(title) { Self { title: Some(title.into()), ..self } } else { self }
@@ -92,7 +96,8 @@ impl Failure {
         self.titled(&title)
     }
 
-    /// The same, where the manifests' field is known that makes it so; the text ends with the place.
+    /// The same, where the manifests' field is known that makes it so; the text ends with the
+    /// place.
     pub fn violated_at(place: Place, seen: impl fmt::Display) -> Self {
         Self::violated(seen.to_string()).with_location(&place).standing_at([place])
     }
@@ -104,7 +109,8 @@ impl Failure {
         self
     }
 
-    /// One failure for all offenders of a step, each on a line of its own. A violation counts more than any other failure.
+    /// One failure for all offenders of a step, each on a line of its own. A violation counts more
+    /// than any other failure.
     pub(crate) fn all(failures: impl IntoIterator<Item = Self>) -> Step {
         let (violations, others): (Vec<Self>, Vec<Self>) =
             failures.into_iter().partition(Self::is_violation);
@@ -145,8 +151,8 @@ impl Failure {
         self
     }
 
-    /// The same failure with the place of the field that makes it so, in its text as well; as it was where none is known, or where its cause
-    /// is known and has a place of its own.
+    /// The same failure with the place of the field that makes it so, in its text as well; as it
+    /// was where none is known, or where its cause is known and has a place of its own.
     #[must_use]
     pub fn pointing_to(self, place: Option<Place>) -> Self {
         if self.cause.is_some() || !self.findings.is_empty() {
@@ -255,7 +261,8 @@ impl Failure {
         Self { fix: fix.map(Box::new), ..self }
     }
 
-    /// An earlier change stays. A container that does not start gets none: the step never came to its own check.
+    /// An earlier change stays. A container that does not start gets none: the step never came to
+    /// its own check.
     pub(crate) fn or_fixed_by(self, fix: Option<Fix>) -> Self {
         Self { fix: self.fix.or(fix.filter(|_| self.cause.is_none()).map(Box::new)), ..self }
     }
@@ -315,13 +322,15 @@ impl Failure {
         self.has_loss
     }
 
-    /// The manifests lack the whole workload that the guarantee is about: `no container runs Sentinel`. A missing field is a violation.
+    /// The manifests lack the whole workload that the guarantee is about:
+    /// `no container runs Sentinel`. A missing field is a violation.
     pub fn absent(what: impl Into<String>) -> Self {
         let cause = Cause { text: what.into(), absent: true, ..Cause::default() };
         Self::skipped(cause.text.clone()).caused_by(cause)
     }
 
-    /// The same failure with its cause as data, by which a report knows those that fail for the same reason.
+    /// The same failure with its cause as data, by which a report knows those that fail for the
+    /// same reason.
     #[must_use]
     pub fn caused_by(self, cause: Cause) -> Self {
         let titled = self.titled(&cause.text);
@@ -350,14 +359,17 @@ impl Failure {
         Self::of(Why::Broken(why.into()))
     }
 
-    /// An earlier step had to prepare for this one, which the team's code gave only later. `earlier` is such as `the When`.
+    /// An earlier step had to prepare for this one, which the team's code gave only later.
+    /// `earlier` is such as `the When`.
     pub(super) fn unforeseen(earlier: &str) -> Self {
         Self::broken(format!(
-            "{earlier} must prepare for this step, but had already run; put both in one call of `step`"
+            "{earlier} must prepare for this step, but had already run; put both in one call of \
+             `step`"
         ))
     }
 
-    /// Holds it against a record that is about this failure alone. The result of the scenario lists that record.
+    /// Holds it against a record that is about this failure alone. The result of the scenario lists
+    /// that record.
     #[must_use]
     pub(crate) fn held_against(self, record: Option<Assumption>) -> Self {
         let Some(record) = record.filter(Assumption::explains_failure) else { return self };
@@ -369,7 +381,8 @@ impl Failure {
         self.record.as_deref()
     }
 
-    /// Skips a violation that only keeps the scenario from being set up. A difference from production needs a record instead.
+    /// Skips a violation that only keeps the scenario from being set up. A difference from
+    /// production needs a record instead.
     #[must_use]
     pub fn unless(self, doubt: Option<String>) -> Self {
         self.in_doubt(doubt, Why::Skipped)

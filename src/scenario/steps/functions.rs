@@ -32,7 +32,8 @@ pub(crate) struct Function {
 }
 
 impl Function {
-    /// The built-in steps, also those that are written in Gherkin, and this program's steps in Rust.
+    /// The built-in steps, also those that are written in Gherkin, and this program's steps in
+    /// Rust.
     pub(crate) fn all() -> impl Iterator<Item = Self> {
         let definitions = definitions::built_in().iter().flat_map(Self::of_definition);
         Self::with_attributes()
@@ -124,7 +125,8 @@ impl BoundStep {
         Err(AmbiguousMatchError { possible_matches })
     }
 
-    /// Calls the function. A panic is a bug, which the panic hook reports; the scenario is still taken down.
+    /// Calls the function. A panic is a bug, which the panic hook reports; the scenario is still
+    /// taken down.
     pub(crate) async fn call(&self, world: &mut World) -> Step {
         Box::pin(earlier_logs::follow(world)).await?;
         let context = self.context_with_kept_values(world)?;
@@ -148,7 +150,8 @@ impl BoundStep {
         };
         let Some(Self { mut context, .. }) = self.function.bind(&filled) else {
             return Err(Failure::broken(
-                "a kept value does not fit between the quotes of this step; use double quotes, or keep a smaller part",
+                "a kept value does not fit between the quotes of this step; use double quotes, or \
+                 keep a smaller part",
             ));
         };
         inspect(&filled).map_err(Failure::broken)?;
@@ -159,7 +162,8 @@ impl BoundStep {
     }
 }
 
-/// Runs a built-in definition in a scenario that a program has made. Those of features are expanded when they are read.
+/// Runs a built-in definition in a scenario that a program has made. Those of features are expanded
+/// when they are read.
 fn call_definition(world: &mut World, Context { step, .. }: Context) -> LocalBoxFuture<'_, Step> {
     Box::pin(async move {
         for inner in &expand([&step], &Arc::default(), &[]).expect("a built-in definition expands")

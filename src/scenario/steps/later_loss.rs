@@ -34,7 +34,8 @@ pub(super) async fn qualify_kept_writes(world: &mut World) -> Step {
     Ok(())
 }
 
-/// Names the code of the manifests that deletes keys of this Redis in bulk, and the clients whose code they do not show.
+/// Names the code of the manifests that deletes keys of this Redis in bulk, and the clients whose
+/// code they do not show.
 pub(super) async fn qualify_deletions(world: &mut World) -> Step {
     let set = world.stage.whole_set().await?;
     let redis = world.stage.redis()?.role;
@@ -66,7 +67,8 @@ pub(super) async fn qualify_deletions(world: &mut World) -> Step {
     Ok(())
 }
 
-/// A CronJob is certain to act after the check. Any other client only may, as the clients of every Redis do.
+/// A CronJob is certain to act after the check. Any other client only may, as the clients of every
+/// Redis do.
 fn name_unread_client(world: &mut World, container: &Container<'_>) {
     let object = container.workload.object;
     let reason = format!(
@@ -150,7 +152,8 @@ fn runs_code_of_its_image(command: &Command) -> bool {
     !is_tool || RUNTIMES.contains(&without_version)
 }
 
-/// Says where a container deletes keys in bulk: in a command, in a program that a command is given, or in a mounted file.
+/// Says where a container deletes keys in bulk: in a command, in a program that a command is given,
+/// or in a mounted file.
 fn deleting_code(
     index: &Index<'_>,
     container: &Container<'_>,

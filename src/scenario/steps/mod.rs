@@ -1,4 +1,5 @@
-//! The steps that features may use, by topic. A step knows no target, only its verbs and capabilities.
+//! The steps that features may use, by topic. A step knows no target, only its verbs and
+//! capabilities.
 
 mod access;
 mod advice;

@@ -28,7 +28,8 @@ use crate::{
 use cucumber::{gherkin, given, then, when};
 use std::time::Duration;
 
-/// Series that neither an exporter of Redis nor its client shows, but Prometheus itself, kubelets and what watches a cluster.
+/// Series that neither an exporter of Redis nor its client shows, but Prometheus itself, kubelets
+/// and what watches a cluster.
 const OF_OTHERS: [&str; 7] =
     ["up", "ALERTS", "scrape_", "kube_", "kubelet_", "container_", "node_"];
 
@@ -38,10 +39,12 @@ const EVALUATION: Duration = Duration::from_secs(60);
 /// The longest time that is simulated for stated metrics.
 const LONGEST: Duration = Duration::from_secs(8 * 86_400);
 
-const NO_DASHBOARD: &str = "no ConfigMap holds a Grafana dashboard, and the repository has no grafana/redis-cache-dashboard.json";
+const NO_DASHBOARD: &str = "no ConfigMap holds a Grafana dashboard, and the repository has no \
+                            grafana/redis-cache-dashboard.json";
 
 impl Stage {
-    /// The exporters in the pods of Redis, and then those in workloads of their own that are not for another Redis.
+    /// The exporters in the pods of Redis, and then those in workloads of their own that are not
+    /// for another Redis.
     pub(crate) fn exporters(&self) -> Step<Vec<roles::Exporter>> {
         let (set, roles, redis) = (self.set()?, self.roles()?, self.redis()?);
         let (own, mut exporters) = (peers(&roles, &redis.role), roles.exporters.clone());
@@ -79,7 +82,8 @@ impl Stage {
         if exporters[0].id.workload != object.key()
             && (replicas > 1 || self.roles()?.redis.len() > 1)
         {
-            let reason = "the exporter runs in a pod of its own, so the run cannot tell which of several Redis it reports";
+            let reason = "the exporter runs in a pod of its own, so the run cannot tell which of \
+                          several Redis it reports";
             return Err(Failure::skipped(format!(
                 "{reason}; state its metrics with: When the metric \"NAME\" is 600"
             )));
@@ -138,7 +142,8 @@ impl Stage {
         Ok(is_unscraped.then(|| Assumption::hindering(Kind::Invented, "labels", text)))
     }
 
-    /// No alert may fire on these simulated metrics until `end`. `change` gives the fix for one that does.
+    /// No alert may fire on these simulated metrics until `end`. `change` gives the fix for one
+    /// that does.
     async fn alerts_are_silent(
         &self,
         course: &Course,
@@ -315,7 +320,8 @@ pub(crate) async fn scrapes(world: &mut World) -> Step<Vec<Vec<Sample>>> {
                 && samples.iter().all(|sample| sample.name() != "redis_up")
             {
                 return Err(Failure::skipped(format!(
-                    "the exporter of {name} has no Redis of its own: each scrape must name its target"
+                    "the exporter of {name} has no Redis of its own: each scrape must name its \
+                     target"
                 )));
             }
             all.push(samples.into_iter().map(|sample| sample.at(&labels)).collect());
@@ -324,7 +330,8 @@ pub(crate) async fn scrapes(world: &mut World) -> Step<Vec<Vec<Sample>>> {
     Ok(all)
 }
 
-/// Reads the metrics of every exporter, in the pods of Redis or in its own. Each must report `redis_up 1`.
+/// Reads the metrics of every exporter, in the pods of Redis or in its own. Each must report
+/// `redis_up 1`.
 #[then("each exporter says that its Redis is up")]
 async fn each_redis_is_up(world: &mut World) -> Step {
     let (exporters, mut failures) = (world.stage.exporters()?, Vec::new());
@@ -343,7 +350,8 @@ async fn each_redis_is_up(world: &mut World) -> Step {
             let failure = Failure::violated(seen)
                 .titled("an exporter cannot reach its Redis")
                 .pointing_to(exporter.map(|exporter| exporter.id.place.clone()));
-            let change = "Give the exporter the address, TLS options and login of Redis. `REDIS_PASSWORD` holds the password itself.";
+            let change = "Give the exporter the address, TLS options and login of Redis. \
+                          `REDIS_PASSWORD` holds the password itself.";
             failures.push(if world.fault.began().is_none() {
                 failure.fixed_by(change)
             } else {
@@ -359,7 +367,8 @@ async fn each_redis_is_up(world: &mut World) -> Step {
 
 declare!(a_monitor_leads_to_each: ReadsMonitoring);
 /// Checks that a ServiceMonitor in the manifests selects every exporter that runs beside Redis.
-/// Fix: Let a `ServiceMonitor` select the exporter's Service, with that Service's name for the port and the exporter's path and scheme.
+/// Fix: Let a `ServiceMonitor` select the exporter's Service, with that Service's name for the port
+/// and the exporter's path and scheme.
 #[then("a ServiceMonitor selects each exporter")]
 async fn a_monitor_leads_to_each(world: &mut World) -> Step {
     let set = world.stage.set()?;
@@ -374,7 +383,8 @@ async fn a_monitor_leads_to_each(world: &mut World) -> Step {
 }
 
 declare!(the_series_of_alerts_exist: ReadsMonitoring);
-/// Searches the exporters' output for each metric in the alert rules. An alert on metrics from elsewhere counts as not asked.
+/// Searches the exporters' output for each metric in the alert rules. An alert on metrics from
+/// elsewhere counts as not asked.
 #[then("every metric in the alerts comes from an exporter or from the cache client")]
 async fn the_series_of_alerts_exist(world: &mut World) -> Step {
     let rules = world.stage.rules()?;
@@ -397,7 +407,8 @@ async fn the_series_of_alerts_exist(world: &mut World) -> Step {
 }
 
 declare!(the_series_of_the_dashboard_exist: ReadsMonitoring);
-/// Searches the exporters' output for each metric in the Grafana dashboards. A panel on metrics from elsewhere counts as not asked.
+/// Searches the exporters' output for each metric in the Grafana dashboards. A panel on metrics
+/// from elsewhere counts as not asked.
 #[then("every metric in the dashboard comes from an exporter or from the cache client")]
 async fn the_series_of_the_dashboard_exist(world: &mut World) -> Step {
     let (mut asked, dashboards) = (Vec::new(), world.stage.dashboards()?);
@@ -425,7 +436,8 @@ fn is_of_a_client(built_ins: BuiltIns, selector: &Selector) -> bool {
     built_ins.client_metrics().any(|client| selector.name().starts_with(client.prefix))
 }
 
-/// Each selector must find a series. It comes with the name and the location of the alert or panel that has it.
+/// Each selector must find a series. It comes with the name and the location of the alert or panel
+/// that has it.
 async fn all_are_shown(world: &mut World, asked: &[(String, Place, Selector)]) -> Step {
     let shown: Vec<Sample> = scrapes(world).await?.into_iter().flatten().collect();
     if shown.iter().any(|sample| sample.name() == "redis_up" && sample.value < 1.0) {
@@ -488,8 +500,9 @@ async fn all_are_shown(world: &mut World, asked: &[(String, Place, Selector)]) -
 }
 
 declare!(the_client_is_scraped: ReadsMonitoring);
-/// If an alert reads a metric of the cache's client, there must be a ServiceMonitor or PodMonitor besides the exporter's.
-/// Fix: Add a `ServiceMonitor` for the application that publishes these metrics.
+/// If an alert reads a metric of the cache's client, there must be a ServiceMonitor or PodMonitor
+/// besides the exporter's. Fix: Add a `ServiceMonitor` for the application that publishes these
+/// metrics.
 #[then("Prometheus scrapes the cache's client if an alert reads its metrics")]
 async fn the_client_is_scraped(world: &mut World) -> Step {
     let (set, rules) = (world.stage.set()?, world.stage.rules()?);
@@ -507,7 +520,8 @@ async fn the_client_is_scraped(world: &mut World) -> Step {
         return Ok(());
     }
     if scrapes_more_than(&set, &world.stage.exporters()?[0]) {
-        let text = "the monitor for the cache's client selects nothing in these manifests; check its selector against your application";
+        let text = "the monitor for the cache's client selects nothing in these manifests; check \
+                    its selector against your application";
         world.stage.assumed.add(Assumption::new(
             Kind::Invented,
             Effect::Helps,
@@ -516,7 +530,8 @@ async fn the_client_is_scraped(world: &mut World) -> Step {
         ));
         return Ok(());
     }
-    let problem = "reads metrics of the cache's client, which no ServiceMonitor or PodMonitor of the manifests scrapes";
+    let problem = "reads metrics of the cache's client, which no ServiceMonitor or PodMonitor of \
+                   the manifests scrapes";
     Failure::all(
         readers.iter().map(|rule| {
             Failure::violated_at(rule.place.clone(), format!("{} {problem}", rule.name))
@@ -525,7 +540,8 @@ async fn the_client_is_scraped(world: &mut World) -> Step {
 }
 
 declare!(each_alert_can_fire: ReadsMonitoring);
-/// Simulates each failure at its worst. Every alert must fire at least once. One whose metrics are not simulated counts as not asked.
+/// Simulates each failure at its worst. Every alert must fire at least once. One whose metrics are
+/// not simulated counts as not asked.
 #[then("each alert can fire")]
 async fn each_alert_can_fire(world: &mut World) -> Step {
     let built_ins = world.stage.built_ins();
@@ -585,8 +601,9 @@ async fn each_alert_can_fire(world: &mut World) -> Step {
 }
 
 declare!(the_dashboard_is_there: ReadsMonitoring);
-/// Finds the Grafana dashboard with this uid, in a ConfigMap or a nearby `grafana` folder, and checks its queries with `promtool`.
-/// Fix: Provide a dashboard with the `uid` {1} and a valid query in each panel.
+/// Finds the Grafana dashboard with this uid, in a ConfigMap or a nearby `grafana` folder, and
+/// checks its queries with `promtool`. Fix: Provide a dashboard with the `uid` {1} and a valid
+/// query in each panel.
 #[then(expr = "the dashboard {string} exists, and its queries are valid")]
 async fn the_dashboard_is_there(world: &mut World, uid: String) -> Step {
     let all = world.stage.dashboards()?;
@@ -613,7 +630,8 @@ async fn the_dashboard_is_there(world: &mut World, uid: String) -> Step {
 }
 
 declare!(no_alert_fires: ReadsMonitoring);
-/// Tests the alert rules with simulated metrics in which one value is at this level, such as `90 percent of maxmemory in use`.
+/// Tests the alert rules with simulated metrics in which one value is at this level, such as
+/// `90 percent of maxmemory in use`.
 #[then(expr = "no alert fires at {int} {}")]
 async fn no_alert_fires(world: &mut World, value: u32, measure: String) -> Step {
     let measured: Measure = measure.parse().map_err(Failure::broken)?;
@@ -626,7 +644,8 @@ async fn no_alert_fires(world: &mut World, value: u32, measure: String) -> Step 
 }
 
 declare!(an_alert_fires: ReadsMonitoring);
-/// Simulates metrics that reach this level, such as `91 percent of maxmemory in use`. An alert must fire in time.
+/// Simulates metrics that reach this level, such as `91 percent of maxmemory in use`. An alert must
+/// fire in time.
 #[then(expr = "an alert fires within {int} minutes at {int} {}")]
 async fn an_alert_fires(world: &mut World, within: u32, value: u32, measure: String) -> Step {
     let measured: Measure = measure.parse().map_err(Failure::broken)?;
@@ -639,7 +658,8 @@ async fn an_alert_fires(world: &mut World, within: u32, value: u32, measure: Str
 }
 
 declare!(an_alert_fires_after: ReadsMonitoring);
-/// Simulates `a Redis that does not answer its exporter`, `a pod that answers no scrape` or `a replica without its master`.
+/// Simulates `a Redis that does not answer its exporter`, `a pod that answers no scrape` or
+/// `a replica without its master`.
 #[then(expr = "an alert fires after {int} minutes of {}, and not before")]
 async fn an_alert_fires_after(world: &mut World, after: u32, trouble: String) -> Step {
     let simulated: Trouble = trouble.parse().map_err(Failure::broken)?;
@@ -658,7 +678,8 @@ async fn an_alert_fires_after(world: &mut World, after: u32, trouble: String) ->
 #[derive(Default)]
 struct Stated {
     course: Option<Course>,
-    /// A `Given` step has stated a value and saw no change coming, so the value is missing before the change.
+    /// A `Given` step has stated a value and saw no change coming, so the value is missing before
+    /// the change.
     lacks_baseline: bool,
 }
 
@@ -690,7 +711,8 @@ async fn state_metric(world: &mut World, series: &str, value: Value) -> Step {
     Ok(())
 }
 
-/// The stated metrics and the rules, which must have an alert of this name. A stated series replaces the rule that records it.
+/// The stated metrics and the rules, which must have an alert of this name. A stated series
+/// replaces the rule that records it.
 fn stated_metrics_and_rules(world: &World, name: Option<&str>) -> Step<(Course, Vec<Rule>)> {
     let course = world.state.get::<Stated>().course.clone();
     let course = course.ok_or_else(|| {
@@ -715,7 +737,8 @@ fn stated_metrics_and_rules(world: &World, name: Option<&str>) -> Step<(Course, 
     Ok((course, rules))
 }
 
-/// No alert, or none of this name, may fire on the stated metrics: within `time`, or else for an hour beyond its `for`.
+/// No alert, or none of this name, may fire on the stated metrics: within `time`, or else for an
+/// hour beyond its `for`.
 async fn stay_silent(world: &mut World, name: Option<&str>, time: Option<Duration>) -> Step {
     let (course, rules) = stated_metrics_and_rules(world, name)?;
     let mut alerts = Inputs::all(&rules, &course);
@@ -766,7 +789,8 @@ async fn stay_silent(world: &mut World, name: Option<&str>, time: Option<Duratio
     Ok(())
 }
 
-/// Those of the alerts that fire within this time of the change, and only because of the stated metrics.
+/// Those of the alerts that fire within this time of the change, and only because of the stated
+/// metrics.
 async fn firing<'r>(
     rules: &[Rule],
     alerts: &[Inputs<'r>],
@@ -801,7 +825,8 @@ async fn firing<'r>(
 }
 
 declare!(the_metric_is: StatesMetric);
-/// States a metric for the steps about alerts, such as `jobs{queue='mail'}`. A `When` step changes it ten minutes after the `Given` steps.
+/// States a metric for the steps about alerts, such as `jobs{queue='mail'}`. A `When` step changes
+/// it ten minutes after the `Given` steps.
 #[given(expr = "the metric {string} is {float}")]
 #[when(expr = "the metric {string} is {float}")]
 async fn the_metric_is(world: &mut World, series: String, value: f64) -> Step {
@@ -825,7 +850,8 @@ async fn the_metric_rises(
 }
 
 declare!(the_alert_fires: ReadsMonitoring);
-/// `promtool` evaluates the alert rules of the manifests on the stated metrics. The time is simulated, and counts from their change.
+/// `promtool` evaluates the alert rules of the manifests on the stated metrics. The time is
+/// simulated, and counts from their change.
 #[then(expr = "the alert {string} fires within {duration}")]
 async fn the_alert_fires(world: &mut World, name: String, limit: words::Duration) -> Step {
     let (course, mut rules) = stated_metrics_and_rules(world, Some(&name))?;
@@ -836,7 +862,8 @@ async fn the_alert_fires(world: &mut World, name: String, limit: words::Duration
         alerts.iter().any(|inputs| course.with_new_value().any(|series| inputs.reads(series)));
     if !firing(&rules, &alerts, &course, limit.0).await?.is_empty() {
         let unchanged = format!(
-            "{name} fires, but no metric that it reads has changed, so its delay is unknown; state the value with When"
+            "{name} fires, but no metric that it reads has changed, so its delay is unknown; \
+             state the value with When"
         );
         return if reads_a_change { Ok(()) } else { Err(Failure::broken(unchanged)) };
     }
@@ -865,14 +892,16 @@ async fn the_alert_fires(world: &mut World, name: String, limit: words::Duration
 }
 
 declare!(the_alert_does_not_fire: ReadsMonitoring);
-/// The alert must stay silent for this long on the stated metrics. It is not tested unless each metric that it reads has a value.
+/// The alert must stay silent for this long on the stated metrics. It is not tested unless each
+/// metric that it reads has a value.
 #[then(expr = "the alert {string} does not fire within {duration}")]
 async fn the_alert_does_not_fire(world: &mut World, name: String, time: words::Duration) -> Step {
     stay_silent(world, Some(&name), Some(time.0)).await
 }
 
 declare!(no_alert_fires_on_stated_metrics: ReadsMonitoring);
-/// Each alert that reads a stated metric must stay silent for an hour beyond its `for`. A metric that no alert reads tests nothing.
+/// Each alert that reads a stated metric must stay silent for an hour beyond its `for`. A metric
+/// that no alert reads tests nothing.
 #[then("no alert fires")]
 async fn no_alert_fires_on_stated_metrics(world: &mut World) -> Step {
     stay_silent(world, None, None).await

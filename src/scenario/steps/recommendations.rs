@@ -1,4 +1,5 @@
-//! Checks that go beyond what a document promises. If one fails, its scenario passes with a warning.
+//! Checks that go beyond what a document promises. If one fails, its scenario passes with a
+//! warning.
 
 use crate::{
     plan::spec::declare,
@@ -17,14 +18,16 @@ pub(in crate::scenario::steps) struct Recommendations {
 }
 
 impl Recommendations {
-    /// Whether the remaining steps are recommendations, and the guarantee itself is checked without them.
+    /// Whether the remaining steps are recommendations, and the guarantee itself is checked without
+    /// them.
     pub(super) fn is_beyond_the_guarantee(&self) -> bool {
         self.active && self.follows_a_check
     }
 }
 
 impl World {
-    /// Turns a violation into a warning, and a skipped check into a note. Other failures are returned.
+    /// Turns a violation into a warning, and a skipped check into a note. Other failures are
+    /// returned.
     pub(crate) fn warn(&mut self, failure: Failure) -> Step {
         match failure.clone().at(String::new()) {
             Outcome::Failed { message, .. } => {
@@ -45,7 +48,8 @@ impl World {
     }
 }
 
-/// Makes a warning of the failure of a recommended step. Under a mutant of its guarantee it stays a failure, which kills the mutant.
+/// Makes a warning of the failure of a recommended step. Under a mutant of its guarantee it stays a
+/// failure, which kills the mutant.
 pub(crate) fn warn_if_recommended(world: &mut World, failure: Failure) -> Step {
     if !world.recommendations.active
         || world.stage.case.mutant.is_some_and(|mutant| !mutant.is_general())
@@ -82,7 +86,8 @@ async fn the_rest_is_recommended(world: &mut World) -> Step {
         .with_roles()
         .take(world.step)
         .any(|(_, role)| role == StepType::Then);
-    // The built-in guarantees have other scenarios that check them. A team's may have only this one.
+    // The built-in guarantees have other scenarios that check them. A team's may have only this
+    // one.
     world.recommendations.follows_a_check = world.stage.case.is_built_in() || follows_a_check;
     world.recommendations.active = true;
     Ok(())

@@ -1,7 +1,8 @@
 //! What a deployment has, in the terms by which a step's `Fix` lines state their conditions.
 //!
-//! A term is one of [`Traits::has`], a setting such as `` `maxmemory` `` or `` `appendonly yes` ``, or a field of the Redis container
-//! or of its pod, such as `` `/livenessProbe` ``. A setting without a value counts only if it is not 0.
+//! A term is one of [`Traits::has`], a setting such as `` `maxmemory` `` or `` `appendonly
+//! yes` ``, or a field of the Redis container or of its pod, such as `` `/livenessProbe` ``. A
+//! setting without a value counts only if it is not 0.
 
 use crate::{
     manifest::{ManifestSet, Roles, roles::Sentinel},

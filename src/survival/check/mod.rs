@@ -223,7 +223,8 @@ impl Checked {
     fn surroundings(&mut self, observation: &Observation) {
         for (part, (workload, container, image)) in observation.left_out.iter().enumerate() {
             let text = format!(
-                "container {container} of {workload} was not tested: the image {image} is not available"
+                "container {container} of {workload} was not tested: the image {image} is not \
+                 available"
             );
             self.symptoms.push(Symptom {
                 kind: SymptomKind::LeftOut { part },
@@ -275,7 +276,8 @@ impl Checked {
     fn elections(&mut self, observation: &Observation, event: Event) {
         for (index, fault) in observation.faults.iter().enumerate() {
             let Some(election) = &fault.election else { continue };
-            // Several pods share a node by the scheduler's choice, which another cluster may make differently.
+            // Several pods share a node by the scheduler's choice, which another cluster may make
+            // differently.
             let is_due = observation.promises_failover()
                 && (fault.pods.len() == 1 || event.spec().needs == Needs::Replicas);
             if election.promoted.is_none() {
@@ -397,7 +399,8 @@ impl Observation {
         all
     }
 
-    /// What the new manifests of an upgrade start with and the old ones did not. Recovery alone takes that for their healthy state.
+    /// What the new manifests of an upgrade start with and the old ones did not. Recovery alone
+    /// takes that for their healthy state.
     fn problems_of_upgrade(&self, after: &Settling) -> Vec<Problem> {
         if !self.is_upgrade() {
             return Vec::new();
@@ -433,7 +436,8 @@ impl Observation {
                 && self.before.view.replicas().next().is_some()
     }
 
-    /// Why an upgrade should have kept data that is in a directory of the node; `None` if the pod moved.
+    /// Why an upgrade should have kept data that is in a directory of the node; `None` if the pod
+    /// moved.
     fn kept_on_node(&self, shard: &Shard) -> Option<String> {
         let node = |view: &View, pod: &str| {
             view.members.iter().find(|member| member.pod == pod).map(|member| member.node.clone())
@@ -451,7 +455,8 @@ impl Observation {
         self.faults[fault].at_ms..self.faults.get(fault + 1).map_or(u64::MAX, |next| next.at_ms)
     }
 
-    /// The first view in which a shard had two writable masters, unless they stayed, which is a symptom.
+    /// The first view in which a shard had two writable masters, unless they stayed, which is a
+    /// symptom.
     pub(crate) fn passing_split_brain(&self) -> Option<&View> {
         self.before.view.replicas().next()?;
         self.after.as_ref().filter(|after| {
@@ -467,7 +472,8 @@ impl Observation {
             .any(|view| self.window(fault).contains(&view.at_ms) && view.has_two_masters(shards))
     }
 
-    /// A surviving Sentinel that counts dead ones, and so needs more votes than there are Sentinels left.
+    /// A surviving Sentinel that counts dead ones, and so needs more votes than there are Sentinels
+    /// left.
     fn sentinel_without_majority(&self, fault: &Fault) -> Option<String> {
         let (view, deployed) =
             (&fault.election.as_ref()?.view, self.before.view.sentinels().count() as u64);
@@ -482,7 +488,8 @@ impl Observation {
         Some(member.pod.clone())
     }
 
-    /// What became of the master at this fault; `None` if it stayed master and no other was awaited.
+    /// What became of the master at this fault; `None` if it stayed master and no other was
+    /// awaited.
     fn failover(&self, index: usize) -> Option<Failover> {
         let (fault, window) = (&self.faults[index], self.window(index));
         let before = self.view_before(fault)?;

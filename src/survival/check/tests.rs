@@ -8,7 +8,8 @@ use crate::survival::{
 };
 use proptest::{prelude::*, sample::select};
 
-/// A single Redis with a claim and an append-only file. After a fault at 1 s, its writes have these outcomes for so many milliseconds.
+/// A single Redis with a claim and an append-only file. After a fault at 1 s, its writes have these
+/// outcomes for so many milliseconds.
 fn observed(event: Event, stretches: &[(WriteOutcome, u64)]) -> Observation {
     let (mut at_ms, healthy) = (0, [(WriteOutcome::Acknowledged, 1000)]);
     let writes = healthy.iter().chain(stretches).chain(&healthy).map(|(outcome, ms)| {

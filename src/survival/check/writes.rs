@@ -1,4 +1,5 @@
-//! Judges the writes made during an event: the clients' outage, and whether the settings allow what was lost.
+//! Judges the writes made during an event: the clients' outage, and whether the settings allow what
+//! was lost.
 
 use crate::survival::{
     Event,
@@ -22,7 +23,8 @@ struct Allowance {
 }
 
 impl Observation {
-    /// How long the clients of the worst shard could not write because of this fault. `None` if only the run ended it, or nothing did.
+    /// How long the clients of the worst shard could not write because of this fault. `None` if
+    /// only the run ended it, or nothing did.
     pub(super) fn down_ms(&self, fault: usize) -> Option<u64> {
         let recovered = self.after.as_ref().is_some_and(|after| after.problems.is_empty());
         let outage = self.outage(&self.window(fault))?;
@@ -45,7 +47,8 @@ impl Observation {
             })
     }
 
-    /// How many writes from before the faults are lost, and the longest that one fault lost of the later ones.
+    /// How many writes from before the faults are lost, and the longest that one fault lost of the
+    /// later ones.
     pub(crate) fn loss(&self) -> (usize, u64) {
         let of_shard = |shard| {
             let mut spans = std::collections::BTreeMap::new();
@@ -103,7 +106,8 @@ impl Observation {
                 if number("min-replicas-to-write", 0) > 0
                     && number("min-replicas-max-lag", 10) > 0 =>
             {
-                // A master that is not isolated keeps its replicas until the Sentinels take them away.
+                // A master that is not isolated keeps its replicas until the Sentinels take them
+                // away.
                 let demotion_ms =
                     if event.spec().destroys == Destroys::Nothing { 0 } else { DEMOTION_MS };
                 Some(allow(
@@ -118,7 +122,8 @@ impl Observation {
             (true, false) => Some(allow("asynchronous replication", LAG_MS, false)),
             (false, true) => Some(allow("the overlap of two pods", LAG_MS, true)),
             (false, false) if event.spec().graceful => None,
-            // The new pod may load the data while the old Redis still takes writes. No `appendfsync` prevents that.
+            // The new pod may load the data while the old Redis still takes writes. No
+            // `appendfsync` prevents that.
             (false, false) if event.traits().replacement == Some(Replacement::Forced) => {
                 Some(allow("a forced deletion", LAG_MS, false))
             }
@@ -161,7 +166,8 @@ impl Checked {
                     && allowance.as_ref().is_none_or(|allowance| allowance.is_avoidable)
                 {
                     let text = format!(
-                        "{} writes that Redis acknowledged during the event are lost ({lost_ms} ms)",
+                        "{} writes that Redis acknowledged during the event are lost ({lost_ms} \
+                         ms)",
                         lost.count
                     );
                     self.report(

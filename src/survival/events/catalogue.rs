@@ -87,7 +87,8 @@ pub(super) const NODE_REBOOTED: Spec = Spec {
 
 pub(super) const NODE_LOST: Spec = Spec {
     name: "node-lost",
-    help: "The node stops and does not return; its pods are moved as soon as they no longer tolerate that.",
+    help: "The node stops and does not return; its pods are moved as soon as they no longer \
+           tolerate that.",
     compose: None,
     traits: Traits { hits_node: true, ..Traits::NONE },
     needs: Needs::Any,
@@ -98,7 +99,8 @@ pub(super) const NODE_LOST: Spec = Spec {
 
 pub(super) const FAILOVER: Spec = Spec {
     name: "failover",
-    help: "The master crashes and stays away until a replica takes over, twice; then a master freezes and resumes. A replica may be deleted between the crashes.",
+    help: "The master crashes and stays away until a replica takes over, twice; then a master \
+           freezes and resumes. A replica may be deleted between the crashes.",
     compose: Some("failover"),
     traits: Traits { master: Some(Master::Down), ..Traits::NONE },
     needs: Needs::Replicas,
@@ -131,7 +133,8 @@ pub(super) const ALL_PODS_DELETED: Spec = Spec {
 
 pub(super) const UPGRADE: Spec = Spec {
     name: "upgrade",
-    help: "The old manifests (`--from`) run and get data. The new ones are applied over them, then rolled back.",
+    help: "The old manifests (`--from`) run and get data. The new ones are applied over them, \
+           then rolled back.",
     compose: Some("up with the change"),
     traits: Traits::NONE,
     needs: Needs::OldManifests,
@@ -142,7 +145,8 @@ pub(super) const UPGRADE: Spec = Spec {
 
 pub(super) const POWER_CUT: Spec = Spec {
     name: "power-cut",
-    help: "All nodes of Redis lose their power while clients write, and what was not synced is dropped. Runs only when named.",
+    help: "All nodes of Redis lose their power while clients write, and what was not synced is \
+           dropped. Runs only when named.",
     compose: Some("power cut"),
     traits: Traits {
         decided_by: |_, redis| {
@@ -158,7 +162,8 @@ pub(super) const POWER_CUT: Spec = Spec {
 
 pub(super) const MEMORY_FULL: Spec = Spec {
     name: "memory-full",
-    help: "Redis is filled to `maxmemory` or its memory limit, then saves at up to 1,000 writes per second. Runs only when named.",
+    help: "Redis is filled to `maxmemory` or its memory limit, then saves at up to 1,000 writes \
+           per second. Runs only when named.",
     compose: Some("memory full"),
     traits: Traits { fills: Some(Fills::Memory), decided_by: memory_full_settings, ..Traits::NONE },
     needs: Needs::Request,
@@ -180,7 +185,8 @@ fn memory_full_settings(set: &ManifestSet, redis: &Redis) -> Value {
 
 pub(super) const DISK_FULL: Spec = Spec {
     name: "disk-full",
-    help: "The claim gets a full data set and its rewrite; then the volume is full for a while. Runs only when named.",
+    help: "The claim gets a full data set and its rewrite; then the volume is full for a while. \
+           Runs only when named.",
     compose: Some("disk full"),
     traits: Traits { fills: Some(Fills::Volume), decided_by: disk_full_settings, ..Traits::NONE },
     needs: Needs::Request,
@@ -201,7 +207,8 @@ fn disk_full_settings(set: &ManifestSet, redis: &Redis) -> Value {
 
 pub(super) const RESTART_AT_CAPACITY: Spec = Spec {
     name: "restart-at-capacity",
-    help: "The pod is deleted while Redis has as much data as the manifests allow, or `--data-size`. Runs only when named.",
+    help: "The pod is deleted while Redis has as much data as the manifests allow, or \
+           `--data-size`. Runs only when named.",
     compose: Some("restart at capacity"),
     traits: Traits {
         fills: Some(Fills::DataSet),
@@ -227,7 +234,8 @@ fn restart_at_capacity_settings(set: &ManifestSet, redis: &Redis) -> Value {
 
 pub(super) const BACKUP_RESTORED: Spec = Spec {
     name: "backup-restored",
-    help: "A snapshot replaces the data files where an init container or a Job puts its backup, and Redis restarts. Runs only if there is one.",
+    help: "A snapshot replaces the data files where an init container or a Job puts its backup, \
+           and Redis restarts. Runs only if there is one.",
     compose: Some("backup restored"),
     traits: Traits::NONE,
     needs: Needs::Restore,

@@ -78,7 +78,8 @@ pub(crate) struct Traits {
     pub(crate) fills: Option<Fills>,
     /// It drains or stops a node, so the cluster must keep its spare ones.
     pub(crate) hits_node: bool,
-    /// The settings that decide the result. `gate` runs an event on request if a change touches them.
+    /// The settings that decide the result. `gate` runs an event on request if a change touches
+    /// them.
     pub(crate) decided_by: fn(&ManifestSet, &Redis) -> Value,
 }
 
@@ -159,7 +160,8 @@ impl Event {
         self.spec().name
     }
 
-    /// Whether it runs only when it is named. Its fate covers every write, not only those made before it.
+    /// Whether it runs only when it is named. Its fate covers every write, not only those made
+    /// before it.
     pub(crate) fn is_on_request(self) -> bool {
         self.spec().needs == Needs::Request
     }

@@ -9,7 +9,8 @@ use crate::{
 use serde_json::Value;
 use std::time::Duration;
 
-/// Lets the container start again after its next end, whatever its restart policy. The kubelet of a cluster does that anyway.
+/// Lets the container start again after its next end, whatever its restart policy. The kubelet of a
+/// cluster does that anyway.
 pub(crate) async fn order_restart(
     target: &dyn Target,
     container: &ContainerRef,
@@ -20,7 +21,8 @@ pub(crate) async fn order_restart(
     }
 }
 
-/// Ends the container and keeps it stopped. It gets SIGTERM first if it has a grace period. Returns whether it outlived that.
+/// Ends the container and keeps it stopped. It gets SIGTERM first if it has a grace period. Returns
+/// whether it outlived that.
 pub(crate) async fn stop_container(
     target: &dyn Target,
     container: &ContainerRef,

@@ -20,8 +20,9 @@ pub enum Canary {
     Lost(String),
 }
 
-/// Cuts links, or lets them lose packets; proof is that a question was heard before and one is lost now. A refusal is no proof: a peer that refuses
-/// is reached. Gives the moment from which on none of them let everything through: on a cluster they are cut one node after the other.
+/// Cuts links, or lets them lose packets; proof is that a question was heard before and one is lost
+/// now. A refusal is no proof: a peer that refuses is reached. Gives the moment from which on none
+/// of them let everything through: on a cluster they are cut one node after the other.
 ///
 /// # Errors
 /// [`FaultError`] when the peer does not answer before, or still answers.
@@ -59,8 +60,8 @@ where
         .await
 }
 
-/// Heals links that lost these packets; proof is that a question is heard again, and so many in a row where only some were lost that fewer than
-/// one time in a hundred it would be chance.
+/// Heals links that lost these packets; proof is that a question is heard again, and so many in a
+/// row where only some were lost that fewer than one time in a hundred it would be chance.
 ///
 /// # Errors
 /// [`FaultError`] when one is still lost.

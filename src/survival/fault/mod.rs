@@ -1,4 +1,5 @@
-//! Breaks things on purpose through the target's verbs, with proof that each fault happened; it judges no guarantee.
+//! Breaks things on purpose through the target's verbs, with proof that each fault happened; it
+//! judges no guarantee.
 
 mod container;
 mod links;
@@ -44,7 +45,8 @@ pub enum Deletion {
     ByForce,
 }
 
-/// How long a proof may take beyond what the pod's own grace allows: signals and status travel in milliseconds locally, in seconds on a cluster.
+/// How long a proof may take beyond what the pod's own grace allows: signals and status travel in
+/// milliseconds locally, in seconds on a cluster.
 const PROOF: Duration = Duration::from_secs(20);
 /// The controller manager's grace for a silent node is 50 s by default, and its round 5 s.
 pub(crate) const NODE_MONITOR: Duration = Duration::from_secs(60);
@@ -82,10 +84,12 @@ pub(crate) async fn is_gone(target: &dyn Target, pod: &Value) -> Result<(), Faul
         .await
 }
 
-/// Sends the signal to the container's main process; proof is another process under the same pod, or the container's end.
+/// Sends the signal to the container's main process; proof is another process under the same pod,
+/// or the container's end.
 ///
 /// # Errors
-/// [`FaultError`] when the same process still runs after the pod's grace period and the time for a proof.
+/// [`FaultError`] when the same process still runs after the pod's grace period and the time for a
+/// proof.
 pub async fn kill_container(
     target: &dyn Target,
     container: &ContainerRef,
@@ -124,7 +128,8 @@ pub(crate) fn grace_period(pod: &Value) -> Duration {
     Duration::from_secs(pod["spec"]["terminationGracePeriodSeconds"].as_u64().unwrap_or(30))
 }
 
-/// Sends SIGTERM, and SIGKILL after the grace period, as the kubelet does. Returns whether SIGKILL was needed.
+/// Sends SIGTERM, and SIGKILL after the grace period, as the kubelet does. Returns whether SIGKILL
+/// was needed.
 pub(crate) async fn terminate_container(
     target: &dyn Target,
     container: &ContainerRef,
@@ -153,7 +158,8 @@ pub(crate) async fn terminate_container(
     }
 }
 
-/// Does what `kubectl rollout restart` does. Returns whether the strategy is `OnDelete`, so that the caller must delete the old pods.
+/// Does what `kubectl rollout restart` does. Returns whether the strategy is `OnDelete`, so that
+/// the caller must delete the old pods.
 pub(crate) async fn restart_workload(
     target: &dyn Target,
     workload: &ObjectKey,
@@ -179,7 +185,8 @@ pub(crate) fn toleration(pod: &Value) -> Duration {
     )
 }
 
-/// Waits until the pods of a lost node are evicted, then deletes them by force, as an administrator does who knows that it is off.
+/// Waits until the pods of a lost node are evicted, then deletes them by force, as an administrator
+/// does who knows that it is off.
 pub(crate) async fn remove_pods_of_lost_node(
     target: &dyn Target,
     node: &str,
@@ -263,11 +270,13 @@ pub async fn return_node(
     node_is(target, node, "Ready", limit, is_ready).await
 }
 
-/// Drains the node as `kubectl drain --ignore-daemonsets` does: it takes no more pods, and what controllers would recreate is evicted; while
-/// a budget keeps a pod, it asks again, for `limit` at most. Proof is that the node is unschedulable and that the pods are gone.
+/// Drains the node as `kubectl drain --ignore-daemonsets` does: it takes no more pods, and what
+/// controllers would recreate is evicted; while a budget keeps a pod, it asks again, for `limit` at
+/// most. Proof is that the node is unschedulable and that the pods are gone.
 ///
 /// # Errors
-/// [`FaultError`] when a budget keeps a pod for good, a pod has no controller, or one is still there after its grace period and the time for a proof.
+/// [`FaultError`] when a budget keeps a pod for good, a pod has no controller, or one is still
+/// there after its grace period and the time for a proof.
 pub async fn drain_node(
     target: &dyn Target,
     node: &str,

@@ -1,4 +1,5 @@
-//! Keeps a workload from replacing its pods, by a scheduler that does not exist. It changes no node, so other scenarios run beside it.
+//! Keeps a workload from replacing its pods, by a scheduler that does not exist. It changes no
+//! node, so other scenarios run beside it.
 
 use super::{Deletion, FaultError, PROOF, delete_pod, key_of};
 use crate::{
@@ -30,7 +31,8 @@ pub(crate) fn can_suspend(workload: &ObjectKey) -> bool {
     matches!(workload.kind.as_str(), "StatefulSet" | "Deployment")
 }
 
-/// From now on, new pods of this pod's workload stay pending. Running pods are left alone. `None` if that is so already.
+/// From now on, new pods of this pod's workload stay pending. Running pods are left alone. `None`
+/// if that is so already.
 pub(crate) async fn suspend_replacement(
     target: &dyn Target,
     workload: &ObjectKey,
@@ -86,7 +88,8 @@ pub(crate) async fn resume_replacement(
         .on(target.changes())
         .met::<_, FaultError, _>(format!("{workload} to replace its stopped pods"), poll)
         .await?;
-    // Not earlier: a rollout would delete the placeholders too, and we might then delete their successors.
+    // Not earlier: a rollout would delete the placeholders too, and we might then delete their
+    // successors.
     change_spec(target, workload, resume).await
 }
 
@@ -98,7 +101,8 @@ async fn live(target: &dyn Target, key: &ObjectKey) -> Result<Value, TargetError
     target.get(key).await?.ok_or_else(|| TargetError::Missing(key.to_string()))
 }
 
-/// Patches the `spec` and waits until the object's controller has seen it. Until then it creates pods from the old one.
+/// Patches the `spec` and waits until the object's controller has seen it. Until then it creates
+/// pods from the old one.
 async fn change_spec(target: &dyn Target, key: &ObjectKey, spec: &Value) -> Result<(), FaultError> {
     let generation =
         target.patch(key, &json!({ "spec": spec })).await?["metadata"]["generation"].as_u64();

@@ -9,7 +9,8 @@ use crate::{
 };
 
 pub(super) async fn inject(run: &Run) -> Result {
-    // Of Compose's two commands for this event, the one that creates the container again loses more.
+    // Of Compose's two commands for this event, the one that creates the container again loses
+    // more.
     if run
         .plan
         .set

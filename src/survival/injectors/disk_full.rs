@@ -49,7 +49,8 @@ pub(super) async fn inject(run: &Run) -> Result {
     run.measure(|capacity| capacity.when_full = Some(when_full));
     volume.resize(AMPLE)?;
     if persistence.snapshots {
-        // Only a snapshot that succeeds ends `MISCONF`, and the next save point may be an hour away.
+        // Only a snapshot that succeeds ends `MISCONF`, and the next save point may be an hour
+        // away.
         run.save(&master, Save::Snapshot, false).await?;
     }
     Ok(())
@@ -84,7 +85,8 @@ async fn holds_data_set(
     Ok(true)
 }
 
-/// Takes all free space until Redis has noticed. If the liveness probe then fails, the volume stays full until the kubelet acts.
+/// Takes all free space until Redis has noticed. If the liveness probe then fails, the volume stays
+/// full until the kubelet acts.
 async fn keep_full(
     run: &Run,
     master: &Member,

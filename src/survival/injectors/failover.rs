@@ -10,7 +10,8 @@ pub(super) async fn inject(run: &Run) -> Result {
     if crash_twice(run).await? && run.recover(0).await? { freeze_master(run).await } else { Ok(()) }
 }
 
-/// The second crash shows what the first one left behind, such as dead Sentinels that still count. Returns whether both had a failover.
+/// The second crash shows what the first one left behind, such as dead Sentinels that still count.
+/// Returns whether both had a failover.
 pub(super) async fn crash_twice(run: &Run) -> Result<bool> {
     if !crash_master(run).await? || !run.recover(0).await? || !replace_replica(run).await? {
         run.observation.borrow_mut().faults_left_out = Some("the second crash".into());
@@ -28,7 +29,8 @@ pub(super) async fn freeze_master(run: &Run) -> Result {
     run.heal().await
 }
 
-/// Stops the master's pod and lets it be replaced only after the election. Returns whether a replica took over.
+/// Stops the master's pod and lets it be replaced only after the election. Returns whether a
+/// replica took over.
 async fn crash_master(run: &Run) -> Result<bool> {
     let master = run.master();
     run.crash(&master).await?;
@@ -45,8 +47,9 @@ async fn crash_master(run: &Run) -> Result<bool> {
     Ok(promoted)
 }
 
-/// If the first master came back as master, deletes a replica: it may follow that pod again, although another one is master.
-/// The second crash shows this only if the Sentinels happen not to promote the first master. Returns whether the deployment is healthy.
+/// If the first master came back as master, deletes a replica: it may follow that pod again,
+/// although another one is master. The second crash shows this only if the Sentinels happen not to
+/// promote the first master. Returns whether the deployment is healthy.
 async fn replace_replica(run: &Run) -> Result<bool> {
     let (before, view) = (run.observation.borrow().before.view.clone(), run.view());
     let is_old = |member: &Member| before.members.iter().any(|old| old.run_id == member.run_id);

@@ -10,7 +10,11 @@ pub(super) async fn inject(run: &Run) -> Result {
     let (master, limits) = (run.master(), run.read_limits().await?);
     let Some(full) = limits.maxmemory_bytes.into_iter().chain(limits.memory_limit_bytes).min()
     else {
-        run.skip("it has neither maxmemory nor a memory limit, so it grows until its node is out of memory".into());
+        run.skip(
+            "it has neither maxmemory nor a memory limit, so it grows until its node is out of \
+             memory"
+                .into(),
+        );
         return Ok(());
     };
     if limits.memory_limit_bytes.is_some() {
@@ -27,7 +31,9 @@ pub(super) async fn inject(run: &Run) -> Result {
         Filled::Refused(reply) if reply.starts_with("OOM") => WhenFull::Refuses,
         Filled::Ended => WhenFull::Ends,
         Filled::Refused(reply) => {
-            return Err(Error::Undecided(format!("Redis refused data before it was full: {reply}")));
+            return Err(Error::Undecided(format!(
+                "Redis refused data before it was full: {reply}"
+            )));
         }
         Filled::Done => {
             return Err(Error::Undecided(format!(

@@ -1,4 +1,5 @@
-//! One file for each event. It injects the faults, with proof that they happened, and heals what does not heal by itself.
+//! One file for each event. It injects the faults, with proof that they happened, and heals what
+//! does not heal by itself.
 
 mod all_pods_deleted;
 mod container_killed;
@@ -42,7 +43,8 @@ pub(crate) fn whole(event: Event) -> Inject {
     }
 }
 
-/// The first faults and the last one, for a deployment each. The first ones replace pods, and may heal what only a pod of the first start has.
+/// The first faults and the last one, for a deployment each. The first ones replace pods, and may
+/// heal what only a pod of the first start has.
 pub(crate) fn parts(event: Event) -> Option<[Inject; 2]> {
     let first: Inject = |run| Box::pin(async { failover::crash_twice(run).await.map(drop) });
     let last: Inject = |run| Box::pin(failover::freeze_master(run));

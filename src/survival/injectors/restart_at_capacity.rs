@@ -26,7 +26,11 @@ pub(super) async fn inject(run: &Run) -> Result {
         return Ok(());
     }
     let Some(full) = run.data_size(&run.read_limits().await?) else {
-        run.skip("it has neither maxmemory nor a memory limit: name the size of your data with --data-size".into());
+        run.skip(
+            "it has neither maxmemory nor a memory limit: name the size of your data with \
+             --data-size"
+                .into(),
+        );
         return Ok(());
     };
     let bytes = run.reserve(full, 3).await?;
@@ -68,7 +72,8 @@ async fn fill(run: &Run, master: &Member, bytes: u64) -> Result<bool> {
     }
 }
 
-/// Follows the pod that replaces `old` until it has loaded or is restarted. Records the CPU time of loading, and what the probes say.
+/// Follows the pod that replaces `old` until it has loaded or is restarted. Records the CPU time of
+/// loading, and what the probes say.
 async fn watch_loading(run: &Run, old: &Member, before: &View) -> Result {
     let is_new = |member: &&Member| {
         (&member.workload, &member.container) == (&old.workload, &old.container)

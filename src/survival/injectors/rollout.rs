@@ -1,4 +1,5 @@
-//! Injects the event `rollout`: first of Redis, then of the Sentinels that have workloads of their own.
+//! Injects the event `rollout`: first of Redis, then of the Sentinels that have workloads of their
+//! own.
 
 use crate::{
     manifest::ObjectKey,

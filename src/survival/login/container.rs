@@ -1,4 +1,5 @@
-//! Reads from a running container what its manifests leave open: the server's port and generated files.
+//! Reads from a running container what its manifests leave open: the server's port and generated
+//! files.
 
 use crate::{
     base::wait::at_most,
@@ -23,7 +24,8 @@ async fn output(
     arguments: &[&str],
 ) -> String {
     let read = async {
-        // Not `exec`: its output goes into the evidence before the redactor knows the secrets in it.
+        // Not `exec`: its output goes into the evidence before the redactor knows the secrets in
+        // it.
         let mut attached =
             target.attach(container, &[&["sh", "-c", script, "sh"], arguments].concat()).await?;
         let mut bytes = Vec::new();

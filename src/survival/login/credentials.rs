@@ -116,7 +116,8 @@ impl Credentials {
             self.other_users.push(trimmed.to_owned());
         }
         if is_secret || holds(name, &[Kind::Password, Kind::Auth]) {
-            // A final newline is part of the password or not, depending on how the start script reads it.
+            // A final newline is part of the password or not, depending on how the start script
+            // reads it.
             self.values.extend([trimmed, value].map(|password| (name.to_owned(), password.into())));
         }
     }

@@ -1,4 +1,5 @@
-//! Gathers what a login may need from the config file, the manifests, the live Secrets and the container's files.
+//! Gathers what a login may need from the config file, the manifests, the live Secrets and the
+//! container's files.
 
 use super::{
     container,
@@ -80,7 +81,8 @@ impl Material {
         Ok(())
     }
 
-    /// Adds the server's settings, and what its pod, the applications and the other servers are given.
+    /// Adds the server's settings, and what its pod, the applications and the other servers are
+    /// given.
     pub(super) fn add_manifests(&mut self, set: &ManifestSet, roles: &Roles, server: &Server) {
         self.credentials.add_login(None, None);
         self.credentials.add_config(&server.config);
@@ -161,7 +163,8 @@ impl Material {
         for (path, text) in &files {
             let config = Config::of_text(text);
             self.credentials.add_config(&config);
-            // A password from a file that Redis never reads costs one attempt, but a rename from it would break the command.
+            // A password from a file that Redis never reads costs one attempt, but a rename from it
+            // would break the command.
             if in_use.contains(&path.as_str()) {
                 self.add_renames(&config);
             }
@@ -268,7 +271,8 @@ fn named_files(config: &Config) -> impl Iterator<Item = &str> {
         .chain(config.missing.iter().map(|(path, _)| path.as_str()))
 }
 
-/// What the file names of a certificate and its key share: `client` for `client.crt` and `client-key.pem`.
+/// What the file names of a certificate and its key share: `client` for `client.crt` and
+/// `client-key.pem`.
 fn stem(name: &str) -> &str {
     ["pem", "crt", "cert", "key"]
         .iter()
@@ -280,7 +284,8 @@ async fn list<T: k8s_openapi::Resource + DeserializeOwned>(
     namespace: &str,
 ) -> Result<Vec<T>, TargetError> {
     let objects = target.list(T::KIND, Some(namespace)).await?;
-    // A malformed object offers no login. The parser's error is left out because it may quote a secret.
+    // A malformed object offers no login. The parser's error is left out because it may quote a
+    // secret.
     let read = |object| {
         serde_json::from_value(object)
             .inspect_err(|_| tracing::debug!(kind = T::KIND, "a malformed object"))

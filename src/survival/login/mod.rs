@@ -1,4 +1,5 @@
-//! Finds how a client logs in to a Redis or Sentinel: port, TLS, user, password and renamed commands.
+//! Finds how a client logs in to a Redis or Sentinel: port, TLS, user, password and renamed
+//! commands.
 
 mod container;
 mod credentials;
@@ -25,8 +26,8 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// A refusal is final if an attempt that starts this much later is refused too. A crashing server closes connections just as a TLS server
-/// does, and a hook may still be creating users.
+/// A refusal is final if an attempt that starts this much later is refused too. A crashing server
+/// closes connections just as a TLS server does, and a hook may still be creating users.
 const CONFIRM_AFTER: Duration = Duration::from_secs(2);
 
 /// The result of one attempt to log in.
@@ -50,7 +51,8 @@ pub(crate) struct Access {
     /// What is known before a pod runs, or why the config file's login cannot be read.
     material: Result<Material, String>,
     granted: OnceCell<Granted>,
-    /// The login from before the manifests changed, and the pods that still have it: uid → restarts so far.
+    /// The login from before the manifests changed, and the pods that still have it: uid → restarts
+    /// so far.
     earlier: RefCell<Option<(Granted, BTreeMap<String, i32>)>>,
     /// Pod name → since when it has refused every attempt.
     refusing: RefCell<BTreeMap<String, Instant>>,
@@ -112,7 +114,8 @@ impl Access {
             .unwrap_or_default()
     }
 
-    /// Tries the earlier login. It counts for this pod alone, because the next one may have a new password.
+    /// Tries the earlier login. It counts for this pod alone, because the next one may have a new
+    /// password.
     async fn try_earlier(
         &self,
         client: &Client,
@@ -136,7 +139,8 @@ impl Access {
         Ok(Some(endpoint))
     }
 
-    /// Makes one attempt at a running pod. Once a login has worked at any pod, returns it without I/O.
+    /// Makes one attempt at a running pod. Once a login has worked at any pod, returns it without
+    /// I/O.
     pub(crate) async fn login(
         &self,
         target: &dyn Target,
@@ -254,7 +258,8 @@ impl Access {
         self.best_login(client, &endpoint, &material.credentials).await
     }
 
-    /// The port for clients, and whether the manifests say that it speaks TLS. An entry point or a script may choose another port.
+    /// The port for clients, and whether the manifests say that it speaks TLS. An entry point or a
+    /// script may choose another port.
     async fn port(&self, target: &dyn Target, container: &ContainerRef) -> (u16, bool) {
         let (port, tls) = self.server.entrance();
         let setting = if tls.is_some() { "tls-port" } else { "port" };
@@ -305,19 +310,28 @@ impl Access {
                 Err(failed) => return Err(failed),
             }
         }
-        limited.into_iter().min_by(|one, other| one.forbidden.cmp(&other.forbidden)).ok_or_else(|| {
-            // The login that came furthest explains most.
-            let furthest =
-                rejections.iter().min_by_key(|why| (!why.starts_with("NOPERM"), why.starts_with("NOAUTH"), why.starts_with("WRONGPASS")));
-            let (count, answer) = (rejections.len(), furthest.map_or("", String::as_str));
-            Failed::Rejected(format!(
-                "no user and password from the config file, the manifests or the Secrets works ({count} tried): {answer}"
-            ))
-        })
+        limited.into_iter().min_by(|one, other| one.forbidden.cmp(&other.forbidden)).ok_or_else(
+            || {
+                // The login that came furthest explains most.
+                let furthest = rejections.iter().min_by_key(|why| {
+                    (
+                        !why.starts_with("NOPERM"),
+                        why.starts_with("NOAUTH"),
+                        why.starts_with("WRONGPASS"),
+                    )
+                });
+                let (count, answer) = (rejections.len(), furthest.map_or("", String::as_str));
+                Failed::Rejected(format!(
+                    "no user and password from the config file, the manifests or the Secrets \
+                     works ({count} tried): {answer}"
+                ))
+            },
+        )
     }
 }
 
-/// The first way to connect that the server accepts: TLS with each client certificate, TLS without one, or plain text after all.
+/// The first way to connect that the server accepts: TLS with each client certificate, TLS without
+/// one, or plain text after all.
 async fn transport(
     client: &Client,
     material: &Material,

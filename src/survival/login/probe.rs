@@ -10,7 +10,8 @@ pub(super) enum Failed {
     NotYet(String),
     /// Redis is in protected mode.
     Protected,
-    /// The server takes the connection but speaks no RESP on it: TLS is missing, unwanted or refused.
+    /// The server takes the connection but speaks no RESP on it: TLS is missing, unwanted or
+    /// refused.
     Transport(String),
     /// The credentials are wrong, or allow too little.
     Rejected(String),
@@ -29,11 +30,13 @@ impl From<TrafficError> for Failed {
 pub(super) struct Granted {
     pub(super) endpoint: Endpoint,
     pub(super) prefix: String,
-    /// Which of the commands that inspect the server are forbidden to this user, the most important first.
+    /// Which of the commands that inspect the server are forbidden to this user, the most important
+    /// first.
     pub(super) forbidden: Vec<bool>,
 }
 
-/// `Ok` if the user may run the command. Redis checks that before it answers READONLY, MOVED, CLUSTERDOWN or OOM.
+/// `Ok` if the user may run the command. Redis checks that before it answers READONLY, MOVED,
+/// CLUSTERDOWN or OOM.
 fn permitted(reply: &Reply) -> Result<(), Failed> {
     let (Answer::Refused(text) | Answer::Unknown(text)) = &reply.answer else { return Ok(()) };
     let has = |words: &[&str]| words.iter().any(|word| text.contains(word));
@@ -60,7 +63,8 @@ pub(super) async fn reach(client: &Client, endpoint: &Endpoint) -> Result<(), Fa
     }
 }
 
-/// Checks that the login may write and read keys with one of the prefixes, or may ask a Sentinel for a master.
+/// Checks that the login may write and read keys with one of the prefixes, or may ask a Sentinel
+/// for a master.
 pub(super) async fn log_in(
     client: &Client,
     endpoint: Endpoint,

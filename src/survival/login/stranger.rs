@@ -1,4 +1,5 @@
-//! Tries what a client without a password may do. It keeps the transport of a working login, and changes no data.
+//! Tries what a client without a password may do. It keeps the transport of a working login, and
+//! changes no data.
 
 use crate::{
     manifest::roles::Config,

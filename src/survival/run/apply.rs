@@ -32,7 +32,8 @@ pub(super) struct Update {
 /// Pod templates by workload.
 type Templates = BTreeMap<ObjectKey, Value>;
 
-/// Whether deployment tools run this Job again at an upgrade; `None` if they update it like any object.
+/// Whether deployment tools run this Job again at an upgrade; `None` if they update it like any
+/// object.
 fn runs_again(object: &Object) -> Option<bool> {
     let hook = json::map(&object.json, "/metadata/annotations")
         .iter()
@@ -45,7 +46,8 @@ fn runs_again(object: &Object) -> Option<bool> {
 }
 
 impl Run {
-    /// Applies the plan's objects, deletes the workloads that it no longer has, and restarts those that would miss the change.
+    /// Applies the plan's objects, deletes the workloads that it no longer has, and restarts those
+    /// that would miss the change.
     pub(super) async fn apply(&self, plan: &mut Plan) -> Result<Update> {
         let (target, own) = (self.target(), plan.redis.server.id.workload.clone());
         let workloads: BTreeSet<ObjectKey> = peers(&plan.roles, &plan.redis)
@@ -125,7 +127,8 @@ impl Run {
         Ok(update)
     }
 
-    /// Restarts the workloads that would miss the change, once new clients have tried the Redis that still has its old settings.
+    /// Restarts the workloads that would miss the change, once new clients have tried the Redis
+    /// that still has its old settings.
     async fn restart_unchanged(
         &self,
         plan: &Plan,
@@ -180,7 +183,8 @@ impl Run {
         Ok(())
     }
 
-    /// If the master's password changes, those of its workloads, replicas and Sentinels that are `left` running.
+    /// If the master's password changes, those of its workloads, replicas and Sentinels that are
+    /// `left` running.
     fn with_old_password(&self, plan: &Plan, left: &[String]) -> Vec<String> {
         let [old, new] = [&self.plan, plan]
             .map(|plan| plan.redis.password.as_ref().map(|password| &password.value));

@@ -1,4 +1,5 @@
-//! The memory and disk that all events of this process share, and how much data each of them writes.
+//! The memory and disk that all events of this process share, and how much data each of them
+//! writes.
 
 use super::Run;
 use crate::survival::{
@@ -40,7 +41,8 @@ impl Run {
         wanted.into_iter().chain(below_maxmemory).min()
     }
 
-    /// Waits for a share of the budget and returns how much to write: `full`, or a sample. Each copy costs `cost` times its size.
+    /// Waits for a share of the budget and returns how much to write: `full`, or a sample. Each
+    /// copy costs `cost` times its size.
     pub(in crate::survival) async fn reserve(&self, full: u64, cost: u64) -> Result<u64> {
         // `gate` tests two versions at once, and the user has other work.
         let room = self.target().room().await? / 3;
@@ -51,7 +53,8 @@ impl Run {
         let cost = cost * (1 + self.view().replicas_of(&self.master()).count() as u64);
         let bytes = affordable(full, cost, *budget).ok_or_else(|| {
             Error::Untested(format!(
-                "the data budget of {} is too small for a sample: free memory and disk, or raise --data-budget",
+                "the data budget of {} is too small for a sample: free memory and disk, or raise \
+                 --data-budget",
                 size(*budget)
             ))
         })?;

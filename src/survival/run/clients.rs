@@ -22,7 +22,8 @@ const RATE: f64 = 50.0;
 const SCENARIO_RATE: f64 = 200.0;
 
 impl Run {
-    /// Starts the clients. If they cannot write the way the application would, that is recorded and they connect to the pods.
+    /// Starts the clients. If they cannot write the way the application would, that is recorded and
+    /// they connect to the pods.
     pub(crate) async fn start_clients(&self) -> Result {
         if self.route.borrow().is_some() {
             return Ok(());
@@ -79,7 +80,8 @@ impl Run {
         Ok(())
     }
 
-    /// The writes made before the faults and, if wanted, those of the clients that have stopped. In order.
+    /// The writes made before the faults and, if wanted, those of the clients that have stopped. In
+    /// order.
     pub(crate) fn ledger(&self, with_clients: bool) -> Ledger {
         let mut all = Ledger::default();
         for shard in self.shards.borrow().iter() {
@@ -123,7 +125,8 @@ impl Run {
         Ok(())
     }
 
-    /// The first client whose latest write since `since_ms` was not acknowledged by its shard's master.
+    /// The first client whose latest write since `since_ms` was not acknowledged by its shard's
+    /// master.
     pub(super) fn client_problem(&self, view: &View, since_ms: u64) -> Option<Problem> {
         let route = self.route.borrow().as_ref()?.recorded();
         let masters = self.masters(view);
@@ -171,7 +174,8 @@ impl Run {
     }
 }
 
-/// Groups consecutive writes by outcome. An answer such as NOGROUP is neither a write nor a failure: only the wait for it counts.
+/// Groups consecutive writes by outcome. An answer such as NOGROUP is neither a write nor a
+/// failure: only the wait for it counts.
 fn summarise(writes: &[Write], lost: &BTreeSet<u64>, to_ms: impl Fn(u64) -> u64) -> Vec<Writes> {
     let mut writes: Vec<&Write> = writes.iter().collect();
     // With several connections, answers come in another order than the writes were sent.

@@ -1,4 +1,5 @@
-//! Waits for the manifests to form a Redis Cluster, and forms it as an administrator would if they do not.
+//! Waits for the manifests to form a Redis Cluster, and forms it as an administrator would if they
+//! do not.
 
 use super::{
     Run,
@@ -17,7 +18,8 @@ use crate::{
 };
 use std::collections::BTreeMap;
 
-/// How long a Job or script may take to form the cluster once all pods are up. The usual ones sleep for up to a minute first.
+/// How long a Job or script may take to form the cluster once all pods are up. The usual ones sleep
+/// for up to a minute first.
 const FORMING_MS: u64 = 90_000;
 /// From this many nodes on, every master gets a replica, as with `--cluster-replicas 1`.
 const WITH_REPLICAS: usize = 6;
@@ -85,7 +87,8 @@ impl Run {
     }
 
     fn cluster_nodes(&self, view: &View) -> Vec<Member> {
-        // A cluster needs three masters, so a smaller workload is one part of a cluster of several workloads.
+        // A cluster needs three masters, so a smaller workload is one part of a cluster of several
+        // workloads.
         let is_part = self.expected.pods[0].2 < 3;
         let nodes =
             view.redis().filter(|(_, redis)| !redis.cluster.is_empty()).map(|(member, _)| member);
@@ -126,7 +129,8 @@ impl Run {
         .await
     }
 
-    /// Waits until the cluster is formed, or each set-up has failed with all nodes up. Returns those that gave up before that.
+    /// Waits until the cluster is formed, or each set-up has failed with all nodes up. Returns
+    /// those that gave up before that.
     async fn await_setups<'s>(
         &self,
         setups: &[&'s Object],
@@ -157,7 +161,8 @@ impl Run {
                 if attempts.is_over && !has_had_its_chance {
                     too_early.push(setup);
                 }
-                // A Job may go on to create users or data. Anything else may be restarted, and so never end.
+                // A Job may go on to create users or data. Anything else may be restarted, and so
+                // never end.
                 let has_work = if has_slots(&nodes) {
                     !is_formed(&nodes) || setup.kind() == "Job"
                 } else {
@@ -195,7 +200,8 @@ impl Run {
         Ok(None)
     }
 
-    /// The log of such a set-up is mixed with that of the server, so it does not show whose fault that is.
+    /// The log of such a set-up is mixed with that of the server, so it does not show whose fault
+    /// that is.
     fn failure_in_server_pods(&self) -> Option<FailedSetup> {
         let workload = setup::in_server_pods(&self.plan.set, &self.plan.roles)
             .filter(|workload| self.plan.can_run(workload))?;
@@ -213,7 +219,8 @@ impl Run {
                 .map(|slot| slot.to_string());
             self.cluster_command(master, "ADDSLOTS", slots.collect()).await?;
         }
-        // Masters with the same epoch raise it after they have met. A replica that misses that gets no votes.
+        // Masters with the same epoch raise it after they have met. A replica that misses that gets
+        // no votes.
         for (epoch, node) in (1..).zip(nodes) {
             let words = ["CLUSTER", "SET-CONFIG-EPOCH", &u32::to_string(&epoch)];
             // A node that has met another one refuses; the wait for a healthy cluster covers it.

@@ -36,7 +36,8 @@ impl CommandStats {
         }
     }
 
-    /// The calls of one command since an earlier reading; `None` if a restart or a reset has taken its counts.
+    /// The calls of one command since an earlier reading; `None` if a restart or a reset has taken
+    /// its counts.
     pub(crate) fn since(&self, earlier: &Self, command: &str) -> Option<CallCount> {
         let [old, new] =
             [earlier, self].map(|stats| stats.counts.get(command).copied().unwrap_or_default());

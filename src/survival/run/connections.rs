@@ -1,4 +1,5 @@
-//! Tries the connection of each application with its address, its login and its labels. No application runs.
+//! Tries the connection of each application with its address, its login and its labels. No
+//! application runs.
 
 use super::Run;
 use crate::{
@@ -22,7 +23,8 @@ const LIMITS: Limits = Limits { connect_ms: 1500, answer_ms: 3000 };
 /// A hook may still be creating users, and a network plugin may not know a new pod yet.
 const SETTLING_MS: u64 = 3000;
 const AT_ONCE: usize = 32;
-/// New connections to a Service of several pods. One replica beside the master is missed once in a million runs.
+/// New connections to a Service of several pods. One replica beside the master is missed once in a
+/// million runs.
 const SAMPLES: usize = 20;
 /// Errors of a Redis that has accepted the connection and the login.
 const REACHED: [&str; 8] =

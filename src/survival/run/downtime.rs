@@ -1,4 +1,5 @@
-//! Two faults that are hard on clients: Redis stays away for a while, or comes back without its data.
+//! Two faults that are hard on clients: Redis stays away for a while, or comes back without its
+//! data.
 
 use super::{FaultKind, Run};
 use crate::{
@@ -17,7 +18,8 @@ const RETENTION: &str = "persistentVolumeClaimRetentionPolicy";
 const REMOVE: &str = r#"cd "$0" && rm -rf "./$1" "./$2" "./$3""#;
 
 impl Run {
-    /// Takes all Redis and Sentinel pods away for this long. A Service without pods refuses connections.
+    /// Takes all Redis and Sentinel pods away for this long. A Service without pods refuses
+    /// connections.
     pub(crate) async fn stop_for(&self, time: Duration) -> Result {
         let workloads: BTreeSet<_> =
             self.deployment.servers.iter().map(|server| &server.role.id.workload).collect();

@@ -1,4 +1,5 @@
-//! What events have in common: choosing victims, recording a fault, and waiting for the deployment to react.
+//! What events have in common: choosing victims, recording a fault, and waiting for the deployment
+//! to react.
 
 use super::Run;
 use crate::{
@@ -35,7 +36,8 @@ impl Run {
         self.shards.borrow()[0].master.clone()
     }
 
-    /// The masters of the workload under test, of a cluster only one. If the workload has only replicas, one of those.
+    /// The masters of the workload under test, of a cluster only one. If the workload has only
+    /// replicas, one of those.
     pub(crate) fn victims(&self) -> Vec<Member> {
         let (view, is_own) =
             (self.view(), |member: &Member| self.deployment.servers[0].runs(member));
@@ -104,7 +106,8 @@ impl Run {
                 .iter()
                 .all(|workload| self.plan.set.get(workload).is_some_and(Object::is_of_compose))
         {
-            // Compose creates a container only after the old one has gone, as the strategy `Recreate` of its Deployment does.
+            // Compose creates a container only after the old one has gone, as the strategy
+            // `Recreate` of its Deployment does.
             try_join_all(
                 workloads
                     .into_iter()
@@ -128,7 +131,8 @@ impl Run {
         Ok(())
     }
 
-    /// Waits while the old master is away, until a replica takes over or none can any more. Returns whether one did.
+    /// Waits while the old master is away, until a replica takes over or none can any more. Returns
+    /// whether one did.
     pub(in crate::survival) async fn await_election(&self, old: &Member) -> Result<bool> {
         let began = self.deployment.now_ms();
         let fault_ms = self.update_fault(|fault| fault.at_ms);
@@ -189,7 +193,8 @@ impl Run {
         Ok(promoted)
     }
 
-    /// Waits after an election until clients write to the new master. If they do not, they depend on the old master's return.
+    /// Waits after an election until clients write to the new master. If they do not, they depend
+    /// on the old master's return.
     pub(in crate::survival) async fn await_clients(&self) -> Result {
         let began = self.deployment.now_ms();
         let until = began
@@ -214,7 +219,8 @@ impl Run {
         Ok(())
     }
 
-    /// Waits while a node is away, until its pods run elsewhere or cannot. If the master cannot, waits for an election.
+    /// Waits while a node is away, until its pods run elsewhere or cannot. If the master cannot,
+    /// waits for an election.
     pub(in crate::survival) async fn await_rescheduling(&self) -> Result {
         let fault = self.update_fault(|fault| fault.clone());
         let before = self.observation.borrow().view_before(&fault).cloned().unwrap_or_default();

@@ -1,4 +1,5 @@
-//! Fills the first master with data and makes it save. The pace does not depend on this machine: nothing is added while Redis saves.
+//! Fills the first master with data and makes it save. The pace does not depend on this machine:
+//! nothing is added while Redis saves.
 
 use super::{Run, info::Info};
 use crate::survival::{
@@ -15,7 +16,8 @@ use crate::survival::{
 const BATCH_BYTES: u64 = BATCH * 220;
 /// Buffers of the append-only file and of replicas must be below this before more is written.
 const BUFFERED: u64 = 4 << 20;
-/// A snapshot takes about 2 µs of CPU time per key, so 1,000 writes per second are one write for this many keys.
+/// A snapshot takes about 2 µs of CPU time per key, so 1,000 writes per second are one write for
+/// this many keys.
 const KEYS_PER_OVERWRITE: u64 = 500;
 /// The pages of an empty Redis, which do not grow with the data.
 const EMPTY_RSS: u64 = 8 << 20;
@@ -169,7 +171,8 @@ impl Run {
         Ok(())
     }
 
-    /// Makes Redis save and waits for the end, optionally while keys all over the data set are overwritten. `None` if Redis ends.
+    /// Makes Redis save and waits for the end, optionally while keys all over the data set are
+    /// overwritten. `None` if Redis ends.
     pub(in crate::survival) async fn save(
         &self,
         master: &Member,

@@ -1,4 +1,5 @@
-//! Notices pods that last until the end of their grace period, whatever deleted them. A pod takes its exit codes with it, so time decides.
+//! Notices pods that last until the end of their grace period, whatever deleted them. A pod takes
+//! its exit codes with it, so time decides.
 
 use super::Run;
 use crate::{
@@ -52,7 +53,8 @@ impl Sighting {
         Duration::from_millis(until_ms.saturating_sub(self.terminating_ms.unwrap_or(until_ms)))
     }
 
-    /// `None` if the pod ended in time. Otherwise the containers that were seen to run until the end. A pause between polls proves nothing.
+    /// `None` if the pod ended in time. Otherwise the containers that were seen to run until the
+    /// end. A pause between polls proves nothing.
     fn overdue(self, fault_ms: u64, gone_ms: u64) -> Option<Vec<(String, String)>> {
         let at_most = Duration::from_millis(gone_ms.saturating_sub(self.serving_ms.max(fault_ms)));
         if at_most < self.grace || self.terminating_for(self.last_ms) + LEAST_GRACE < self.grace / 2
@@ -76,7 +78,8 @@ impl Sighting {
 }
 
 impl Run {
-    /// Adds to the latest fault the pods that have gone since the last poll and took their whole grace period.
+    /// Adds to the latest fault the pods that have gone since the last poll and took their whole
+    /// grace period.
     pub(super) fn record_overdue(&self, view: &View) {
         let mut sightings = self.sightings.borrow_mut();
         for member in &view.members {

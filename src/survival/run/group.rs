@@ -1,4 +1,5 @@
-//! Finds the workloads that belong to the Redis under test: first from the manifests, then from what the running servers report.
+//! Finds the workloads that belong to the Redis under test: first from the manifests, then from
+//! what the running servers report.
 
 use super::{Plan, Run};
 use crate::{
@@ -19,7 +20,8 @@ fn may_replicate(redis: &roles::Redis) -> bool {
     redis.replicates || redis.hidden_start.is_some() || redis.is_cluster()
 }
 
-/// The Redis itself, then each Redis and Sentinel that may belong to it. The flag is set for Sentinels.
+/// The Redis itself, then each Redis and Sentinel that may belong to it. The flag is set for
+/// Sentinels.
 pub(crate) fn peers<'r>(
     roles: &'r Roles,
     redis: &'r roles::Redis,
@@ -34,7 +36,8 @@ pub(crate) fn peers<'r>(
     let others = roles.redis.iter().filter(|other| {
         other.server.id != redis.server.id && (may_replicate(other) || may_replicate(redis))
     });
-    // A Cluster needs no Sentinels, so those that do not name it belong to another Redis if there is one.
+    // A Cluster needs no Sentinels, so those that do not name it belong to another Redis if there
+    // is one.
     let takes_any = !redis.is_cluster()
         || roles.redis.iter().filter(|other| is_near(&other.server)).all(roles::Redis::is_cluster);
     let sentinels = roles.sentinels.iter().map(|sentinel| &sentinel.server);
@@ -85,7 +88,8 @@ pub(super) fn servers(plan: &Plan) -> Vec<Rc<Server>> {
     all.filter(|(server, _)| plan.missing_image(&server.id).is_none()).map(server).collect()
 }
 
-/// The Sentinel that the command of the Redis container starts too: `redis-server & redis-sentinel`.
+/// The Sentinel that the command of the Redis container starts too:
+/// `redis-server & redis-sentinel`.
 fn sentinel_in_same_container(plan: &Plan) -> Option<roles::Server> {
     let redis = &plan.redis.server;
     let container =
@@ -124,7 +128,8 @@ impl Plan {
             .all(|without| without.owner != key || is_exporter(&without.container))
     }
 
-    /// The image that keeps this container from running here: its own, or that of an init container.
+    /// The image that keeps this container from running here: its own, or that of an init
+    /// container.
     pub(crate) fn missing_image(&self, id: &roles::ContainerId) -> Option<&str> {
         let workload = Workload::of(self.set.get(&id.workload)?)?;
         let mut needed = workload
@@ -201,7 +206,8 @@ fn depends_on(server: &Server, other: &Server, view: &View) -> bool {
 }
 
 impl Run {
-    /// Reads how many pods each workload asks for, and which follow a replica. An earlier step may have scaled it.
+    /// Reads how many pods each workload asks for, and which follow a replica. An earlier step may
+    /// have scaled it.
     pub(super) async fn expect_pods(&mut self) -> Result {
         self.expected.chained = self.plan.roles.chained_replicas();
         self.expected.pods.clear();
@@ -216,7 +222,8 @@ impl Run {
         Ok(())
     }
 
-    /// The Sentinels, replicas and proxies whose image is not available, each with workload, container and image.
+    /// The Sentinels, replicas and proxies whose image is not available, each with workload,
+    /// container and image.
     pub(super) fn left_out(&self) -> Vec<(String, String, String)> {
         let peers = peers(&self.plan.roles, &self.plan.redis)
             .into_iter()
@@ -255,7 +262,8 @@ impl Run {
             .collect()
     }
 
-    /// Lets events hit a master that the Redis under test stands for, if the Cluster has made a replica of that Redis.
+    /// Lets events hit a master that the Redis under test stands for, if the Cluster has made a
+    /// replica of that Redis.
     pub(super) fn prefer_master(&mut self) {
         let view = self.view();
         let has_master = |server: &Server| view.masters().any(|(member, _)| server.runs(member));
@@ -302,7 +310,8 @@ impl Run {
                 "no pod takes writes: {workload} follows {host}, which is not in these manifests"
             )));
         }
-        // A Sentinel or replica that names no Redis of the set is broken. It counts for the Redis that it can be meant for.
+        // A Sentinel or replica that names no Redis of the set is broken. It counts for the Redis
+        // that it can be meant for.
         let pods = view
             .members
             .iter()
@@ -361,12 +370,18 @@ mod tests {
         #[case] other: &str,
         #[case] belongs: bool,
     ) {
-        let pods = [("a", "redis-server, --cluster-enabled, 'yes'"), ("b", other), ("c", "redis-sentinel, /sentinel.conf")].map(
-            |(name, command)| {
-                let container = format!("{{name: redis, image: 'redis:7', command: [{command}]}}");
-                format!("---\napiVersion: v1\nkind: Pod\nmetadata: {{name: {name}}}\nspec: {{containers: [{container}]}}\n")
-            },
-        );
+        let pods = [
+            ("a", "redis-server, --cluster-enabled, 'yes'"),
+            ("b", other),
+            ("c", "redis-sentinel, /sentinel.conf"),
+        ]
+        .map(|(name, command)| {
+            let container = format!("{{name: redis, image: 'redis:7', command: [{command}]}}");
+            format!(
+                "---\napiVersion: v1\nkind: Pod\nmetadata: {{name: {name}}}\nspec: {{containers: \
+                 [{container}]}}\n"
+            )
+        });
         let roles = Roles::of(&ManifestSet::parse(&pods.concat(), "pods.yaml").expect("manifests"));
         let has_sentinel = |redis| peers(&roles, redis).iter().any(|(_, is_sentinel)| *is_sentinel);
         assert_eq!(roles.redis.iter().map(has_sentinel).collect::<Vec<_>>(), [belongs, true]);

@@ -83,7 +83,8 @@ impl Run {
             .map(Info))
     }
 
-    /// Records and returns the memory limits of the first master. Fails on a target where nothing may be filled.
+    /// Records and returns the memory limits of the first master. Fails on a target where nothing
+    /// may be filled.
     pub(in crate::survival) async fn read_limits(&self) -> Result<Capacity> {
         self.target().room().await?;
         let master = self.master();
@@ -139,7 +140,8 @@ impl Run {
         }
     }
 
-    /// Polls the process of `member` until `step` has a result. Returns `None`, and records why, if the process ends first.
+    /// Polls the process of `member` until `step` has a result. Returns `None`, and records why, if
+    /// the process ends first.
     pub(in crate::survival) async fn while_it_runs<T>(
         &self,
         member: &Member,

@@ -1,4 +1,5 @@
-//! Injects one fault on its victims, with proof that it happened, and heals the faults that do not heal by themselves.
+//! Injects one fault on its victims, with proof that it happened, and heals the faults that do not
+//! heal by themselves.
 
 use super::Run;
 use crate::{
@@ -82,9 +83,11 @@ pub(super) enum Lasting {
 
 /// What keeps stopped pods away.
 pub(super) enum Barrier {
-    /// They are deleted, and their workload cannot replace them. `None` if an earlier fault has seen to that.
+    /// They are deleted, and their workload cannot replace them. `None` if an earlier fault has
+    /// seen to that.
     Workload(Option<Box<fault::Suspension>>),
-    /// They are deleted, and these nodes take no pods. An operator would undo a change of its workload.
+    /// They are deleted, and these nodes take no pods. An operator would undo a change of its
+    /// workload.
     Nodes(Vec<String>),
     /// They stay frozen, and are replaced when the fault is healed.
     Frozen,
@@ -155,7 +158,8 @@ impl Run {
             .ok_or_else(|| Error::Untested(format!("there is no {name}: {view}")))
     }
 
-    /// Starts a fault that no event injects. `like` decides which loss the manifests allow; a procedure has none.
+    /// Starts a fault that no event injects. `like` decides which loss the manifests allow; a
+    /// procedure has none.
     pub(crate) async fn prepare_fault(&self, like: Option<Event>) -> Result {
         let view = self.poll().await?;
         self.logs.follow(&self.deployment, &view, !self.has_faults()).await;
@@ -211,7 +215,8 @@ impl Run {
             }
             FaultKind::Disconnect => self.disconnect(first).await,
             FaultKind::DrainNode => {
-                // A disruption budget lets the next pod go once another one is ready. A single pod has no other to wait for.
+                // A disruption budget lets the next pod go once another one is ready. A single pod
+                // has no other to wait for.
                 self.drain(
                     first,
                     if self.view().members.len() == 1 {
@@ -275,7 +280,8 @@ impl Run {
         Ok(members)
     }
 
-    /// One peer of the victim, and the links between the victim's pod and all other Redis and Sentinel pods.
+    /// One peer of the victim, and the links between the victim's pod and all other Redis and
+    /// Sentinel pods.
     pub(in crate::survival) fn links_to_peers(
         &self,
         victim: &Member,
@@ -400,7 +406,9 @@ impl Run {
             self.lasting.borrow_mut().extract_if(.., |(_, fault)| is_meant(fault)).collect();
         if faults.is_empty() {
             return Err(Error::Undecided(
-                "there is no such fault to heal: only a freeze, a stop, cut links, and a drained or lost node last".into(),
+                "there is no such fault to heal: only a freeze, a stop, cut links, and a drained \
+                 or lost node last"
+                    .into(),
             ));
         }
         let target = self.target();

@@ -1,4 +1,5 @@
-//! Samples `CLIENT LIST` before and after a fault, and assigns each connection to a workload by the address of its pod.
+//! Samples `CLIENT LIST` before and after a fault, and assigns each connection to a workload by the
+//! address of its pod.
 
 use super::{Run, logs};
 use crate::{
@@ -81,7 +82,8 @@ impl Listener {
             + if self.before.last().is_some_and(is_starting) { SLOW_START_MS } else { LISTEN_MS }
     }
 
-    /// By when it must listen again. Its first two starts after the recovery each get the whole time.
+    /// By when it must listen again. Its first two starts after the recovery each get the whole
+    /// time.
     fn deadline(&self, wait_ms: u64) -> u64 {
         let starts = self
             .after
@@ -205,7 +207,8 @@ impl Run {
         self.keep_listening(listening).await
     }
 
-    /// After Redis has recovered, waits until each workload listens again. Without a `limit`, its probes and restarts extend the time.
+    /// After Redis has recovered, waits until each workload listens again. Without a `limit`, its
+    /// probes and restarts extend the time.
     pub(crate) async fn await_listeners_again(&self, limit: Option<Duration>) -> Result {
         let (mut listening, began) = (
             self.observation.borrow().listening.clone().unwrap_or_default(),
@@ -259,7 +262,8 @@ impl Run {
         }
     }
 
-    /// Adds one sample to a series of each workload. Returns an address that listens and is neither theirs nor that of a server.
+    /// Adds one sample to a series of each workload. Returns an address that listens and is neither
+    /// theirs nor that of a server.
     async fn sample(
         &self,
         all: &mut [Listener],
@@ -353,7 +357,8 @@ impl Run {
         Ok(())
     }
 
-    /// The end of the log of the container that is not ready, or else of the main one. It includes the run before a restart.
+    /// The end of the log of the container that is not ready, or else of the main one. It includes
+    /// the run before a restart.
     async fn last_lines(&self, pod: &Value) -> Vec<String> {
         let main = || ContainerStatus::of(pod, json::text(pod, "/spec/containers/0/name"));
         let (status, key) = (

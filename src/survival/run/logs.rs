@@ -1,4 +1,5 @@
-//! Collects container logs and Kubernetes warnings. Logs are followed, because a deleted pod takes its log with it.
+//! Collects container logs and Kubernetes warnings. Logs are followed, because a deleted pod takes
+//! its log with it.
 
 use super::Run;
 use crate::{
@@ -94,7 +95,8 @@ impl Logs {
         }
     }
 
-    /// The followed logs, brought up to date, and those of init containers and of servers that never answered.
+    /// The followed logs, brought up to date, and those of init containers and of servers that
+    /// never answered.
     pub(super) async fn collect(&self, deployment: &Deployment, view: &View) -> Vec<Log> {
         let mut logs: Vec<Log> =
             self.followed.borrow().iter().map(|(_, log)| log.borrow().clone()).collect();
@@ -105,7 +107,8 @@ impl Logs {
             {
                 let log =
                     read(deployment.target.as_ref(), &deployment.container(member), previous).await;
-                // A start script may print the same first lines each time; Redis' own lines have time stamps.
+                // A start script may print the same first lines each time; Redis' own lines have
+                // time stamps.
                 let is_same = |known: &&mut Log| {
                     (&known.pod, &known.container) == (&log.pod, &log.container)
                         && !known.lines.is_empty()

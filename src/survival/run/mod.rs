@@ -1,4 +1,5 @@
-//! Runs one event against a deployment and records an observation: start, write, inject, recover, read back.
+//! Runs one event against a deployment and records an observation: start, write, inject, recover,
+//! read back.
 
 mod apply;
 mod budget;
@@ -180,7 +181,8 @@ impl Run {
         }
     }
 
-    /// Waits until the deployment is healthy or cannot become so, and finds its topology. `limit` is for its pods.
+    /// Waits until the deployment is healthy or cannot become so, and finds its topology. `limit`
+    /// is for its pods.
     pub(crate) async fn start(
         plan: Plan,
         target: Arc<dyn Target>,
@@ -318,7 +320,8 @@ impl Run {
         self.recover(self.steady_ms()).await
     }
 
-    /// Adds logs and Kubernetes events to the observation. Fails if they show that the run itself is at fault.
+    /// Adds logs and Kubernetes events to the observation. Fails if they show that the run itself
+    /// is at fault.
     pub(crate) async fn collect_evidence(&self) -> Result {
         let view = self.view();
         let (logs, warnings) =
@@ -351,7 +354,8 @@ impl Run {
         Ok(())
     }
 
-    /// Waits for recovery between two steps of a scenario. Returns what did not recover or fail over.
+    /// Waits for recovery between two steps of a scenario. Returns what did not recover or fail
+    /// over.
     pub(crate) async fn recovery_error(&self) -> Result<Option<Symptom>> {
         self.recover(self.timeouts.detection).await?;
         let mut errors = check(&self.observation.borrow())
@@ -381,7 +385,8 @@ impl Run {
         )
     }
 
-    /// Waits until the deployment is as healthy as before the event and its roles have not changed for `steady_ms`. Returns whether it is.
+    /// Waits until the deployment is as healthy as before the event and its roles have not changed
+    /// for `steady_ms`. Returns whether it is.
     pub(super) async fn recover(&self, steady_ms: u64) -> Result<bool> {
         let (settled, is_upgraded) = {
             let observation = self.observation.borrow();
@@ -407,7 +412,8 @@ impl Run {
         Ok(recovered)
     }
 
-    /// How long the roles must stay the same. A member notices a missing peer only after its timeout.
+    /// How long the roles must stay the same. A member notices a missing peer only after its
+    /// timeout.
     fn steady_ms(&self) -> u64 {
         if self.can_fail_over() { self.timeouts.detection + 1000 } else { 0 }
     }

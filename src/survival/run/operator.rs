@@ -1,4 +1,5 @@
-//! What differs for a Redis that an operator runs: it links the servers, moves the master's label, and replaces the pods.
+//! What differs for a Redis that an operator runs: it links the servers, moves the master's label,
+//! and replaces the pods.
 
 use super::{Plan, Run};
 use crate::{
@@ -81,8 +82,9 @@ impl Run {
         Ok(())
     }
 
-    /// The Service that the operator points at the master alone, once it has set its labels.
-    /// A Service for masters that selects no pod at the timeout is returned too, so that its clients fail.
+    /// The Service that the operator points at the master alone, once it has set its labels. A
+    /// Service for masters that selects no pod at the timeout is returned too, so that its clients
+    /// fail.
     pub(super) async fn master_service(
         &self,
         services: Vec<ServicePort>,

@@ -1,4 +1,5 @@
-//! Starts replicas and Sentinels after their master, as their owner would, if they fail when all start at once.
+//! Starts replicas and Sentinels after their master, as their owner would, if they fail when all
+//! start at once.
 
 use super::{Run, logs};
 use crate::{
@@ -31,7 +32,8 @@ enum Phase {
 }
 
 impl Run {
-    /// Returns the run for the deployment after that, or this one if the order cannot be at fault. `limit` is for its pods.
+    /// Returns the run for the deployment after that, or this one if the order cannot be at fault.
+    /// `limit` is for its pods.
     pub(crate) async fn start_in_order(self, limit: Option<Duration>) -> Result<Self> {
         let shared = Arc::clone(&self.plan.interventions);
         let mut interventions = shared.lock().await;
@@ -92,7 +94,8 @@ impl Run {
         EarlyStart { workload: workload.to_string(), log, is_applied_with_redis }
     }
 
-    /// The workloads of replicas and Sentinels that look for another pod at their start, and have failed.
+    /// The workloads of replicas and Sentinels that look for another pod at their start, and have
+    /// failed.
     fn failed_followers(&self) -> Vec<(Phase, ObjectKey)> {
         let mut failed = Vec::new();
         // An operator decides the order itself.
@@ -166,7 +169,8 @@ impl Run {
             .any(|command| command.is_redis_cli() || LOOKUPS.contains(&command.program()))
     }
 
-    /// Returns whether there is a master to find. With a limit, all earlier pods must be ready within it.
+    /// Returns whether there is a master to find. With a limit, all earlier pods must be ready
+    /// within it.
     async fn await_phases_before(&self, phase: Phase, limit: Option<Duration>) -> Result<bool> {
         let is_earlier =
             |problem: &Problem| problem.kind.is_of_a_pod() && self.phase(&problem.workload) < phase;
@@ -183,7 +187,8 @@ impl Run {
         Ok(true)
     }
 
-    /// Waits until no name server remembers that a pod which is up had no name. A lookup would ask only one of them.
+    /// Waits until no name server remembers that a pod which is up had no name. A lookup would ask
+    /// only one of them.
     pub(super) async fn await_dns(&self) -> Result {
         let until = self.deployment.now_ms() + self.timeouts.dns();
         self.watch(async |view| {
@@ -210,7 +215,8 @@ impl Run {
         }
     }
 
-    /// Replaces all pods of a workload, and the claims in which they may have left a wrong config file.
+    /// Replaces all pods of a workload, and the claims in which they may have left a wrong config
+    /// file.
     async fn start_again(&self, workload: &ObjectKey) -> Result {
         let live = self.target().get(workload).await?.unwrap_or_default();
         let replicas = live["spec"]["replicas"].as_u64().unwrap_or(1);

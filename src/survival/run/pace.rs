@@ -1,4 +1,5 @@
-//! Decides which waits of a run cannot change its result, and ends those that the evidence has decided.
+//! Decides which waits of a run cannot change its result, and ends those that the evidence has
+//! decided.
 
 use super::{Run, logs, route::Route};
 use crate::{
@@ -24,7 +25,8 @@ const STEADY_MS: u64 = 6000;
 const SENTINEL_TICKS: Duration = Duration::from_millis(300);
 
 impl Run {
-    /// What may be shortened after the fault. With a second Redis, even one of a rolling update, readiness takes part in a race.
+    /// What may be shortened after the fault. With a second Redis, even one of a rolling update,
+    /// readiness takes part in a race.
     pub(super) fn skip_after(&self, event: Event) -> Skip {
         let workload = self.plan.set.get(&self.plan.redis.server.id.workload);
         let never_overlaps = workload.is_some_and(|object| {
@@ -46,7 +48,8 @@ impl Run {
         }
     }
 
-    /// When clients could have connected again on a cluster, if their Service waits for probes that were skipped.
+    /// When clients could have connected again on a cluster, if their Service waits for probes that
+    /// were skipped.
     pub(super) fn skipped_until_ms(&self) -> Option<u64> {
         let Some(Route::Service(service)) = &*self.route.borrow() else { return None };
         self.plan
@@ -62,14 +65,16 @@ impl Run {
             .ok()
     }
 
-    /// A Sentinel that has just heard from every server needs no timeout to learn that none is missing.
+    /// A Sentinel that has just heard from every server needs no timeout to learn that none is
+    /// missing.
     pub(super) fn steady_window(&self, view: &View, steady_ms: u64) -> u64 {
         let has_heard = view.topology() == Topology::Sentinel
             && view.monitors().all(|(_, monitor)| monitor.longest_silence_ms < HEARD_MS);
         if has_heard && !self.plan.config.real_time { steady_ms.min(STEADY_MS) } else { steady_ms }
     }
 
-    /// Makes the Sentinels ask the master for its replicas at once, and not within 10 s. Only Redis 7 and later can.
+    /// Makes the Sentinels ask the master for its replicas at once, and not within 10 s. Only Redis
+    /// 7 and later can.
     pub(super) async fn hasten_discovery(&self) -> Result {
         let view = self.view();
         let is_due = view
@@ -101,7 +106,8 @@ impl Run {
         Ok(())
     }
 
-    /// Notes the replicas whose log ends with a refused login, once nothing else has happened for a while.
+    /// Notes the replicas whose log ends with a refused login, once nothing else has happened for a
+    /// while.
     pub(super) async fn find_refused_logins(&self, progress: &mut Progress, view: &View) {
         if view.at_ms
             < progress.advanced_ms.max(progress.changed_ms).max(progress.logs_read_ms) + LOGIN_MS

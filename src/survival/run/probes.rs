@@ -1,4 +1,5 @@
-//! Runs the probes of a Redis container as the kubelet would, to learn what they say in one state of Redis.
+//! Runs the probes of a Redis container as the kubelet would, to learn what they say in one state
+//! of Redis.
 
 use super::Run;
 use crate::{

@@ -3,7 +3,8 @@
 use super::{FaultKind, Run, Save};
 use crate::survival::{Error, Result};
 
-/// Its arguments are the data directory, the snapshot, the name that the restore gives it, and the two names of the append-only files.
+/// Its arguments are the data directory, the snapshot, the name that the restore gives it, and the
+/// two names of the append-only files.
 const REPLACE: &str = r#"cd "$0" && mv "$1" .backup && rm -rf "./$3" "./$4" && mv .backup "$2""#;
 
 impl Run {

@@ -60,7 +60,8 @@ impl Run {
                     format!("{} is not replaced: {view}", left[0].pod)
                 }
                 (None, None) => {
-                    // A new text keeps the polls frequent while an old and a new Redis may both answer.
+                    // A new text keeps the polls frequent while an old and a new Redis may both
+                    // answer.
                     let started = new.iter().filter(|member| !member.ip.is_empty()).count();
                     return Ok(self.awaiting(
                         format!("the rollout to replace {} more pods ({started} new)", left.len()),

@@ -20,7 +20,8 @@ use crate::{
 use k8s_openapi::api::core::v1::Pod;
 use serde::Deserialize as _;
 
-/// Connections per Service. One replica behind it, beside the master, is missed once in a million samples.
+/// Connections per Service. One replica behind it, beside the master, is missed once in a million
+/// samples.
 const CONNECTIONS: usize = 20;
 
 pub(super) enum Route {
@@ -155,7 +156,8 @@ impl Run {
 
     /// The Service through which applications reach the first master, with its login.
     pub(crate) async fn service(&self) -> Result<Option<Endpoint>> {
-        // The masters of a Cluster may listen on different ports, so the login must be that of the Service's own.
+        // The masters of a Cluster may listen on different ports, so the login must be that of the
+        // Service's own.
         let first = self.observation.borrow().before.view.master(None).cloned();
         let mut login = self.deployment.endpoint(&self.master())?;
         if let Some(first) = first.filter(|first| first.workload != self.master().workload) {
@@ -285,7 +287,8 @@ impl Run {
         Ok(())
     }
 
-    /// Where the shard's client connects; `None` while the view offers nothing better than what it has.
+    /// Where the shard's client connects; `None` while the view offers nothing better than what it
+    /// has.
     pub(super) fn address(&self, shard: &LiveShard, view: &View) -> Result<Option<Endpoint>> {
         let login = self.deployment.endpoint(&shard.master)?;
         let by_sentinels = match &*self.route.borrow() {

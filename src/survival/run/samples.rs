@@ -1,4 +1,5 @@
-//! Writes data as applications have it, beside the strings: one key of each usual type, and one that expires.
+//! Writes data as applications have it, beside the strings: one key of each usual type, and one
+//! that expires.
 
 use super::Run;
 use crate::survival::{
@@ -20,9 +21,11 @@ const TYPES: [(&str, &[&str], &str); 7] = [
     ("set", &["SADD KEY member"], "SMEMBERS KEY"),
     ("sorted-set", &["ZADD KEY 1.5 member"], "ZSCORE KEY member"),
     ("hyperloglog", &["PFADD KEY one two"], "PFCOUNT KEY"),
-    // SETEX would reach the append-only file as SET, which Redis cannot replay where SET is renamed.
+    // SETEX would reach the append-only file as SET, which Redis cannot replay where SET is
+    // renamed.
     ("expiring", &["SET KEY value", "EXPIRE KEY 86400"], TTL),
-    // XREADGROUP would reach the append-only file as a transaction, which an ACL may refuse to replay.
+    // XREADGROUP would reach the append-only file as a transaction, which an ACL may refuse to
+    // replay.
     (
         "pending-stream-entry",
         &[
@@ -69,7 +72,8 @@ impl Run {
             .await?)
     }
 
-    /// Writes each type that the ACL and the version allow, unless the shard has them. Returns how many it wrote.
+    /// Writes each type that the ACL and the version allow, unless the shard has them. Returns how
+    /// many it wrote.
     pub(super) async fn write_samples(&self, index: usize, endpoint: &Endpoint) -> Result<usize> {
         if !self.shards.borrow()[index].samples.is_empty() {
             return Ok(0);

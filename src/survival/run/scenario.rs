@@ -1,4 +1,5 @@
-//! What the steps of a scenario need of a run between faults: waits with the scenario's own limit, and the roles over time.
+//! What the steps of a scenario need of a run between faults: waits with the scenario's own limit,
+//! and the roles over time.
 
 use super::{Plan, Run, group};
 use crate::{
@@ -32,7 +33,8 @@ pub(crate) enum Goal {
 const NEXT_WRITE: Duration = Duration::from_secs(1);
 
 impl Run {
-    /// Follows a scenario that has scaled the deployment, applied other manifests, or lost its client pod.
+    /// Follows a scenario that has scaled the deployment, applied other manifests, or lost its
+    /// client pod.
     pub(crate) async fn reload(
         &mut self,
         plan: Option<Plan>,
@@ -72,13 +74,15 @@ impl Run {
         }
     }
 
-    /// Waits for the goal. With a limit the wait lasts that long, unless a container cannot start; without one, as long as the manifests allow.
+    /// Waits for the goal. With a limit the wait lasts that long, unless a container cannot start;
+    /// without one, as long as the manifests allow.
     pub(crate) async fn await_goal(&self, goal: Goal, limit: Option<Duration>) -> Result<Settling> {
         self.settle(&mut self.progress().within(limit), 0, |problem| self.counts_for(goal, problem))
             .await
     }
 
-    /// Waits before the first fault until all servers agree. Problems of the start that have gone by then do not count.
+    /// Waits before the first fault until all servers agree. Problems of the start that have gone
+    /// by then do not count.
     pub(crate) async fn await_steady_state(&self) -> Result<Settling> {
         let settling = self.await_goal(Goal::Agreed, None).await?;
         if settling.problems.is_empty() {
@@ -87,7 +91,8 @@ impl Run {
         Ok(settling)
     }
 
-    /// Completes the observation after the last step of a scenario. A fault that lasts stays, so no recovery from it is awaited.
+    /// Completes the observation after the last step of a scenario. A fault that lasts stays, so no
+    /// recovery from it is awaited.
     pub(crate) async fn conclude(&self, reads_back: bool) -> Result {
         if reads_back && self.has_lasting_fault() && self.observation.borrow().after.is_none() {
             let after = self.await_masters(Some(NEXT_WRITE)).await?;
@@ -141,7 +146,8 @@ impl Run {
         format!("{ready} of {} ready", self.expected_pods(false))
     }
 
-    /// Records how a wait ended, and returns the symptoms for the rules. What a lasting fault holds down is none.
+    /// Records how a wait ended, and returns the symptoms for the rules. What a lasting fault holds
+    /// down is none.
     pub(crate) fn record_problems(&self, mut settling: Settling) -> Vec<Symptom> {
         let view = &settling.view;
         let mut problems = view.problems(&self.expected);
@@ -180,7 +186,8 @@ impl Run {
         symptoms
     }
 
-    /// Records that no replica took over after the last fault. `None` if there was no replica, or the old master is back.
+    /// Records that no replica took over after the last fault. `None` if there was no replica, or
+    /// the old master is back.
     pub(crate) fn record_failed_election(&self) -> Option<Symptom> {
         let (view, fault) = (self.view(), self.observation.borrow().faults.len().checked_sub(1)?);
         self.observation.borrow().before.view.replicas().next()?;
@@ -208,7 +215,8 @@ impl Run {
         Duration::from_millis(first.map_or(0, |view| self.deployment.now_ms() - view.at_ms))
     }
 
-    /// Whether a Sentinel was in TILT mode since the first fault. It then takes part in no failover.
+    /// Whether a Sentinel was in TILT mode since the first fault. It then takes part in no
+    /// failover.
     pub(crate) fn saw_tilt(&self) -> bool {
         self.observation
             .borrow()
@@ -218,7 +226,8 @@ impl Run {
             .any(|(_, sentinel)| sentinel.tilt)
     }
 
-    /// Waits until each shard has a master that no fault holds, and the clients write to it. Returns what is missing after the limit.
+    /// Waits until each shard has a master that no fault holds, and the clients write to it.
+    /// Returns what is missing after the limit.
     pub(crate) async fn await_masters(&self, limit: Option<Duration>) -> Result<Settling> {
         let began = self.deployment.now_ms();
         let until = Progress::since(&self.view(), began).within(limit).limit_ms;
@@ -250,7 +259,8 @@ impl Run {
         .await
     }
 
-    /// Waits for sidecars that crashed at their start: many wait for Redis that way. Returns when each runs or crash-loops.
+    /// Waits for sidecars that crashed at their start: many wait for Redis that way. Returns when
+    /// each runs or crash-loops.
     pub(crate) async fn await_sidecars(&self) -> Result {
         let until = self.deployment.now_ms() + self.timeouts.start();
         self.watch(async |view| {
@@ -283,7 +293,8 @@ impl Run {
         .await
     }
 
-    /// From now on, the client pod asks each server of a Sentinel set for its role twenty times a second.
+    /// From now on, the client pod asks each server of a Sentinel set for its role twenty times a
+    /// second.
     pub(super) async fn observe(&self, view: &View) -> Result {
         if view.topology() != Topology::Sentinel
             || self.observing.borrow().is_some()

@@ -55,7 +55,8 @@ pub(super) fn workloads<'s>(set: &'s ManifestSet, roles: &Roles) -> Vec<&'s Obje
     found
 }
 
-/// Why `down, up` cannot be judged, if the nodes of a Compose Cluster forget each other and a service would form it again.
+/// Why `down, up` cannot be judged, if the nodes of a Compose Cluster forget each other and a
+/// service would form it again.
 pub(crate) fn needed_after_down(
     set: &ManifestSet,
     roles: &Roles,
@@ -67,11 +68,13 @@ pub(crate) fn needed_after_down(
         return None;
     }
     Some(
-        "`down` removes the data of the Cluster, and only in Docker does `up` form it again; keep the data on named volumes",
+        "`down` removes the data of the Cluster, and only in Docker does `up` form it again; keep \
+         the data on named volumes",
     )
 }
 
-/// Whether the start of any pod may form the cluster. A script that no workload mentions is for an administrator.
+/// Whether the start of any pod may form the cluster. A script that no workload mentions is for an
+/// administrator.
 pub(super) fn may_be_in_pods(set: &ManifestSet) -> bool {
     let workloads: String =
         set.workloads().map(|workload| workload.object.json.to_string()).collect();
@@ -130,7 +133,8 @@ pub(super) struct Attempts {
     /// No further one begins.
     pub(super) is_over: bool,
     exit_code: Option<i32>,
-    /// The container of the last one that ended, or else of any, and whether it has restarted since.
+    /// The container of the last one that ended, or else of any, and whether it has restarted
+    /// since.
     log: Option<(ContainerRef, bool)>,
 }
 
@@ -181,7 +185,8 @@ impl Attempts {
         attempts
     }
 
-    /// Whether its owner's platform tries again, and the last attempt may only have waited for something.
+    /// Whether its owner's platform tries again, and the last attempt may only have waited for
+    /// something.
     pub(super) async fn may_still_succeed(&self, target: &dyn Target, setup: &Object) -> bool {
         if !setup.restart().follows(self.exit_code.unwrap_or(1)) {
             return false;

@@ -1,4 +1,5 @@
-//! The data of each master: its settings and files, the writes before the event, and what is left afterwards.
+//! The data of each master: its settings and files, the writes before the event, and what is left
+//! afterwards.
 
 use super::{Run, samples::Sample, writer::Writer};
 use crate::{
@@ -198,7 +199,8 @@ impl Run {
         })
     }
 
-    /// The volume that a claim of the member has bound, if the manifests make it a hostPath without node affinity.
+    /// The volume that a claim of the member has bound, if the manifests make it a hostPath without
+    /// node affinity.
     async fn host_volume(&self, member: &Member, claim: String) -> Result<Option<String>> {
         let volumes: Vec<&str> = self
             .plan
@@ -298,7 +300,8 @@ impl Run {
 
     /// Writes to each master, and waits until its replicas and its append-only file have them.
     ///
-    /// With `like_applications`, some of the writes have other types, a time to live, or another database that an application names.
+    /// With `like_applications`, some of the writes have other types, a time to live, or another
+    /// database that an application names.
     pub(crate) async fn write(&self, data: Data, count: u64, like_applications: bool) -> Result {
         let client = &self.deployment.client;
         for (index, master) in self.masters(&self.poll().await?).into_iter().enumerate() {
@@ -435,7 +438,8 @@ impl Run {
         Ok((read, comparison))
     }
 
-    /// Records what this master has left of a shard. Returns the comparisons of the writes before and during the event.
+    /// Records what this master has left of a shard. Returns the comparisons of the writes before
+    /// and during the event.
     async fn read_shard(
         &self,
         index: usize,
@@ -450,7 +454,8 @@ impl Run {
         Ok((earlier, in_flight))
     }
 
-    /// After an OOM kill, a Redis may load its data just within the limit, and be killed again by the reads.
+    /// After an OOM kill, a Redis may load its data just within the limit, and be killed again by
+    /// the reads.
     async fn is_out_of_memory_again(&self, master: &Member) -> Result<bool> {
         let was_killed = self.observation.borrow().is_oom_killed();
         Ok(was_killed
@@ -460,7 +465,8 @@ impl Run {
                 .is_none_or(|info| master.run_id.as_ref().is_some_and(|id| !info.is("run_id", id))))
     }
 
-    /// Stops the clients. Returns what the masters have left of the writes made before the faults, and of those made during them.
+    /// Stops the clients. Returns what the masters have left of the writes made before the faults,
+    /// and of those made during them.
     pub(crate) async fn read_back(&self) -> Result<(Comparison, Comparison)> {
         let (mut all_earlier, mut all_in_flight) = (Comparison::default(), Comparison::default());
         self.stop_clients().await?;

@@ -1,4 +1,5 @@
-//! The fault `stopped`: a pod ends and stays away until the fault is healed. The event `failover` uses it too.
+//! The fault `stopped`: a pod ends and stays away until the fault is healed. The event `failover`
+//! uses it too.
 
 use super::{
     Run,
@@ -23,7 +24,8 @@ use std::net::IpAddr;
 const KILLED: i32 = 137;
 
 impl Run {
-    /// Stops the pods of the victims, which belong to one workload. They crash if the target can freeze them, or else end gracefully.
+    /// Stops the pods of the victims, which belong to one workload. They crash if the target can
+    /// freeze them, or else end gracefully.
     pub(super) async fn stop(&self, victims: &[Member], first: &Member) -> Result {
         if self.stop_containers(victims, "is stopped", false).await? {
             return Ok(());
@@ -65,7 +67,8 @@ impl Run {
         self.keep_away(&members, barrier, Deletion::ByForce).await
     }
 
-    /// Ends Compose containers and keeps them stopped. Returns `false` and does nothing for other pods, and on a cluster.
+    /// Ends Compose containers and keeps them stopped. Returns `false` and does nothing for other
+    /// pods, and on a cluster.
     async fn stop_containers(
         &self,
         victims: &[Member],
@@ -94,8 +97,8 @@ impl Run {
         Ok(true)
     }
 
-    /// Kills or terminates Compose containers that their restart policy leaves stopped, if another server can take over.
-    /// Returns `false` and does nothing in any other case.
+    /// Kills or terminates Compose containers that their restart policy leaves stopped, if another
+    /// server can take over. Returns `false` and does nothing in any other case.
     pub(crate) async fn end_without_restart(
         &self,
         kind: FaultKind,
@@ -125,7 +128,8 @@ impl Run {
         Ok(())
     }
 
-    /// A Compose container that has exited and stays stopped is under the fault `stopped`, if another server can take over.
+    /// A Compose container that has exited and stays stopped is under the fault `stopped`, if
+    /// another server can take over.
     pub(super) fn hold_exited_containers(&self, view: &View) {
         if !self.has_faults() || !self.can_fail_over() {
             return;
@@ -154,8 +158,9 @@ impl Run {
             .map(|server| &server.role);
         let name = sentinels.find_map(|sentinel| self.monitored_service(sentinel))?;
         let text = format!(
-            "Docker passes the lookup of {name} on to the host's DNS server while it is stopped, and if that hangs, the Sentinels enter \
-            TILT mode and promote no replica; let them monitor a fixed address"
+            "Docker passes the lookup of {name} on to the host's DNS server while it is stopped, \
+             and if that hangs, the Sentinels enter TILT mode and promote no replica; let them \
+             monitor a fixed address"
         );
         Some(Assumption::new(
             Kind::Interpreted,
@@ -165,7 +170,8 @@ impl Run {
         ))
     }
 
-    /// Lets the deletion of these Compose containers act as `down` and `up`, if the target can. Does nothing for other pods.
+    /// Lets the deletion of these Compose containers act as `down` and `up`, if the target can.
+    /// Does nothing for other pods.
     pub(in crate::survival) async fn order_removal(&self, members: &[Member]) -> Result {
         for member in members.iter().filter(|member| self.service_of(member).is_some()) {
             let ordered =
@@ -178,7 +184,8 @@ impl Run {
         Ok(())
     }
 
-    /// The record for Sentinels and Cluster nodes of a Compose project, which store addresses, once their host was stopped.
+    /// The record for Sentinels and Cluster nodes of a Compose project, which store addresses, once
+    /// their host was stopped.
     pub(crate) fn addresses_after_reboot(&self) -> Option<Assumption> {
         if self.tracker.borrow().on_stopped_nodes.is_empty() {
             return None;
@@ -209,7 +216,8 @@ impl Run {
         ))
     }
 
-    /// The record for a Cluster whose nodes forget each other at `down`. Only in Docker does `up` run its set-up again.
+    /// The record for a Cluster whose nodes forget each other at `down`. Only in Docker does `up`
+    /// run its set-up again.
     pub(crate) fn setup_after_down(&self) -> Option<Assumption> {
         let was_down = self.tracker.borrow().kept_addresses.is_some();
         if !was_down {
@@ -236,7 +244,8 @@ impl Run {
         let service = services
             .find(|service| service.life().is_some_and(|life| life.wiring.address.is_none()))?;
         Some(format!(
-            "after {after} Docker may give {} another address, while its peers have stored the old one; set its `ipv4_address`",
+            "after {after} Docker may give {} another address, while its peers have stored the \
+             old one; set its `ipv4_address`",
             service.subject()
         ))
     }
@@ -263,7 +272,8 @@ impl Run {
         self.plan.set.get(&server.id.workload).filter(|workload| workload.is_of_compose())
     }
 
-    /// Counts the servers in a stopped container as under the fault `stopped`. Returns whether it has any.
+    /// Counts the servers in a stopped container as under the fault `stopped`. Returns whether it
+    /// has any.
     fn hold_container(&self, container: &ContainerRef) -> bool {
         let mut members = self.view().members;
         members.retain(|member| member.pod == container.pod);
@@ -296,7 +306,8 @@ impl Run {
         }
     }
 
-    /// Records that a procedure has stopped or started a container. In between, a server counts as under the fault `stopped`.
+    /// Records that a procedure has stopped or started a container. In between, a server counts as
+    /// under the fault `stopped`.
     pub(crate) fn record_stop(&self, container: &ContainerRef, is_stopped: bool) {
         self.lasting.borrow_mut().retain(|(_, fault)| !matches!(fault, Lasting::Away(Barrier::Container(held)) if held == container));
         if is_stopped && self.hold_container(container) {
@@ -318,7 +329,8 @@ impl Run {
             .collect()
     }
 
-    /// Whether its container is started again with the files that it had, and no new pod takes its place.
+    /// Whether its container is started again with the files that it had, and no new pod takes its
+    /// place.
     pub(in crate::survival) fn restarts_in_place(&self, member: &Member) -> Result<bool> {
         let workload = self.workload_of(member)?;
         Ok(workload.kind == "Pod" || self.plan.set.get(workload).is_some_and(Object::is_of_compose))
@@ -362,7 +374,8 @@ impl Run {
         Ok(Barrier::Nodes(nodes))
     }
 
-    /// Frozen servers cannot hand over in a preStop hook or at SIGTERM, just as crashed ones cannot.
+    /// Frozen servers cannot hand over in a preStop hook or at SIGTERM, just as crashed ones
+    /// cannot.
     async fn freeze_all(&self, members: &[Member]) -> std::result::Result<(), FaultError> {
         let containers: Vec<_> =
             members.iter().map(|member| self.deployment.container(member)).collect();

@@ -1,4 +1,5 @@
-//! Follows every poll of a run: makes a fault of an action that turns out to hit Redis, and times each recovery.
+//! Follows every poll of a run: makes a fault of an action that turns out to hit Redis, and times
+//! each recovery.
 
 use super::{Goal, Run};
 use crate::{
@@ -33,7 +34,8 @@ pub(crate) struct Health {
 struct Action {
     step: usize,
     what: String,
-    /// It may be meant to restart Redis. A restart after any other is a finding, unless a check takes it for its fault.
+    /// It may be meant to restart Redis. A restart after any other is a finding, unless a check
+    /// takes it for its fault.
     may_be_meant: bool,
     watch: EffectWatch,
     /// Its index among the faults of the observation, once it is one.
@@ -46,11 +48,13 @@ pub(crate) struct Tracker {
     pub(crate) health: Health,
     /// When the latest injected fault took effect, until a scenario takes it for its record.
     pub(crate) injected: Option<Instant>,
-    /// The pods that ran on a node when it was stopped. Their unsynced writes stayed in the page cache.
+    /// The pods that ran on a node when it was stopped. Their unsynced writes stayed in the page
+    /// cache.
     pub(crate) on_stopped_nodes: Vec<String>,
     /// The container of a Redis in a Compose project was stopped, so that its name did not resolve.
     pub(super) has_stopped_a_redis: bool,
-    /// Whether the containers of a Compose project kept their addresses over `down` and `up`. `None` before that.
+    /// Whether the containers of a Compose project kept their addresses over `down` and `up`.
+    /// `None` before that.
     pub(super) kept_addresses: Option<bool>,
     action: Option<Action>,
 }
@@ -91,7 +95,8 @@ impl Tracker {
     }
 }
 
-/// Compares later polls with the last one. An earlier action whose effect is still under way stays the watched one.
+/// Compares later polls with the last one. An earlier action whose effect is still under way stays
+/// the watched one.
 pub(crate) fn watch_action(run: &Run, step: usize, what: &str, may_be_meant: bool) {
     let mut tracker = run.tracker.borrow_mut();
     let is_healthy = tracker.health.recovered.held_since.is_some() && !run.has_lasting_fault();
@@ -118,7 +123,8 @@ pub(crate) fn watch_action(run: &Run, step: usize, what: &str, may_be_meant: boo
     });
 }
 
-/// Waits for a late effect of the watched action, and counts it as a fault if it has disturbed Redis.
+/// Waits for a late effect of the watched action, and counts it as a fault if it has disturbed
+/// Redis.
 pub(crate) async fn await_effect(run: &Run) -> Result {
     let action =
         run.tracker.borrow().action.as_ref().map(|action| (action.may_be_meant, action.returned));
@@ -146,7 +152,8 @@ pub(crate) async fn await_effect(run: &Run) -> Result {
     Ok(())
 }
 
-/// Adds the watched action to the faults of the observation. Until polls show its victims, it counts as aimed at the master.
+/// Adds the watched action to the faults of the observation. Until polls show its victims, it
+/// counts as aimed at the master.
 pub(crate) fn count_as_fault(run: &Run) {
     let mut tracker = run.tracker.borrow_mut();
     let Some(action) = &mut tracker.action else { return };

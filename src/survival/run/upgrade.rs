@@ -1,4 +1,5 @@
-//! Moves a run to other manifests and back. Each version has a `Run` of its own; the data and the clients pass from one to the next.
+//! Moves a run to other manifests and back. Each version has a `Run` of its own; the data and the
+//! clients pass from one to the next.
 
 use super::{Plan, Run, apply::Update, group, open_logins};
 use crate::{
@@ -17,7 +18,8 @@ use serde_json::json;
 use std::collections::BTreeSet;
 
 impl Run {
-    /// Rolls the plan out while clients write. Unless the API server refuses it, [`Self::successor`] then has the run that goes on.
+    /// Rolls the plan out while clients write. Unless the API server refuses it,
+    /// [`Self::successor`] then has the run that goes on.
     pub(in crate::survival) async fn upgrade(&self, mut plan: Plan) -> Result {
         let update = self.apply(&mut plan).await?;
         let mut upgrade = Upgrade {
@@ -82,7 +84,8 @@ impl Run {
         Ok(())
     }
 
-    /// After an upgrade, applies the old manifests again and records what is left of the data, unless a tool would delete its claim.
+    /// After an upgrade, applies the old manifests again and records what is left of the data,
+    /// unless a tool would delete its claim.
     pub(crate) async fn roll_back(&self, claim_deletion: Option<String>) -> Result {
         if claim_deletion.is_some() {
             if let Some(upgrade) = &mut self.observation.borrow_mut().upgrade {
@@ -135,7 +138,8 @@ impl Run {
         Ok(rollback)
     }
 
-    /// Waits for the pods of the applied plan, and returns its run with this run's shards. Its `before` is how they settled.
+    /// Waits for the pods of the applied plan, and returns its run with this run's shards. Its
+    /// `before` is how they settled.
     async fn replace_pods(&self, plan: Plan, update: &Update) -> Result<Self> {
         if let Some(image) = plan.missing_image(&plan.redis.server.id) {
             return Err(Error::Untested(format!("the image {image} is not available")));
@@ -187,7 +191,8 @@ impl Run {
         Ok(next)
     }
 
-    /// Waits until the `old` pods of the `previous` run are gone and the new ones have settled, or cannot.
+    /// Waits until the `old` pods of the `previous` run are gone and the new ones have settled, or
+    /// cannot.
     async fn take_over(
         &mut self,
         previous: &Self,
@@ -260,7 +265,8 @@ impl Run {
         Ok(Settling { waited_ms: settled.view.at_ms - began, ..settled })
     }
 
-    /// Scales the workloads of the `old` pods to zero and back. A pod that is only deleted comes back, and may get the volume again.
+    /// Scales the workloads of the `old` pods to zero and back. A pod that is only deleted comes
+    /// back, and may get the volume again.
     async fn release_volumes(&self, previous: &Self, old: &[Member]) -> Result {
         let mut scaled = BTreeSet::new();
         for member in old.iter().filter(|member| scaled.insert(&member.workload)) {
@@ -300,7 +306,8 @@ fn needs_no_real_image(old: &Plan, new: &Plan) -> Result {
     };
     Err(Error::Untested(match reader.reads_files_of(&writer) {
         Some(Readable::Yes) => format!(
-            "by their tags, {reader} reads the files of {writer}, but the images did not run; {remark}"
+            "by their tags, {reader} reads the files of {writer}, but the images did not run; \
+             {remark}"
         ),
         _ => format!("only {only}; {remark}"),
     }))

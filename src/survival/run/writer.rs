@@ -29,7 +29,8 @@ impl Writer {
         );
     }
 
-    /// Keeps writing until all connections to the old pod have failed: an outage ends with a write after its last failure.
+    /// Keeps writing until all connections to the old pod have failed: an outage ends with a write
+    /// after its last failure.
     pub(super) async fn stop(mut self) -> Result<Ledger> {
         let mut stopped = join_all(std::mem::take(&mut self.replaced)).await;
         if let Some((_, writing)) = self.current.as_ref().filter(|_| self.is_writing()) {

@@ -1,4 +1,5 @@
-//! The driver of one agent in a client pod: commands, loads, workloads, comparisons and HTTP, all through the pod's own network.
+//! The driver of one agent in a client pod: commands, loads, workloads, comparisons and HTTP, all
+//! through the pod's own network.
 
 use super::{
     Comparison, Endpoint, Ledger, TrafficError, Workload, Writing,
@@ -53,13 +54,15 @@ impl Reply {
         if let Answer::Value(value) = &self.answer { value.text() } else { None }
     }
 
-    /// The server's certificate is of nobody who is trusted, or has another name; no waiting fixes that.
+    /// The server's certificate is of nobody who is trusted, or has another name; no waiting fixes
+    /// that.
     #[must_use]
     pub fn is_distrusted(&self) -> bool {
         matches!(&self.answer, Answer::Refused(reason) if reason.contains(DISTRUSTED))
     }
 
-    /// The server, or the Sentinel that was asked for it, is in protected mode: it serves nobody of another host.
+    /// The server, or the Sentinel that was asked for it, is in protected mode: it serves nobody of
+    /// another host.
     #[must_use]
     pub fn is_denied(&self) -> bool {
         matches!(&self.answer, Answer::Refused(reason) if reason.contains("DENIED"))
@@ -101,7 +104,8 @@ pub struct HttpRequest {
     pub method: String,
     /// `http://name:port/path`; nothing but `http` is spoken.
     pub url: String,
-    /// Beside Host, Content-Length and Connection, and `Content-Type: application/json` where there is a body.
+    /// Beside Host, Content-Length and Connection, and `Content-Type: application/json` where there
+    /// is a body.
     pub headers: Vec<(String, String)>,
     /// The body.
     pub body: Vec<u8>,
@@ -110,7 +114,8 @@ pub struct HttpRequest {
 }
 
 impl Default for HttpRequest {
-    /// A GET of nothing, with ten seconds for the answer: longer than a server may wait for its Redis.
+    /// A GET of nothing, with ten seconds for the answer: longer than a server may wait for its
+    /// Redis.
     fn default() -> Self {
         let limits = Limits::PATIENT;
         Self {
@@ -221,7 +226,8 @@ impl Client {
             .ok_or_else(|| unexpected("a command", &What::Done))
     }
 
-    /// Several commands pipelined on one connection, with one reply each. A failed connection gives the same failure for each.
+    /// Several commands pipelined on one connection, with one reply each. A failed connection gives
+    /// the same failure for each.
     ///
     /// # Errors
     /// As [`Self::command`].
@@ -353,7 +359,8 @@ impl Client {
         Ok(Writing::start(self.clone(), records, workload, seed))
     }
 
-    /// Reads back every key of the ledger and holds it against what was acknowledged. The endpoint's database is not used: the ledger's are.
+    /// Reads back every key of the ledger and holds it against what was acknowledged. The
+    /// endpoint's database is not used: the ledger's are.
     ///
     /// # Errors
     /// Redis cannot be read, or nothing was acknowledged, so that nothing is proved.
@@ -388,7 +395,8 @@ impl Client {
         }
     }
 
-    /// Asks for so many bytes of replies on one connection and reads none of them; returns when Redis keeps them.
+    /// Asks for so many bytes of replies on one connection and reads none of them; returns when
+    /// Redis keeps them.
     ///
     /// # Errors
     /// The agent is gone, or Redis refuses.

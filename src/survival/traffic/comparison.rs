@@ -1,9 +1,11 @@
-//! Holds a ledger against what Redis has: each acknowledged write is kept, lost or changed, and nothing may be there that nobody sent.
+//! Holds a ledger against what Redis has: each acknowledged write is kept, lost or changed, and
+//! nothing may be there that nobody sent.
 
 use serde::Serialize;
 use std::{collections::BTreeMap, fmt};
 
-/// What became of the writes of a ledger. Every acknowledged write is exactly one of kept, lost and changed.
+/// What became of the writes of a ledger. Every acknowledged write is exactly one of kept, lost and
+/// changed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Comparison {
     /// Acknowledged writes.
@@ -18,7 +20,8 @@ pub struct Comparison {
     pub phantom: usize,
     /// Writes of unknown fate that are there.
     pub unknown_kept: usize,
-    /// Writes of unknown fate that are not there: never carried out, overwritten or lost, which cannot be decided.
+    /// Writes of unknown fate that are not there: never carried out, overwritten or lost, which
+    /// cannot be decided.
     pub unknown_lost: usize,
     /// The acknowledged writes that were lost, as a span of time.
     pub loss: Option<Loss>,
@@ -26,7 +29,8 @@ pub struct Comparison {
     pub missed_of: BTreeMap<String, usize>,
     /// The first of them.
     pub differences: Vec<Difference>,
-    /// When each acknowledged write was acknowledged that was lost or changed; nanoseconds since the epoch. Too many to be written down.
+    /// When each acknowledged write was acknowledged that was lost or changed; nanoseconds since
+    /// the epoch. Too many to be written down.
     #[serde(skip)]
     pub missed_unix_ns: Vec<u64>,
 }

@@ -56,7 +56,8 @@ pub struct Endpoint {
     pub db: u32,
     /// Whom to trust over TLS; none is plain TCP.
     pub tls: Option<Tls>,
-    /// The Sentinels that name at each connection which Redis is the master; host and port are then not used.
+    /// The Sentinels that name at each connection which Redis is the master; host and port are then
+    /// not used.
     pub sentinels: Option<Sentinels>,
     /// The whole login of the Sentinels; it replaces the password and TLS in [`Self::sentinels`].
     #[serde(skip)]
@@ -153,7 +154,8 @@ impl Endpoint {
         }
     }
 
-    /// The same login at the master that these Sentinels name at each connection. A host may be a Service.
+    /// The same login at the master that these Sentinels name at each connection. A host may be a
+    /// Service.
     #[must_use]
     pub fn via_sentinels(
         &self,
@@ -171,7 +173,8 @@ impl Endpoint {
         }
     }
 
-    /// The same login at the cluster node that owns the slot of `key` at each connection. The user must be allowed to read `key`.
+    /// The same login at the cluster node that owns the slot of `key` at each connection. The user
+    /// must be allowed to read `key`.
     #[must_use]
     pub fn via_cluster(&self, seeds: Vec<(String, u16)>, key: &str) -> Self {
         Self {
@@ -180,7 +183,8 @@ impl Endpoint {
         }
     }
 
-    /// The same, whose certificate has this name and not that of the host: a pod that is reached by its address.
+    /// The same, whose certificate has this name and not that of the host: a pod that is reached by
+    /// its address.
     #[must_use]
     pub fn certified_as(mut self, name: String) -> Self {
         if let Some(tls) = &mut self.tls {
@@ -249,7 +253,8 @@ impl fmt::Display for Endpoint {
     }
 }
 
-/// A text that is no address of a Redis; the text itself is not repeated, since it may hold a password.
+/// A text that is no address of a Redis; the text itself is not repeated, since it may hold a
+/// password.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("not an address of the form redis://user:password@host:port/db: {0}")]
 pub struct NotAnEndpoint(String);
@@ -264,9 +269,8 @@ impl FromStr for Endpoint {
             .into_connection_info()
             .map_err(|error| not(error.detail().unwrap_or("it does not parse")))?;
         let ConnectionAddr::Tcp(host, port) = info.addr() else {
-            return Err(not(
-                "only redis:// is read here: no socket, and no rediss://, which does not say whom to trust",
-            ));
+            return Err(not("only redis:// is read here: no socket, and no rediss://, which \
+                            does not say whom to trust"));
         };
         let redis = info.redis_settings();
         Ok(Self {

@@ -11,7 +11,8 @@ pub enum TrafficError {
     Target(#[from] TargetError),
     /// The agent is gone, or its stream was cut.
     #[error(
-        "{doing}: the agent in the client pod has ended ({how}); see the client pod's state and log"
+        "{doing}: the agent in the client pod has ended ({how}); see the client pod's state and \
+         log"
     )]
     Ended {
         /// What was being done.
@@ -21,7 +22,8 @@ pub enum TrafficError {
     },
     /// The agent does not answer.
     #[error(
-        "{doing}: the agent in the client pod said nothing more for {waited:?}; is its node frozen?"
+        "{doing}: the agent in the client pod said nothing more for {waited:?}; is its node \
+         frozen?"
     )]
     Silent {
         /// What was being done.
@@ -39,7 +41,8 @@ pub enum TrafficError {
     },
     /// The other end speaks other messages.
     #[error(
-        "the agent speaks version {theirs} of the messages, this program version {ours}: build both from the same source"
+        "the agent speaks version {theirs} of the messages, this program version {ours}: build \
+         both from the same source"
     )]
     Version {
         /// What this program speaks.
@@ -49,7 +52,8 @@ pub enum TrafficError {
     },
     /// No write was acknowledged where some were wanted, so that a comparison would prove nothing.
     #[error(
-        "no {what} was acknowledged in database {db} ({sent} sent), so that a comparison proves nothing; {example}"
+        "no {what} was acknowledged in database {db} ({sent} sent), so that a comparison proves \
+         nothing; {example}"
     )]
     ProvesNothing {
         /// `write`, `string` or `stream entry`.

@@ -46,7 +46,8 @@ impl Judge {
         if there { self.result.unknown_kept += 1 } else { self.result.unknown_lost += 1 }
     }
 
-    /// A value that is in no record of the ledger: sent by an agent that died before it could report, or by nobody.
+    /// A value that is in no record of the ledger: sent by an agent that died before it could
+    /// report, or by nobody.
     pub(super) fn unrecorded(&self, content: &Content) -> bool {
         let Content::Literal(bytes) = content else { return false };
         let text = bytes.text();

@@ -1,4 +1,5 @@
-//! Every write that clients sent, with its fate; it judges nothing but whether there is something to judge.
+//! Every write that clients sent, with its fate; it judges nothing but whether there is something
+//! to judge.
 
 use super::{
     Outage, TrafficError, Workload,
@@ -33,7 +34,8 @@ pub struct Write {
     /// What became of it.
     #[serde(flatten)]
     pub fate: Fate,
-    /// Nanoseconds since the epoch: the agent's monotonic clock, set by the wall clock at its start.
+    /// Nanoseconds since the epoch: the agent's monotonic clock, set by the wall clock at its
+    /// start.
     pub sent_unix_ns: u64,
     /// The same clock.
     pub answered_unix_ns: u64,
@@ -70,7 +72,8 @@ impl Write {
         self.connect_failed()
     }
 
-    /// Redis was not there for it. That a group is there already or no more, or that nothing was pending, is an answer of a Redis at work.
+    /// Redis was not there for it. That a group is there already or no more, or that nothing was
+    /// pending, is an answer of a Redis at work.
     pub(crate) fn is_missed(&self) -> bool {
         match &self.fate {
             Fate::Acknowledged => false,
@@ -93,7 +96,8 @@ pub struct Planned {
     pub seed: u64,
     /// The workload.
     pub workload: Workload,
-    /// The agent closed its stream in order. If not, it may have sent writes that are not in the ledger.
+    /// The agent closed its stream in order. If not, it may have sent writes that are not in the
+    /// ledger.
     pub complete: bool,
 }
 
@@ -110,7 +114,8 @@ pub struct Ledger {
 pub fn json_lines<T: Serialize>(items: &[T]) -> Vec<u8> {
     let mut lines = Vec::new();
     for line in items.iter().map(serde_json::to_vec) {
-        // Plain data with text keys always serialises; a line that did not would be missed, not invented.
+        // Plain data with text keys always serialises; a line that did not would be missed, not
+        // invented.
         lines.extend(
             line.unwrap_or_else(|error| {
                 format!("{{\"error\":{:?}}}", error.to_string()).into_bytes()
@@ -140,11 +145,13 @@ impl Ledger {
         Outage::of(&self.writes)
     }
 
-    /// Whether every writer has come through since its last failure, and with a write that was not among the first `known`: until then an
-    /// outage has no known end, or one that begins is not seen, since a write that is under way is in no ledger.
+    /// Whether every writer has come through since its last failure, and with a write that was not
+    /// among the first `known`: until then an outage has no known end, or one that begins is not
+    /// seen, since a write that is under way is in no ledger.
     #[must_use]
     pub fn is_settled_since(&self, known: usize) -> bool {
-        // A writer sends one write at a time: its last one was sent after all its failures were known.
+        // A writer sends one write at a time: its last one was sent after all its failures were
+        // known.
         let last: BTreeMap<u32, (usize, &Write)> =
             self.writes.iter().enumerate().map(|(at, write)| (write.writer, (at, write))).collect();
         last.values().all(|(at, write)| *at >= known && write.is_acknowledged())
@@ -161,8 +168,8 @@ impl Ledger {
         ids.collect::<BTreeSet<&str>>().len()
     }
 
-    /// Run ids of servers that acknowledged in turns: one still took a write after another had begun to. None for servers that followed
-    /// each other.
+    /// Run ids of servers that acknowledged in turns: one still took a write after another had
+    /// begun to. None for servers that followed each other.
     #[must_use]
     pub fn servers_at_once(&self) -> Vec<String> {
         // First answer and last question of each server.

@@ -1,4 +1,5 @@
-//! Calls tools of MCP servers as their own clients do: rmcp's client, whose HTTP goes through the client pod.
+//! Calls tools of MCP servers as their own clients do: rmcp's client, whose HTTP goes through the
+//! client pod.
 
 use super::{Client, HttpAnswer, HttpRequest, Limits, TrafficError};
 use futures::stream::{self, BoxStream, StreamExt as _};
@@ -91,7 +92,8 @@ pub enum Listed {
 }
 
 impl Client {
-    /// Opens a session with the server at `http://host:port/path`, calls one of its tools and ends the session.
+    /// Opens a session with the server at `http://host:port/path`, calls one of its tools and ends
+    /// the session.
     ///
     /// # Errors
     /// The agent is gone.
@@ -232,7 +234,8 @@ fn answered(answer: &CallToolResult) -> Called {
     Called::Done(answer.structured_content.clone().unwrap_or_else(|| text().into()))
 }
 
-/// rmcp's way to a server: each request through the agent in the client pod, whose answers come whole.
+/// rmcp's way to a server: each request through the agent in the client pod, whose answers come
+/// whole.
 #[derive(Clone)]
 struct ThroughPod(Client, BTreeMap<String, String>);
 

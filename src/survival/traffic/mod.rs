@@ -1,8 +1,9 @@
-//! Clients that run in a pod: what they send, what becomes of each write, and what of it is still there afterwards.
+//! Clients that run in a pod: what they send, what becomes of each write, and what of it is still
+//! there afterwards.
 //!
-//! The *agent* runs inside a client pod and speaks to Redis through the pod's own resolver and network; the *client* drives it from the
-//! harness; the *ledger* holds every write with its fate, and is compared with what Redis has. Nothing here breaks anything: that is
-//! `fault`.
+//! The *agent* runs inside a client pod and speaks to Redis through the pod's own resolver and
+//! network; the *client* drives it from the harness; the *ledger* holds every write with its fate,
+//! and is compared with what Redis has. Nothing here breaks anything: that is `fault`.
 
 pub mod agent;
 mod client;

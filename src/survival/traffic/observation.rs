@@ -1,4 +1,5 @@
-//! Servers that are looked at while something happens to them: who was master, who took writes, and whom Sentinels named, on one clock.
+//! Servers that are looked at while something happens to them: who was master, who took writes, and
+//! whom Sentinels named, on one clock.
 
 use super::{
     Client, Endpoint, TrafficError,
@@ -185,8 +186,8 @@ impl Observation {
             .max_by_key(TwoWritable::time)
     }
 
-    /// Each time in which a server took writes: its name, from when and until when. A look that got no answer does not end it, and a server
-    /// that was gone for a while does.
+    /// Each time in which a server took writes: its name, from when and until when. A look that got
+    /// no answer does not end it, and a server that was gone for a while does.
     fn writable(&self) -> Vec<(&str, u64, u64)> {
         let is_hiccup = |span: &Span| {
             span.standing == Standing::Silent

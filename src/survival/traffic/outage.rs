@@ -1,4 +1,5 @@
-//! The failed writes of a ledger. Reports take no time from here: `survival::outage` also counts waits and skipped delays.
+//! The failed writes of a ledger. Reports take no time from here: `survival::outage` also counts
+//! waits and skipped delays.
 
 use super::{Comparison, Loss, Write, agent::wire::Fate};
 use serde::Serialize;
@@ -7,11 +8,13 @@ use std::{fmt, time::Duration};
 /// A time in which Redis was not there for clients.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Outage {
-    /// When the first write was sent that was not acknowledged; nanoseconds since the epoch, by the agent's clock.
+    /// When the first write was sent that was not acknowledged; nanoseconds since the epoch, by the
+    /// agent's clock.
     pub began_unix_ns: u64,
     /// When the first later one was acknowledged: the end of the outage for the luckiest client.
     pub first_acknowledged_unix_ns: Option<u64>,
-    /// When the first one was acknowledged that was sent after the last failure: the end for all clients.
+    /// When the first one was acknowledged that was sent after the last failure: the end for all
+    /// clients.
     pub settled_unix_ns: Option<u64>,
     /// A write was acknowledged after the last failure.
     pub recovered: bool,
@@ -33,7 +36,8 @@ impl Outage {
         writes.sort_by_key(|write| write.sent_unix_ns);
         let first = *writes.iter().find(|write| write.is_missed())?;
         let last = writes.iter().rev().find(|write| write.is_missed())?.answered_unix_ns;
-        // Sent after the failure was known: one that was on its way at the same time says nothing about recovery.
+        // Sent after the failure was known: one that was on its way at the same time says nothing
+        // about recovery.
         let acknowledged_after = |time: u64| {
             let later =
                 writes.iter().filter(|write| write.is_acknowledged() && write.sent_unix_ns >= time);
@@ -56,8 +60,8 @@ impl Outage {
         })
     }
 
-    /// One after the other, each with what the comparison found lost over it: a fault begins another one where Redis had served again before it.
-    /// `faults_unix_ns` are in order.
+    /// One after the other, each with what the comparison found lost over it: a fault begins
+    /// another one where Redis had served again before it. `faults_unix_ns` are in order.
     #[must_use]
     pub fn each(
         writes: &[Write],
@@ -105,14 +109,16 @@ impl Outage {
         }
     }
 
-    /// From the first failure until writes were acknowledged again for good; `None` while they are not.
+    /// From the first failure until writes were acknowledged again for good; `None` while they are
+    /// not.
     #[must_use]
     pub fn recovery_time(&self) -> Option<Duration> {
         self.settled_unix_ns
             .map(|settled| Duration::from_nanos(settled.saturating_sub(self.began_unix_ns)))
     }
 
-    /// From the first acknowledged write that was lost until the outage began: zero where nothing was lost.
+    /// From the first acknowledged write that was lost until the outage began: zero where nothing
+    /// was lost.
     #[must_use]
     pub fn recovery_point(&self) -> Duration {
         let lost = self.loss.as_ref().filter(|loss| loss.writes > 0);

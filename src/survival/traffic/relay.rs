@@ -1,4 +1,5 @@
-//! Continues a connection of this machine from the client pod, so that it meets the pod's resolver, Services and policies.
+//! Continues a connection of this machine from the client pod, so that it meets the pod's resolver,
+//! Services and policies.
 
 use super::{
     Client, Endpoint, TrafficError,
@@ -13,7 +14,8 @@ use tokio::{
 };
 
 impl Client {
-    /// Passes bytes between the socket and the endpoint until one of them closes, or until `deposed` names the server that it reached.
+    /// Passes bytes between the socket and the endpoint until one of them closes, or until
+    /// `deposed` names the server that it reached.
     ///
     /// # Errors
     /// The endpoint cannot be reached, its connection broke, or the agent is gone.

@@ -1,4 +1,5 @@
-//! Judges the writes to one stream: entries with ids and order, groups with what they delivered, and what is pending.
+//! Judges the writes to one stream: entries with ids and order, groups with what they delivered,
+//! and what is pending.
 
 use super::{
     Write,
@@ -73,7 +74,8 @@ impl Stream<'_> {
             }
             last = last.max(*id);
         }
-        // Entries without an acknowledged id belong to writes of unknown fate, once each, or to nobody.
+        // Entries without an acknowledged id belong to writes of unknown fate, once each, or to
+        // nobody.
         let mut unknown: HashMap<&Content, bool> = HashMap::new();
         for write in self.writes.iter().filter(|write| write.is_unknown()) {
             if let WriteKind::Add { content, .. } = &write.kind {
@@ -151,7 +153,8 @@ impl Stream<'_> {
         let fault = match (&write.kind, group) {
             (_, None) => Some("the group is gone".to_owned()),
             (WriteKind::Deliver { entries, .. }, Some(group)) => {
-                // A writer acknowledges a delivery before it asks for the next: only the last may have been, by an agent that then died.
+                // A writer acknowledges a delivery before it asks for the next: only the last may
+                // have been, by an agent that then died.
                 let may_be_settled = judge.is_incomplete(&[write])
                     && lists.last_delivery == Some((write.seed, write.number));
                 self.not_delivered(entries, group, lists, may_be_settled)
@@ -172,7 +175,8 @@ impl Stream<'_> {
         };
         match (&write.fate, fault) {
             (Fate::Refused { .. }, _) => {}
-            // Nothing distinguishes a delivery that never was from one whose answer was lost: count it by the group alone.
+            // Nothing distinguishes a delivery that never was from one whose answer was lost: count
+            // it by the group alone.
             (Fate::Unknown { .. }, fault) => {
                 judge.unknown(fault.is_none() && !matches!(write.kind, WriteKind::Deliver { .. }))
             }
@@ -183,7 +187,8 @@ impl Stream<'_> {
         }
     }
 
-    /// Whether the group that is there comes from a later write than this one, whose stream was lost.
+    /// Whether the group that is there comes from a later write than this one, whose stream was
+    /// lost.
     fn was_created_again(&self, creation: &Write) -> bool {
         let is_of_same_redis =
             |write: &Write| write.run_id.is_some() && write.run_id == creation.run_id;

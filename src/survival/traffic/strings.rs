@@ -1,4 +1,5 @@
-//! Judges the writes to one string: the last acknowledged one must be there, or a later one of unknown fate.
+//! Judges the writes to one string: the last acknowledged one must be there, or a later one of
+//! unknown fate.
 
 use super::{
     Write,
@@ -29,7 +30,8 @@ pub(super) fn judge(judge: &mut Judge, db: u32, key: &str, writes: &[&Write], th
             }
         }
         (Some(_), Some(there)) if there.is_acknowledged() || there.is_unknown() => {
-            // What was sent before it has been overwritten; what was acknowledged after it has been rolled back.
+            // What was sent before it has been overwritten; what was acknowledged after it has been
+            // rolled back.
             for write in acknowledged {
                 if write.sent_unix_ns <= there.sent_unix_ns {
                     judge.kept();

@@ -34,7 +34,8 @@ impl Place {
         Self { db, key: key.into() }
     }
 
-    /// Whether the key could be one of this place: its pattern with a number in it, of a stream or not.
+    /// Whether the key could be one of this place: its pattern with a number in it, of a stream or
+    /// not.
     pub(in crate::survival) fn makes(&self, key: &str) -> bool {
         let key = key.strip_suffix(":stream").unwrap_or(key);
         match self.key.split_once("{}") {
@@ -73,7 +74,8 @@ pub struct Workload {
     pub value_bytes: usize,
     /// How many write side by side, each on its own connections; a key belongs to one of them.
     pub writers: u32,
-    /// How many keys a place has, which are then written repeatedly; none is a new key for each write (and one stream a writer).
+    /// How many keys a place has, which are then written repeatedly; none is a new key for each
+    /// write (and one stream a writer).
     pub keys: Option<u64>,
     /// So many writes in all; none is until stopped.
     pub count: Option<u64>,

@@ -118,7 +118,8 @@ impl Writing {
         }
     }
 
-    /// Waits until every writer has come through since its last failure; `false` where that does not happen in time.
+    /// Waits until every writer has come through since its last failure; `false` where that does
+    /// not happen in time.
     pub async fn settled(&self, limit: Duration) -> bool {
         let mut progress = self.progress.clone();
         let known = lock(&self.ledger).writes.len();
@@ -133,8 +134,8 @@ impl Writing {
         at_most(limit, "writes to come through again", settled).await.unwrap_or(false)
     }
 
-    /// Ends the writers and waits for the fate of their last writes. Where the agent died the ledger has what came until then, and is
-    /// not complete.
+    /// Ends the writers and waits for the fate of their last writes. Where the agent died the
+    /// ledger has what came until then, and is not complete.
     ///
     /// # Errors
     /// The agent does not answer.

@@ -6,7 +6,8 @@ use crate::plan::mutants::{
 };
 use serde_json::json;
 
-/// A dispatcher that keeps its first connection to Redis; a restart and a cut link each show it in their own way.
+/// A dispatcher that keeps its first connection to Redis; a restart and a cut link each show it in
+/// their own way.
 const NEVER_RECONNECTS: Change = Change::Objects(|all| {
     set(object(all, "ConfigMap", "agentsmith-config"), "/data/RECONNECT", json!("false"))
 });

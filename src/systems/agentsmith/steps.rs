@@ -20,7 +20,8 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// A dispatcher at rest answers at once; two busy cores and a reconnecting client may take a few seconds.
+/// A dispatcher at rest answers at once; two busy cores and a reconnecting client may take a few
+/// seconds.
 const ANSWER: Duration = Duration::from_secs(30);
 
 /// Longer than a dispatcher waits for its Redis, and short enough to be offered again.
@@ -84,7 +85,8 @@ async fn dispatcher(world: &mut World) -> Step<Dispatcher> {
     })
 }
 
-/// Where an address of some Redis stands that a workload is given; asked only where none of them leads to this one.
+/// Where an address of some Redis stands that a workload is given; asked only where none of them
+/// leads to this one.
 fn stray_address(set: &ManifestSet) -> Option<Place> {
     let containers = set.workloads().flat_map(|workload| workload.containers().collect::<Vec<_>>());
     let mut variables = containers.flat_map(|container| set.environment(&container));
@@ -96,7 +98,8 @@ fn stray_address(set: &ManifestSet) -> Option<Place> {
         .map(|variable| variable.place)
 }
 
-/// Waits until the workload that takes jobs and stores them in this Redis is ready and answers HTTP requests.
+/// Waits until the workload that takes jobs and stores them in this Redis is ready and answers HTTP
+/// requests.
 #[given("the dispatcher is ready")]
 async fn the_dispatcher_is_ready(world: &mut World) -> Step {
     let Dispatcher { workload, url, client } = dispatcher(world).await?;
@@ -209,7 +212,8 @@ fn refused_job(reason: String) -> Failure {
 #[when("a job is in flight")]
 async fn a_job_is_in_flight(world: &mut World) -> Step {
     let dispatcher = dispatcher(world).await?;
-    // Longer than any of these scenarios: it cannot end by itself. Each half second it adds an entry to its stream.
+    // Longer than any of these scenarios: it cannot end by itself. Each half second it adds an
+    // entry to its stream.
     let job = dispatcher.offer((1200, 600_000), Limits::PATIENT).await?.map_err(refused_job)?;
     dispatcher.wait_for(world.state.get_mut::<Option<Job>>().insert(job), "running").await
 }
@@ -243,7 +247,8 @@ fn submitted(world: &World) -> Step<Job> {
         .ok_or_else(|| Failure::broken("no job was submitted by an earlier step"))
 }
 
-/// Asks the dispatcher for the state of the job from an earlier step. It must be `lost` within 30 seconds.
+/// Asks the dispatcher for the state of the job from an earlier step. It must be `lost` within 30
+/// seconds.
 #[then("the job in flight is reported lost")]
 async fn the_job_is_reported_lost(world: &mut World) -> Step {
     let dispatcher = dispatcher(world).await?;
@@ -253,14 +258,16 @@ async fn the_job_is_reported_lost(world: &mut World) -> Step {
     if role.server.config.is_on("appendonly", false) || !role.server.config.saves().is_empty() {
         return Err(failure.pointing_to(world.stage.place_of_setting(&["appendonly", "save"])));
     }
-    let change = "Let the dispatcher connect to Redis again, and report a job as lost if its stream is gone.";
+    let change = "Let the dispatcher connect to Redis again, and report a job as lost if its \
+                  stream is gone.";
     let failure = failure.titled_if_violated(
         "after a fault of Redis, the dispatcher does not report the job in flight as lost",
     );
     Err(failure.pointing_to(place_of(world, &dispatcher.workload, None)).fixed_by(change))
 }
 
-/// Where the dispatcher's variable stands that gives it one of these numbers of seconds; its workload where there is none.
+/// Where the dispatcher's variable stands that gives it one of these numbers of seconds; its
+/// workload where there is none.
 fn place_of(
     world: &World,
     workload: &ObjectKey,
@@ -282,7 +289,8 @@ fn place_of(
     Some(found.unwrap_or_else(|| object.place_of("/metadata/name")))
 }
 
-/// Submits a job while Redis is unavailable. The dispatcher may refuse or delay it, but not complete it.
+/// Submits a job while Redis is unavailable. The dispatcher may refuse or delay it, but not
+/// complete it.
 #[when("a job is submitted during the outage")]
 async fn a_job_is_submitted_during_the_outage(world: &mut World) -> Step {
     let dispatcher = dispatcher(world).await?;
@@ -297,7 +305,8 @@ async fn a_job_is_submitted_during_the_outage(world: &mut World) -> Step {
     Ok(())
 }
 
-/// Submits another job and waits until it is done. If the dispatcher refuses it, tries again for 30 seconds.
+/// Submits another job and waits until it is done. If the dispatcher refuses it, tries again for 30
+/// seconds.
 #[then("a new job completes")]
 async fn a_new_job_completes(world: &mut World) -> Step {
     let dispatcher = dispatcher(world).await?;
@@ -337,9 +346,8 @@ const MAY_HAVE_PASSED: i64 = 60;
 
 /// Checks the expiry time of the job's Redis stream, and again after three more entries.
 /// Fix: Let the dispatcher call `EXPIRE` once, at the first entry, with 1 to {1} seconds.
-#[then(
-    expr = "its stream has a time to live of at most {int} seconds, which later entries do not renew"
-)]
+#[then(expr = "its stream has a time to live of at most {int} seconds, which later entries do \
+               not renew")]
 async fn its_stream_has_a_time_to_live(world: &mut World, most: i64) -> Step {
     let Dispatcher { workload, client, .. } = dispatcher(world).await?;
     world.stage.needs_real_variables(&workload, |_, name| name.contains("TTL"))?;
@@ -387,7 +395,8 @@ async fn its_stream_has_a_time_to_live(world: &mut World, most: i64) -> Step {
         .await?;
     let passed = i64::try_from(asked.elapsed().as_millis()).unwrap_or(i64::MAX);
     let later = world.command(&endpoint, &["PTTL", &job.stream]).await?.as_i64().unwrap_or(-2);
-    // Renewed at the last entry it would have lost the time since that one alone, which is less than half.
+    // Renewed at the last entry it would have lost the time since that one alone, which is less
+    // than half.
     if later < 0 || first - later < passed / 2 {
         return Err(Failure::violated(format!(
             "{first} ms were left, and {passed} ms and three entries later {later} ms"
@@ -400,8 +409,8 @@ async fn its_stream_has_a_time_to_live(world: &mut World, most: i64) -> Step {
     Ok(())
 }
 
-/// Checks that the job's Redis stream does not expire early. Up to a minute of its time may have passed.
-/// Fix: Let the dispatcher call `EXPIRE` with {1} seconds.
+/// Checks that the job's Redis stream does not expire early. Up to a minute of its time may have
+/// passed. Fix: Let the dispatcher call `EXPIRE` with {1} seconds.
 #[then(expr = "its stream was given at least {int} seconds to live")]
 async fn its_stream_lives_long_enough(world: &mut World, least: i64) -> Step {
     let Dispatcher { workload, .. } = dispatcher(world).await?;

@@ -354,7 +354,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "quick-start-without-placeholder",
         guarantee: "HA-14",
-        what: "the Secret of the manifests has another password than the placeholder of the document",
+        what: "the Secret of the manifests has another password than the placeholder of the \
+               document",
         change: Change::Objects(|all| {
             set(
                 object(all, "Secret", "redis-password"),
@@ -398,7 +399,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "labels-of-the-set-for-its-clients",
         guarantee: "HA-15",
-        what: "kustomize's includeSelectors adds a common label to the policy's selector for clients",
+        what: "kustomize's includeSelectors adds a common label to the policy's selector for \
+               clients",
         change: Change::Objects(|all| {
             let client = "/spec/ingress/0/from/1/podSelector/matchLabels/part-of";
             set(object(all, "NetworkPolicy", "redis"), client, json!("aikernel"))
@@ -722,7 +724,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
         guarantee: "HA-17",
         what: "the master's offset is subtracted from the replica's",
         change: Change::Objects(|all| {
-            let lag = "redis_connected_slave_offset_bytes - on (instance) group_left redis_master_repl_offset > 33554432";
+            let lag = "redis_connected_slave_offset_bytes - on (instance) group_left \
+                       redis_master_repl_offset > 33554432";
             set(object(all, "PrometheusRule", "redis"), "/spec/groups/0/rules/7/expr", json!(lag))
         }),
         killer: Killer {

@@ -9,7 +9,8 @@ use crate::{
     survival::traffic::Endpoint,
 };
 
-/// Where the document says that each server answers, and which database it uses unless it is told another.
+/// Where the document says that each server answers, and which database it uses unless it is told
+/// another.
 pub(super) const SERVERS: [(&str, u64, u64); 3] =
     [("postgres", 8001, 0), ("minio", 8002, 1), ("pdf-generator", 8003, 2)];
 pub(super) const PORTS: [u64; 3] = [SERVERS[0].1, SERVERS[1].1, SERVERS[2].1];
@@ -29,12 +30,14 @@ pub(super) struct Server {
 }
 
 impl Stage {
-    /// Every workload that is reached through a Service and is not Redis itself, with its database number.
+    /// Every workload that is reached through a Service and is not Redis itself, with its database
+    /// number.
     pub(super) fn databases(&self) -> Step<Vec<Server>> {
         Ok(servers(self.set()?.as_ref(), self.roles()?.as_ref()))
     }
 
-    /// Skips the scenario if the database number of an MCP server may be in a Secret or ConfigMap that no file holds.
+    /// Skips the scenario if the database number of an MCP server may be in a Secret or ConfigMap
+    /// that no file holds.
     pub(super) fn needs_real_databases(&self) -> Step {
         let written = self.written()?;
         for server in self
@@ -110,7 +113,8 @@ pub(super) fn variable(
     })
 }
 
-/// The database number that the server's environment gives it, alone or at the end of an address, and where.
+/// The database number that the server's environment gives it, alone or at the end of an address,
+/// and where.
 pub(super) fn database(set: &ManifestSet, workload: &Workload<'_>) -> Option<(u64, Place)> {
     let alone = variable(set, workload, "REDIS_DB")
         .and_then(|(number, place)| Some((number.trim().parse().ok()?, place)));

@@ -33,14 +33,17 @@ use tokio_util::{
     sync::CancellationToken,
 };
 
-/// The first process reads from a pipe, and ends when nobody holds the other end any more. The first process to start makes the pipe.
+/// The first process reads from a pipe, and ends when nobody holds the other end any more. The
+/// first process to start makes the pipe.
 const FIRST: &str = "mkfifo -m 600 /leash 2>/dev/null; exec cat /leash";
-/// Holds the other end until its input ends, which Docker closes when this process is gone, however it ended. It first prints `yes` if
-/// Docker's kernel gives user namespaces only to processes with `CAP_SYS_ADMIN`, as Ubuntu's does.
+/// Holds the other end until its input ends, which Docker closes when this process is gone, however
+/// it ended. It first prints `yes` if Docker's kernel gives user namespaces only to processes with
+/// `CAP_SYS_ADMIN`, as Ubuntu's does.
 const LEASH: &str = r#"cd /proc/sys/kernel
 case $(cat apparmor_restrict_unprivileged_userns 2>/dev/null)/$(cat unprivileged_userns_clone 2>/dev/null) in 1/* | */0) echo yes ;; *) echo no ;; esac
 mkfifo -m 600 /leash 2>/dev/null; exec cat >/leash"#;
-/// Says its number, by which signals reach the command. Images that came along are there for it first.
+/// Says its number, by which signals reach the command. Images that came along are there for it
+/// first.
 const COMMAND: &str = r#"echo $$
 if [ -e /redis-conformance-images ]; then redis-conformance images load /redis-conformance-images >/dev/null; fi
 exec "$@""#;
@@ -52,7 +55,8 @@ pub(crate) struct Conversation {
     pub(crate) converse: Converse,
 }
 
-/// Talks to a command until its output ends. The second argument is a traffic agent in the container, which reaches the command's ports.
+/// Talks to a command until its output ends. The second argument is a traffic agent in the
+/// container, which reaches the command's ports.
 type Converse = Box<dyn FnOnce(Attached, Attached) -> LocalBoxFuture<'static, anyhow::Result<()>>>;
 
 /// A running container of ours.
@@ -76,7 +80,8 @@ impl Container {
         Ok(Self::create(docker, image, true).await?.0)
     }
 
-    /// Also returns whether user namespaces need `CAP_SYS_ADMIN` there. Pods never get it: they run inside such a namespace.
+    /// Also returns whether user namespaces need `CAP_SYS_ADMIN` there. Pods never get it: they run
+    /// inside such a namespace.
     async fn create(
         docker: Docker,
         image: &str,
@@ -170,7 +175,8 @@ impl Container {
         sent.map_err(|error| DockerError::of("to copy files into the container", error))
     }
 
-    /// Runs this program there, passes on what it writes and the signals that come here, and gives its exit code.
+    /// Runs this program there, passes on what it writes and the signals that come here, and gives
+    /// its exit code.
     pub(super) async fn command(
         &self,
         arguments: &[OsString],
@@ -233,7 +239,8 @@ impl Container {
         Ok(())
     }
 
-    /// What of this process's environment the command needs: settings of ours, and how to reach registries. `more` is added to it.
+    /// What of this process's environment the command needs: settings of ours, and how to reach
+    /// registries. `more` is added to it.
     pub(super) fn environment(
         &self,
         variables: &[String],
@@ -279,7 +286,8 @@ impl Container {
         }
     }
 
-    /// Copies a file or the contents of a folder from there to the same path here. What the command did not write stays as it is here.
+    /// Copies a file or the contents of a folder from there to the same path here. What the command
+    /// did not write stays as it is here.
     pub(super) async fn fetch(&self, path: &Path) -> Result<(), DockerError> {
         let unwritable = |cause| DockerError::Unwritable { path: path.to_path_buf(), cause };
         let there = files::place(path).map_err(unwritable)?;

@@ -26,7 +26,8 @@ pub enum DockerError {
     },
     /// Docker refused something.
     #[error(
-        "Docker refused {doing}: {reason}\nThe container needs --security-opt seccomp=unconfined, apparmor=unconfined and systempaths=unconfined."
+        "Docker refused {doing}: {reason}\nThe container needs --security-opt seccomp=unconfined, \
+         apparmor=unconfined and systempaths=unconfined."
     )]
     Refused {
         /// What it was asked for.
@@ -36,7 +37,8 @@ pub enum DockerError {
     },
     /// The container or Docker ended before the command did.
     #[error(
-        "the container ended before the run did ({0})\nWas Docker stopped, or the container removed? `docker info` must work; then run again."
+        "the container ended before the run did ({0})\nWas Docker stopped, or the container \
+         removed? `docker info` must work; then run again."
     )]
     Lost(String),
     /// A file cannot be copied into the container.
@@ -87,7 +89,8 @@ impl DockerError {
             static START: std::sync::LazyLock<String> = std::sync::LazyLock::new(|| {
                 let (start, install) = (Os::THIS.start_docker(), Os::THIS.install_docker());
                 format!(
-                    "Start Docker with {start}. To install it: {install}. If it listens elsewhere, name the address in DOCKER_HOST."
+                    "Start Docker with {start}. To install it: {install}. If it listens \
+                     elsewhere, name the address in DOCKER_HOST."
                 )
             });
             START.as_str()
@@ -113,7 +116,8 @@ impl DockerError {
 
 fn remedy_for_image(name: &str) -> String {
     let make = format!(
-        "redis-conformance image {name} --tools /bin/busybox --output node.tar && docker load --input node.tar"
+        "redis-conformance image {name} --tools /bin/busybox --output node.tar && docker load \
+         --input node.tar"
     );
     // Only a release knows its repository and has a published image.
     let Some(repository) = option_env!("GITHUB_REPOSITORY") else {
@@ -121,7 +125,8 @@ fn remedy_for_image(name: &str) -> String {
     };
     let published = format!("ghcr.io/{}:{}", repository.to_lowercase(), env!("CARGO_PKG_VERSION"));
     format!(
-        "Get it: docker pull {published} && docker tag {published} {name}\nOr make it from the programs of this machine: {make}"
+        "Get it: docker pull {published} && docker tag {published} {name}\nOr make it from the \
+         programs of this machine: {make}"
     )
 }
 

@@ -1,4 +1,5 @@
-//! Files on their way into the container and out of it, as archives; hidden folders and caches stay here.
+//! Files on their way into the container and out of it, as archives; hidden folders and caches stay
+//! here.
 
 use super::DockerError;
 use crate::targets::image::skeleton::below_root;
@@ -90,8 +91,9 @@ fn is_left_out(folder: &Path) -> bool {
         || folder.join("CACHEDIR.TAG").exists()
 }
 
-/// Unpacks what came from the container: the contents of the folder `path`, or that file. They belong to this user. A file that is in the folder
-/// already stays as it is: the run makes new ones, and a link to the last run.
+/// Unpacks what came from the container: the contents of the folder `path`, or that file. They
+/// belong to this user. A file that is in the folder already stays as it is: the run makes new
+/// ones, and a link to the last run.
 pub(super) fn unpack(mut archive: File, path: &Path) -> io::Result<()> {
     archive.rewind()?;
     let mut archive = Archive::new(archive);

@@ -1,4 +1,5 @@
-//! Docker as a machine for runs: one container in which this program runs the same command once more, as on Linux itself.
+//! Docker as a machine for runs: one container in which this program runs the same command once
+//! more, as on Linux itself.
 
 mod container;
 mod error;
@@ -19,7 +20,8 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 /// The label of our containers.
 const LABEL: &str = "redis-conformance.io/node";
 
-/// A command for the container, with the files that it needs and makes. Each lies there under the path that it has here.
+/// A command for the container, with the files that it needs and makes. Each lies there under the
+/// path that it has here.
 #[derive(Debug, Default)]
 pub struct ContainerCommand {
     /// The arguments of this program.
@@ -42,7 +44,8 @@ pub fn container() -> Option<String> {
     env::var(INSIDE).ok()
 }
 
-/// Runs the command in a container, which is gone afterwards, and gives its exit code. Without one it was interrupted before it began.
+/// Runs the command in a container, which is gone afterwards, and gives its exit code. Without one
+/// it was interrupted before it began.
 ///
 /// # Errors
 /// [`DockerError`] with the remedy.
@@ -55,7 +58,8 @@ pub(crate) fn check() -> Result<(), DockerError> {
     runtime()?.block_on(connect()).map(drop)
 }
 
-/// As [`run`], with further environment variables. A conversation takes over the standard input and output of the command.
+/// As [`run`], with further environment variables. A conversation takes over the standard input and
+/// output of the command.
 pub(crate) fn run_in(
     image: NodeImage,
     container_command: &ContainerCommand,

@@ -32,7 +32,8 @@ impl NodeImage {
         }
     }
 
-    /// Builds the image if it is missing or outdated. No other run replaces it while the returned file is open.
+    /// Builds the image if it is missing or outdated. No other run replaces it while the returned
+    /// file is open.
     pub(super) async fn provide(self, docker: &Docker) -> Result<Option<File>, DockerError> {
         let name = self.name();
         if self == Self::OfVersion && exists(docker, &name).await? {
@@ -60,7 +61,8 @@ async fn exists(docker: &Docker, name: &str) -> Result<bool, DockerError> {
     }
 }
 
-/// nextest starts a process for each test. They share the image: `record` holds the run and the program that it was built for.
+/// nextest starts a process for each test. They share the image: `record` holds the run and the
+/// program that it was built for.
 async fn remove_if_outdated(
     docker: &Docker,
     name: &str,

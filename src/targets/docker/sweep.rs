@@ -12,7 +12,8 @@ use testcontainers::bollard::query_parameters::{
 /// A container that is younger may belong to a run that just begins.
 const YOUNG: Duration = Duration::from_secs(10);
 
-/// Removes what killed runs left in Docker, and gives the containers' short ids; nothing where no Docker answers.
+/// Removes what killed runs left in Docker, and gives the containers' short ids; nothing where no
+/// Docker answers.
 ///
 /// # Errors
 /// [`DockerError`] when Docker does not remove one.

@@ -12,9 +12,11 @@ use std::{
 use tokio::process::Command;
 
 /// What start scripts and probes use of an image's tools, for a machine without a busybox.
-const TOOLS: &str = "awk base64 basename cat chgrp chmod chown cmp cp cut date dd df diff dirname du echo env expr false find getent grep gzip \
-    head hostname id kill ln ls md5sum mkdir mkfifo mktemp mv od printenv printf ps readlink rm rmdir sed seq sh sha1sum sha256sum sleep sort \
-    stat sync tail tar tee test timeout touch tr true uname uniq wc which xargs";
+const TOOLS: &str = "awk base64 basename cat chgrp chmod chown cmp cp cut date dd df diff dirname \
+                     du echo env expr false find getent grep gzip head hostname id kill ln ls \
+                     md5sum mkdir mkfifo mktemp mv od printenv printf ps readlink rm rmdir sed \
+                     seq sh sha1sum sha256sum sleep sort stat sync tail tar tee test timeout \
+                     touch tr true uname uniq wc which xargs";
 
 /// Gives Docker the image under this name, which keeps it. It serves as the node and as the client.
 pub(in crate::targets) async fn build(name: &str) -> anyhow::Result<()> {
@@ -51,7 +53,8 @@ pub(in crate::targets) async fn build(name: &str) -> anyhow::Result<()> {
     docker(&["load", "--quiet", "--input"], file.as_os_str()).await
 }
 
-/// Returns the busybox that gives the image its shell and tools. Without one, adds the tools of this machine to the image.
+/// Returns the busybox that gives the image its shell and tools. Without one, adds the tools of
+/// this machine to the image.
 pub(in crate::targets) fn add_tools(image: &mut Image) -> Option<PathBuf> {
     let busybox = which::which("busybox").ok();
     let tools = TOOLS

@@ -29,7 +29,8 @@ pub(super) fn not_in_docker(image: &BuiltImage) -> String {
 impl Programs {
     /// Takes out the mounts that would hide the code and the libraries in a built image.
     ///
-    /// Docker binds the whole source tree, and fills a new volume from the image. Here one would be incomplete and the other empty.
+    /// Docker binds the whole source tree, and fills a new volume from the image. Here one would be
+    /// incomplete and the other empty.
     pub(in crate::targets) fn uncover_image_files(
         &self,
         service: &Object,

@@ -1,4 +1,5 @@
-//! Two pods that try whether connections get through between them: one greets each visitor, the other comes repeatedly and says how it went.
+//! Two pods that try whether connections get through between them: one greets each visitor, the
+//! other comes repeatedly and says how it went.
 
 use crate::base::wait::{at_most, pause};
 use std::{io, net::Ipv6Addr, process::ExitCode, time::Duration};
@@ -9,9 +10,11 @@ use tokio::{
 
 /// The port of the one that greets; no user needs a right for it.
 pub const GREETER_PORT: u16 = 8379;
-/// What the one that comes writes each time that it was greeted; of any other time it writes why it was not.
+/// What the one that comes writes each time that it was greeted; of any other time it writes why it
+/// was not.
 pub const GREETED: &str = "greeted";
-/// Something that stands between may take a connection for a pod that it does not let anybody reach: only a greeting comes from there.
+/// Something that stands between may take a connection for a pod that it does not let anybody
+/// reach: only a greeting comes from there.
 const GREETING: &[u8] = b"redis-conformance\n";
 /// Longer than a connection takes within a cluster.
 const TIMEOUT: Duration = Duration::from_secs(1);
@@ -44,7 +47,8 @@ pub(super) fn visit(address: &str) -> ExitCode {
     })
 }
 
-/// Ends once the address takes a connection, or after [`POLICY_DELAY`]: a policy may keep this pod out for good.
+/// Ends once the address takes a connection, or after [`POLICY_DELAY`]: a policy may keep this pod
+/// out for good.
 pub(super) fn await_admission(host: &str, port: u16) -> ExitCode {
     let connect = async {
         while !matches!(

@@ -8,11 +8,14 @@ use crate::{
 use serde_json::Value;
 use std::path::Path;
 
-/// Programs that run an application's own code. This machine may have them, but it does not have that code.
-const LAUNCHERS: &str = "bun bundle celery deno dotnet flask gunicorn java node npm npx perl php python ruby uv uvicorn yarn";
+/// Programs that run an application's own code. This machine may have them, but it does not have
+/// that code.
+const LAUNCHERS: &str = "bun bundle celery deno dotnet flask gunicorn java node npm npx perl php \
+                         python ruby uv uvicorn yarn";
 
 impl Programs {
-    /// Puts the configured program in the place of the first word of each `command` that needs the image.
+    /// Puts the configured program in the place of the first word of each `command` that needs the
+    /// image.
     pub(in crate::targets) fn replace_commands(
         &self,
         object: &Object,

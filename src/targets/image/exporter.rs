@@ -1,4 +1,5 @@
-//! The exporter of metrics that nearly everybody puts beside a Redis: this machine's own, as its image has it.
+//! The exporter of metrics that nearly everybody puts beside a Redis: this machine's own, as its
+//! image has it.
 
 use super::{Image, base, lacking, reference::repository};
 use crate::{manifest::ImageRef, targets::Unsupported};

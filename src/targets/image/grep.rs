@@ -1,4 +1,5 @@
-//! The `grep` of Alpine, whose library knows `\d` in a pattern; that of this machine takes it for a `d`. Scripts look for addresses so.
+//! The `grep` of Alpine, whose library knows `\d` in a pattern; that of this machine takes it for a
+//! `d`. Scripts look for addresses so.
 
 use std::{
     ffi::{OsStr, OsString},

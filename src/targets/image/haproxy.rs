@@ -7,7 +7,8 @@ use std::{collections::BTreeMap, path::PathBuf};
 /// The uid and gid of `haproxy` in the image.
 const USER: u32 = 99;
 const HOME: &str = "/var/lib/haproxy";
-/// The image runs HAProxy in master-worker mode and in the foreground, even if the config says `daemon`.
+/// The image runs HAProxy in master-worker mode and in the foreground, even if the config says
+/// `daemon`.
 const ENTRYPOINT: &str = r#"#!/bin/sh
 case $1 in
   haproxy) shift ;;
@@ -36,7 +37,8 @@ pub(super) fn haproxy(image: &str, program: Option<PathBuf>) -> Result<Image, Un
         )
     })?;
     let passwd = format!(
-        "root:x:0:0:root:/root:/bin/sh\nnobody:x:65534:65534::/:/sbin/nologin\nhaproxy:x:{USER}:{USER}::{HOME}:/bin/sh\n"
+        "root:x:0:0:root:/root:/bin/sh\nnobody:x:65534:65534::/:/sbin/nologin\nhaproxy:x:{USER}:\
+         {USER}::{HOME}:/bin/sh\n"
     );
     let files = [
         ("/usr/local/bin/docker-entrypoint.sh", ENTRYPOINT.to_owned(), 0o755),

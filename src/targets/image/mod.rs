@@ -53,7 +53,8 @@ pub const CLIENT_IMAGE: &str = "redis-conformance-client";
 /// The uid of `redis` in the official images.
 const REDIS: u32 = 999;
 const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
-/// Where the real server lies in a container; `/usr/local/bin/redis-server` is ours. Beneath the programs' own directory.
+/// Where the real server lies in a container; `/usr/local/bin/redis-server` is ours. Beneath the
+/// programs' own directory.
 const REAL: &str = "../share/redis-server";
 const REAL_SENTINEL: &str = "../share/redis-sentinel";
 /// The Redis from which Valkey was made.
@@ -63,7 +64,8 @@ const BEFORE_VALKEY: &str = "7.2";
 pub struct Image {
     /// Programs in `/usr/local/bin`, or where a name with a path says, name → path on this machine.
     pub programs: BTreeMap<String, PathBuf>,
-    /// Files and folders of this machine that programs open by their paths: here they are seen in place, an archive brings them along.
+    /// Files and folders of this machine that programs open by their paths: here they are seen in
+    /// place, an archive brings them along.
     pub opened: Vec<PathBuf>,
     /// `ENTRYPOINT`.
     pub entrypoint: Vec<String>,
@@ -75,13 +77,15 @@ pub struct Image {
     pub directory: PathBuf,
     /// `USER`: uid and gid.
     pub user: (u32, u32),
-    /// Directories that it brings, path → (mode, uid, gid); `VOLUME`s among them, new for each container.
+    /// Directories that it brings, path → (mode, uid, gid); `VOLUME`s among them, new for each
+    /// container.
     pub directories: BTreeMap<PathBuf, (u32, u32, u32)>,
     /// Files that it brings, path → (content, mode, uid, gid).
     pub files: BTreeMap<PathBuf, (Vec<u8>, u32, u32, u32)>,
     /// The server of ours that stands for the image, if one does, as reports name it: `dispatcher`.
     pub fixture: Option<&'static str>,
-    /// The image itself, where it came from a registry: then it brings all files, and nothing of this machine is shown.
+    /// The image itself, where it came from a registry: then it brings all files, and nothing of
+    /// this machine is shown.
     pub unpacked: Option<Unpacked>,
 }
 
@@ -130,8 +134,8 @@ struct Chosen {
 }
 
 impl Programs {
-    /// Looks for Redis servers and their companions and asks for their versions; blocks for some milliseconds. What a config file names
-    /// in `images` goes first: image → program.
+    /// Looks for Redis servers and their companions and asks for their versions; blocks for some
+    /// milliseconds. What a config file names in `images` goes first: image → program.
     pub(crate) fn new(built_ins: BuiltIns, images: &BTreeMap<String, PathBuf>) -> Self {
         let own = std::env::current_exe().unwrap_or_else(|_| PathBuf::from("/proc/self/exe"));
         let found = Self {
@@ -165,8 +169,10 @@ impl Programs {
         }
     }
 
-    /// Lets `program`, by its path or its name in PATH, stand for the images that `pattern` (`registry/name:tag`, with `*`) matches; it is
-    /// started without arguments of its own. A `redis-server` or `valkey-server` that stands for an official image does so with all that this one has.
+    /// Lets `program`, by its path or its name in PATH, stand for the images that `pattern`
+    /// (`registry/name:tag`, with `*`) matches; it is started without arguments of its own. A
+    /// `redis-server` or `valkey-server` that stands for an official image does so with all that
+    /// this one has.
     #[must_use]
     pub fn with(mut self, pattern: impl Into<String>, program: impl Into<PathBuf>) -> Self {
         let program = program.into();
@@ -179,7 +185,8 @@ impl Programs {
         self
     }
 
-    /// Takes images from Docker on this machine and from registries, and keeps them in `cache`, after each pull at most `limit` bytes of them.
+    /// Takes images from Docker on this machine and from registries, and keeps them in `cache`,
+    /// after each pull at most `limit` bytes of them.
     ///
     /// # Errors
     /// When the cache cannot be made.
@@ -190,7 +197,8 @@ impl Programs {
         limit: u64,
         listener: Listener,
     ) -> io::Result<Self> {
-        // The container of `--target docker` has no daemon. Docker's images were loaded into its cache.
+        // The container of `--target docker` has no daemon. Docker's images were loaded into its
+        // cache.
         let docker = which::which("docker")
             .ok()
             .filter(|_| std::env::var_os(INSIDE).is_none())
@@ -205,7 +213,8 @@ impl Programs {
         self.source.is_some()
     }
 
-    /// Pulls an image unless something of this machine is to run in its place; call it before starting a container.
+    /// Pulls an image unless something of this machine is to run in its place; call it before
+    /// starting a container.
     pub async fn fetch(&self, image: &str, policy: Pull) {
         if let Some(source) = self.source.as_ref().filter(|_| self.needs_pull(image)) {
             source.fetch(image, policy).await;
@@ -218,7 +227,8 @@ impl Programs {
         self.chosen_for(&reference).is_none() && !self.is_ours(&reference)
     }
 
-    /// What came of an image that was fetched: its name to the byte, or why it did not come; `None` where none was to come from a registry.
+    /// What came of an image that was fetched: its name to the byte, or why it did not come; `None`
+    /// where none was to come from a registry.
     #[must_use]
     pub fn fetched(&self, image: &str) -> Option<Result<String, String>> {
         let found = self.source.as_ref()?.found(image)?;
@@ -254,8 +264,9 @@ impl Programs {
         postgres::is_postgres(&ImageRef::parse(image))
     }
 
-    /// What runs in the place of an image that did not come from a registry, in words: where its tag asks for another version, where it is only
-    /// a shell, and where its registry could not be asked.
+    /// What runs in the place of an image that did not come from a registry, in words: where its
+    /// tag asks for another version, where it is only a shell, and where its registry could not be
+    /// asked.
     #[must_use]
     pub fn replacement(&self, image: &str) -> Option<String> {
         let reason = match self.source.as_ref().and_then(|source| source.found(image)) {
@@ -319,7 +330,8 @@ impl Programs {
         self.chosen.iter().find(|chosen| reference::fits(image, &chosen.pattern))
     }
 
-    /// The server that stands for an official Redis image, or why none does; `None` where it is another image, or another program stands for it.
+    /// The server that stands for an official Redis image, or why none does; `None` where it is
+    /// another image, or another program stands for it.
     pub(crate) fn redis_for(&self, image: &ImageRef) -> Option<Result<&Redis, &String>> {
         let is_redis = reference::is_official_redis(image);
         match (self.chosen_for(image), &self.redis) {
@@ -338,7 +350,8 @@ impl Programs {
         }
     }
 
-    /// Whether registries have the image: a cluster gets it from there, whatever stands for it on this machine.
+    /// Whether registries have the image: a cluster gets it from there, whatever stands for it on
+    /// this machine.
     #[must_use]
     pub fn is_published(image: &str) -> bool {
         let reference = ImageRef::parse(image);
@@ -351,8 +364,8 @@ impl Programs {
             || shell::is_shell(&reference)
     }
 
-    /// Whether the image has the name of one of our example servers, but another registry or tag. The example then runs only if the image
-    /// cannot be had.
+    /// Whether the image has the name of one of our example servers, but another registry or tag.
+    /// The example then runs only if the image cannot be had.
     pub(in crate::targets) fn may_be_own_server(&self, image: &str) -> bool {
         let reference = ImageRef::parse(image);
         self.fixture(reference::repository(&reference)).is_some() && !self.is_ours(&reference)
@@ -455,7 +468,8 @@ impl Programs {
             });
         }
         let reason = format!(
-            "nothing here stands for it; name a program in redis-conformance.yaml:\n  images:\n    \"{image}\": /path/to/program"
+            "nothing here stands for it; name a program in redis-conformance.yaml:\n  \
+                 images:\n    \"{image}\": /path/to/program"
         );
         Err(lacking(image, reason))
     }
@@ -495,7 +509,8 @@ fn official(redis: &Redis, own: &Path, tag: &str) -> Image {
     let mut programs = redis.others.clone();
     programs.extend(ours.chain(real).map(|(name, path)| (name.to_owned(), path.to_owned())));
     let passwd = format!(
-        "root:x:0:0:root:/root:/bin/sh\nnobody:x:65534:65534:nobody:/:/sbin/nologin\nredis:x:{REDIS}:{group}::/home/redis:/bin/sh\n"
+        "root:x:0:0:root:/root:/bin/sh\nnobody:x:65534:65534:nobody:/:/sbin/nologin\nredis:x:\
+         {REDIS}:{group}::/home/redis:/bin/sh\n"
     );
     let groups = format!("root:x:0:root\nnobody:x:65534:\nredis:x:{group}:\n");
     let mut files = vec![("/etc/passwd", passwd), ("/etc/group", groups)];
@@ -560,7 +575,8 @@ fn of_valkey(mut image: Image, reference: &ImageRef, own: &Path) -> Image {
 /// Set for the command in the container of `--target docker`, to the id of that.
 pub(in crate::targets) const INSIDE: &str = "REDIS_CONFORMANCE_IN_DOCKER";
 
-/// If set, no image comes from a registry or its cache: programs of this machine run in their place.
+/// If set, no image comes from a registry or its cache: programs of this machine run in their
+/// place.
 pub(crate) const WITHOUT: &str = "REDIS_CONFORMANCE_WITHOUT_REGISTRY";
 
 /// Whether all images are those of this machine.

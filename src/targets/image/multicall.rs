@@ -9,7 +9,8 @@ use std::{env, ffi::OsString, hint::black_box, path::Path, process::ExitCode};
 
 /// The hidden argument of a client pod's main process: waits to be asked to end.
 pub const PAUSE: &str = "__pause";
-/// The hidden argument of a pod that tries what its cluster enforces: says its user, and takes more memory than it may.
+/// The hidden argument of a pod that tries what its cluster enforces: says its user, and takes more
+/// memory than it may.
 pub const GLUTTON: &str = "__glutton";
 /// The hidden argument of a pod that greets each visitor.
 pub const GREETER: &str = "__greeter";
@@ -20,7 +21,8 @@ pub(crate) const ADMISSION: &str = "__admission";
 /// In MiB; a machine without limits bears it.
 const FILL: usize = 256;
 
-/// Plays the part that the program's name or its first argument asks for, if they ask for one; to be called before anything else.
+/// Plays the part that the program's name or its first argument asks for, if they ask for one; to
+/// be called before anything else.
 #[must_use]
 pub fn multicall() -> Option<ExitCode> {
     let mut arguments = env::args_os();

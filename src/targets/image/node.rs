@@ -1,4 +1,5 @@
-//! The image of a machine for runs in Docker: this program with all the programs of this machine that a run starts.
+//! The image of a machine for runs in Docker: this program with all the programs of this machine
+//! that a run starts.
 
 use super::{Image, base, haproxy, postgres::postgres, redis::Redis};
 use crate::targets::image_store::machine_certificates;
@@ -23,7 +24,8 @@ pub(crate) const PROGRAMS: [&str; 9] = [
     "promtool",
 ];
 
-/// `openssl` makes no certificate without its configuration. That of this machine may include files that lie elsewhere.
+/// `openssl` makes no certificate without its configuration. That of this machine may include files
+/// that lie elsewhere.
 const OPENSSL: (&str, &str) = (
     "/usr/lib/ssl/openssl.cnf",
     "[req]
@@ -37,7 +39,8 @@ basicConstraints = critical, CA:true
 ",
 );
 
-/// Where TLS libraries look for CA certificates. The container pulls an image itself if the manifests do not name it.
+/// Where TLS libraries look for CA certificates. The container pulls an image itself if the
+/// manifests do not name it.
 const CERTIFICATES: &str = "/etc/ssl/certs/ca-certificates.crt";
 
 /// The image: each Redis lies where it lies here, as runs look for it there.

@@ -1,4 +1,5 @@
-//! PostgreSQL, which scenarios start for servers that need a database: this machine's own in the place of the official image.
+//! PostgreSQL, which scenarios start for servers that need a database: this machine's own in the
+//! place of the official image.
 
 use super::{Image, PATH, base, lacking, reference::repository};
 use crate::{manifest::ImageRef, targets::Unsupported};

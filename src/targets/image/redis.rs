@@ -13,7 +13,8 @@ pub(super) const SERVER: &str = "redis-server";
 const BESIDE: &str = "/usr/local/lib";
 /// Programs of the official image that are the server itself, which looks at its name.
 const CHECKS: [&str; 2] = ["redis-check-aof", "redis-check-rdb"];
-/// The official image's other programs, that of its busybox too which others lack; they may be missing.
+/// The official image's other programs, that of its busybox too which others lack; they may be
+/// missing.
 const TOOLS: [&str; 3] = ["redis-cli", "redis-benchmark", "flock"];
 
 /// A server with what belongs to it.
@@ -30,7 +31,8 @@ impl Redis {
         Self::all([server.to_path_buf()]).remove(0)
     }
 
-    /// Every server in PATH and beside the distribution's, in that order; the error is why there is none.
+    /// Every server in PATH and beside the distribution's, in that order; the error is why there is
+    /// none.
     pub(super) fn find() -> Result<Vec<Self>, String> {
         let mut beside: Vec<PathBuf> = fs::read_dir(BESIDE)
             .into_iter()
@@ -53,7 +55,9 @@ impl Redis {
             seen.insert(fs::canonicalize(server).unwrap_or_else(|_| server.clone()))
         });
         if servers.is_empty() {
-            return Err("there is no redis-server in PATH (Debian, Ubuntu: apt-get install redis-server; Fedora: dnf install redis; Arch: pacman -S redis)".into());
+            return Err("there is no redis-server in PATH (Debian, Ubuntu: apt-get install \
+                        redis-server; Fedora: dnf install redis; Arch: pacman -S redis)"
+                .into());
         }
         Self::all(servers).into_iter().collect()
     }
@@ -110,7 +114,8 @@ fn others(server: &Path) -> BTreeMap<String, PathBuf> {
     tools.chain(CHECKS.map(|name| (name.to_owned(), server.to_owned()))).collect()
 }
 
-/// The nearest server. If that lacks settings which came with the version `needed` and which the image has, the oldest one with them.
+/// The nearest server. If that lacks settings which came with the version `needed` and which the
+/// image has, the oldest one with them.
 pub(super) fn choose<'a>(
     all: &'a [Redis],
     tag: &str,
@@ -126,7 +131,8 @@ pub(super) fn choose<'a>(
     Some(later.min_by_key(|redis| numbers(&redis.version)).unwrap_or(nearest))
 }
 
-/// The server whose version has most in common with the tag, and of several the newest. A tag that is older than all gets the oldest.
+/// The server whose version has most in common with the tag, and of several the newest. A tag that
+/// is older than all gets the oldest.
 fn nearest<'a>(all: &'a [Redis], tag: &str) -> Option<&'a Redis> {
     let oldest = all
         .iter()

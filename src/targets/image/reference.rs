@@ -1,11 +1,13 @@
-//! Which image a reference means: the official Redis, or what a user's pattern names; and what an image of ours is called.
+//! Which image a reference means: the official Redis, or what a user's pattern names; and what an
+//! image of ours is called.
 
 use crate::{
     base::glob::Glob,
     manifest::{Family, ImageRef, compose::BuiltImage},
 };
 
-/// The repository as people write it: without the `library/` of Docker's own registry and of its mirror at Amazon.
+/// The repository as people write it: without the `library/` of Docker's own registry and of its
+/// mirror at Amazon.
 pub(super) fn repository(image: &ImageRef) -> &str {
     match image.repository.strip_prefix("library/").unwrap_or(&image.repository) {
         "docker/library/redis" => "redis",
@@ -34,7 +36,8 @@ pub(super) struct Names {
     pub(super) tag: String,
 }
 
-/// The names of an image that is to be found under this reference; the error says what is wrong with it.
+/// The names of an image that is to be found under this reference; the error says what is wrong
+/// with it.
 pub(super) fn names(text: &str) -> Result<Names, &'static str> {
     let mut image = ImageRef::parse(text);
     if image.digest.take().is_some() {

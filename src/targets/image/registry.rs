@@ -1,4 +1,5 @@
-//! Images that come from registries: each is pulled once a run, for all containers of it. It decides nothing about what else may stand for them.
+//! Images that come from registries: each is pulled once a run, for all containers of it. It
+//! decides nothing about what else may stand for them.
 
 use super::{Image, base, built};
 use crate::{
@@ -31,7 +32,8 @@ const TOOLS: [&str; 7] = ["sh", "chmod", "chown", "cp", "ls", "mkdir", "stat"];
 /// Set in the container of `--target docker`: a [`Supplied`] as JSON.
 pub(super) const SUPPLIED: &str = "REDIS_CONFORMANCE_SUPPLIED_IMAGES";
 
-/// The images that the host has looked for. Each is in the container's cache, or is missing for this reason.
+/// The images that the host has looked for. Each is in the container's cache, or is missing for
+/// this reason.
 pub(super) type Supplied = BTreeMap<String, Option<Missing>>;
 
 /// Why an image did not come from its registry.
@@ -84,7 +86,8 @@ pub(crate) fn pull_policy(container: &Value) -> Pull {
 
 type Found = Result<Image, Missing>;
 
-/// Hears how far an image is, by its name in the manifests; of nothing once it is there, or does not come.
+/// Hears how far an image is, by its name in the manifests; of nothing once it is there, or does
+/// not come.
 pub type Listener = Box<dyn Fn(&str, Option<Progress>) + Send + Sync>;
 
 /// The registries of a run, and what came from them so far.
@@ -96,7 +99,8 @@ pub(super) struct Source {
     docker: Option<Docker>,
     listener: Listener,
     found: Mutex<BTreeMap<String, Arc<OnceCell<Found>>>>,
-    /// By registry. The first pull holds the lock until it has an answer, so that a registry that is down is waited for once.
+    /// By registry. The first pull holds the lock until it has an answer, so that a registry that
+    /// is down is waited for once.
     availability: Mutex<BTreeMap<String, Arc<Mutex<Availability>>>>,
     supplied: Supplied,
 }
@@ -148,7 +152,8 @@ impl Source {
         cell.get_or_init(pull).await;
     }
 
-    /// What `docker compose build` has left in Docker. A registry may have a stranger's image of that name, so none is asked.
+    /// What `docker compose build` has left in Docker. A registry may have a stranger's image of
+    /// that name, so none is asked.
     fn of_compose(&self, image: &BuiltImage) -> Found {
         match self.pull(&image.name(), Pull::Never) {
             Err(missing) if missing.unasked => {
@@ -277,7 +282,8 @@ impl Source {
     }
 }
 
-/// Why the whole registry counts as down after this pull. A broken connection says nothing about the next one.
+/// Why the whole registry counts as down after this pull. A broken connection says nothing about
+/// the next one.
 fn outage_in(pulled: &Result<image_store::Image, ImageError>) -> Option<String> {
     match pulled {
         Ok(image) => image.unchecked.clone(),
@@ -286,7 +292,8 @@ fn outage_in(pulled: &Result<image_store::Image, ImageError>) -> Option<String> 
     }
 }
 
-/// What is said of a Docker that cannot be reached, as the end of a sentence. A client without a daemon is usual, and gets no note.
+/// What is said of a Docker that cannot be reached, as the end of a sentence. A client without a
+/// daemon is usual, and gets no note.
 fn note_on_docker(message: &str, docker_host: Option<&str>) -> String {
     if message.to_lowercase().contains("permission denied") {
         return "; Docker was skipped: your user may not use it".to_owned();
@@ -353,8 +360,8 @@ impl Unpacked {
 }
 
 impl Image {
-    /// What runs one of our own init containers, which needs a shell and some tools. If the pulled image lacks them, those of this
-    /// machine run, and see `directory` as the image has it.
+    /// What runs one of our own init containers, which needs a shell and some tools. If the pulled
+    /// image lacks them, those of this machine run, and see `directory` as the image has it.
     #[cfg_attr(
         not(target_os = "linux"),
         allow(dead_code, reason = "only targets on Linux need it")
@@ -436,7 +443,8 @@ mod tests {
 
     #[rstest::rstest]
     #[case(
-        "Cannot connect to the Docker daemon at unix:///var/run/docker.sock. Is the docker daemon running?",
+        "Cannot connect to the Docker daemon at unix:///var/run/docker.sock. Is the docker daemon \
+         running?",
         None,
         ""
     )]

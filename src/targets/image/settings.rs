@@ -1,4 +1,5 @@
-//! Fits the stand-in for Redis to the settings of the manifests: finds the version that they need, and turns off what its build lacks.
+//! Fits the stand-in for Redis to the settings of the manifests: finds the version that they need,
+//! and turns off what its build lacks.
 
 use super::Programs;
 use crate::{
@@ -12,14 +13,17 @@ use std::{collections::BTreeMap, sync::LazyLock};
 const DEFRAG: &str = "activedefrag";
 
 impl Programs {
-    /// From here on, a stand-in also has the settings that this object names, if its image and a Redis of this machine have them.
+    /// From here on, a stand-in also has the settings that this object names, if its image and a
+    /// Redis of this machine have them.
     ///
-    /// The choice holds for all containers of an image: a replica cannot load the snapshot of a later version.
+    /// The choice holds for all containers of an image: a replica cannot load the snapshot of a
+    /// later version.
     pub(in crate::targets) fn require_settings_of(&mut self, object: &Value) {
         self.needed_version = self.needed_version.max(needed_version(object));
     }
 
-    /// Turns off `activedefrag` in an object if the stand-in for one of these images would exit on it.
+    /// Turns off `activedefrag` in an object if the stand-in for one of these images would exit on
+    /// it.
     pub(in crate::targets) fn leave_out_settings(
         &self,
         images: impl FnOnce() -> Vec<String>,
@@ -34,7 +38,8 @@ impl Programs {
         let image = images().into_iter().find(|image| self.lacks_defrag(image))?;
         *object = changed;
         let text = format!(
-            "`{DEFRAG}` was turned off, because the stand-in for {image} lacks it; run with access to the registry"
+            "`{DEFRAG}` was turned off, because the stand-in for {image} lacks it; run with \
+             access to the registry"
         );
         Some(Assumption::hindering(Kind::StandIn, DEFRAG, text).about(Topic::Capacity))
     }
@@ -46,7 +51,8 @@ impl Programs {
     }
 }
 
-/// The first version of Redis that has all settings which the texts of an object name outside comments.
+/// The first version of Redis that has all settings which the texts of an object name outside
+/// comments.
 fn needed_version(object: &Value) -> Option<(u32, u32)> {
     static LATER: LazyLock<BTreeMap<&str, (u32, u32)>> =
         LazyLock::new(|| ImageRef::later_settings().collect());

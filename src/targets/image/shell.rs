@@ -1,4 +1,5 @@
-//! Images that are used for their shell: the shell of this machine runs in their place, and a busybox where the image is made of one.
+//! Images that are used for their shell: the shell of this machine runs in their place, and a
+//! busybox where the image is made of one.
 
 use super::{Image, base, reference::repository};
 use crate::manifest::{
@@ -14,7 +15,8 @@ use std::{
     sync::{Mutex, OnceLock, PoisonError},
 };
 
-/// Images with nothing but a shell and its tools, by the end of their repository; those of the second part are made of a busybox.
+/// Images with nothing but a shell and its tools, by the end of their repository; those of the
+/// second part are made of a busybox.
 const DISTRIBUTIONS: [&str; 9] = [
     "bash",
     "debian",
@@ -27,7 +29,8 @@ const DISTRIBUTIONS: [&str; 9] = [
     "ubi-minimal",
 ];
 const SMALL: [&str; 2] = ["alpine", "busybox"];
-/// The images have these options, and Debian's build of BusyBox leaves them out. Each is a long option, or the letters of short ones.
+/// The images have these options, and Debian's build of BusyBox leaves them out. Each is a long
+/// option, or the letters of short ones.
 const MISSING_OPTIONS: [(&str, &str); 7] = [
     ("cp", "--preserve"),
     ("find", "-delete"),
@@ -54,12 +57,14 @@ pub(super) fn shell(image: &ImageRef) -> Image {
     Image { programs, command: vec!["sh".into()], ..base() }
 }
 
-/// The tools of BusyBox that would not work for the commands of a container. Those of this machine run in their place.
+/// The tools of BusyBox that would not work for the commands of a container. Those of this machine
+/// run in their place.
 pub(crate) fn replaced_tools(set: &Index<'_>, container: &Container<'_>) -> Vec<&'static str> {
     incomplete_tools(&Script::possible_commands(set, container))
 }
 
-/// It also searches arguments and input, which `trap`, `xargs` or a shell may run. One match too many only gives a record.
+/// It also searches arguments and input, which `trap`, `xargs` or a shell may run. One match too
+/// many only gives a record.
 fn incomplete_tools(commands: &[Command]) -> Vec<&'static str> {
     let text = commands
         .iter()
@@ -100,7 +105,8 @@ fn is_option(word: &str, option: &str) -> bool {
 
 /// Writes a copy of BusyBox below `folder` that does not know these tools, and returns its path.
 ///
-/// The shell of a static BusyBox runs its own tools whatever PATH says, and has no option against that.
+/// The shell of a static BusyBox runs its own tools whatever PATH says, and has no option against
+/// that.
 pub(crate) fn busybox_without(
     busybox: &Path,
     tools: &[&str],
@@ -126,7 +132,8 @@ pub(crate) fn busybox_without(
     Ok(copy)
 }
 
-/// Changes the last letter of each tool in the program's table of `names`. BusyBox searches the table in order, so it stays sorted.
+/// Changes the last letter of each tool in the program's table of `names`. BusyBox searches the
+/// table in order, so it stays sorted.
 fn rename_applets(program: &mut [u8], names: &[&str], tools: &[&str]) -> io::Result<()> {
     for row in names.windows(3).filter(|row| tools.contains(&row[1])) {
         let entries = row.join("\0");

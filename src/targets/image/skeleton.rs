@@ -27,16 +27,19 @@ pub(in crate::targets) const DIRECTORIES: [(&str, u32); 17] = [
 pub(in crate::targets) const ETC: [(&str, &str); 3] = [
     (
         "passwd",
-        "root:x:0:0:root:/root:/bin/sh\nredis:x:999:1000:redis:/home/redis:/bin/sh\nnobody:x:65534:65534:nobody:/:/sbin/nologin\n",
+        "root:x:0:0:root:/root:/bin/sh\nredis:x:999:1000:redis:/home/redis:/bin/sh\nnobody:x:\
+         65534:65534:nobody:/:/sbin/nologin\n",
     ),
     ("group", "root:x:0:\ntty:x:5:\nredis:x:1000:\nnogroup:x:65533:\nnobody:x:65534:\n"),
     (
         "nsswitch.conf",
-        "passwd: files\ngroup: files\nhosts: files dns\nnetworks: files\nprotocols: files\nservices: files\n",
+        "passwd: files\ngroup: files\nhosts: files dns\nnetworks: files\nprotocols: \
+         files\nservices: files\n",
     ),
 ];
 
-/// A path of an image as seen from its root, without `.` and `..`, so that it stays below wherever the image is put.
+/// A path of an image as seen from its root, without `.` and `..`, so that it stays below wherever
+/// the image is put.
 pub(in crate::targets) fn below_root(path: &Path) -> PathBuf {
     let mut clean = PathBuf::new();
     for component in path.components() {

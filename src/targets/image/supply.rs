@@ -1,4 +1,5 @@
-//! Gets images for the targets that run in Docker. Docker pulls them; where the config file says otherwise, or Docker fails, we do.
+//! Gets images for the targets that run in Docker. Docker pulls them; where the config file says
+//! otherwise, or Docker fails, we do.
 
 use super::{
     cache, is_without_registries,
@@ -152,11 +153,15 @@ impl Supplier {
         self.registries.offline
     }
 
-    /// Why an image with a digest cannot be had: an archive cannot carry that name, so only its own registry has it.
+    /// Why an image with a digest cannot be had: an archive cannot carry that name, so only its own
+    /// registry has it.
     pub(in crate::targets) fn refusal_of_digest(&self, image: &str) -> Option<String> {
         let is_refused = ImageRef::parse(image).digest.is_some() && self.is_redirected(image);
         is_refused.then(|| {
-            format!("a cluster gets {image} only from its own registry, which `registries` in the config file forbids; name it by its tag")
+            format!(
+                "a cluster gets {image} only from its own registry, which `registries` in the \
+                 config file forbids; name it by its tag"
+            )
         })
     }
 
@@ -205,7 +210,8 @@ pub(crate) struct Delivery {
 
 #[cfg(feature = "docker")]
 impl Supplier {
-    /// Gets these images side by side. Here they have the user's logins, CA certificates and cache, which the container lacks.
+    /// Gets these images side by side. Here they have the user's logins, CA certificates and cache,
+    /// which the container lacks.
     pub(crate) async fn deliver(&self, images: Vec<(String, Pull)>) -> anyhow::Result<Delivery> {
         let found = futures::future::join_all(
             images.iter().map(|(image, policy)| self.find(image, *policy)),
@@ -238,7 +244,8 @@ impl Supplier {
         Ok(delivery)
     }
 
-    /// Tries the sources in the order of a run on this machine. `None` means that the image comes from Docker.
+    /// Tries the sources in the order of a run on this machine. `None` means that the image comes
+    /// from Docker.
     async fn find(&self, image: &str, policy: Pull) -> Result<Option<Downloaded>, Missing> {
         // What Docker saves by its digest has no name.
         if ImageRef::parse(image).digest.is_some() {

@@ -1,4 +1,5 @@
-//! Who a container runs as: `USER` of an image, or a pod's, looked up in the image's own files as containerd does it. It changes no identity.
+//! Who a container runs as: `USER` of an image, or a pod's, looked up in the image's own files as
+//! containerd does it. It changes no identity.
 
 use super::tree::open_beneath;
 use nix::{errno::Errno, fcntl::OFlag};
@@ -46,7 +47,8 @@ pub enum AccountError {
     },
 }
 
-/// The numbers of `user`, which is a name or a number, with a group behind a colon or without: `redis`, `999`, `999:999`. Nothing means root.
+/// The numbers of `user`, which is a name or a number, with a group behind a colon or without:
+/// `redis`, `999`, `999:999`. Nothing means root.
 ///
 /// A number needs no entry in the image: its group is then 0.
 ///

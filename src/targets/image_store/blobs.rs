@@ -1,4 +1,5 @@
-//! Content that was pulled, called by its digest. What is there is whole: it is checked while it comes and gets its name at the end.
+//! Content that was pulled, called by its digest. What is there is whole: it is checked while it
+//! comes and gets its name at the end.
 
 use super::{digest::Digest, lock, manifest::Descriptor};
 use sha2::{Digest as _, Sha256};
@@ -36,7 +37,8 @@ impl Blobs<'_> {
         fs::metadata(self.path(&blob.digest)).is_ok_and(|file| file.len() == blob.size)
     }
 
-    /// Whether the file is there and has its digest. A cache may have been restored from an archive.
+    /// Whether the file is there and has its digest. A cache may have been restored from an
+    /// archive.
     pub(super) fn is_intact(&self, digest: &Digest) -> bool {
         let mut hasher = Sha256::new();
         let read =
@@ -44,7 +46,8 @@ impl Blobs<'_> {
         read.is_ok() && Digest::finished(hasher) == *digest
     }
 
-    /// Removes those that are damaged, so that they are pulled again. Returns whether all were intact.
+    /// Removes those that are damaged, so that they are pulled again. Returns whether all were
+    /// intact.
     pub(super) fn check(&self, blobs: &[Descriptor]) -> io::Result<bool> {
         let mut are_intact = true;
         for blob in blobs.iter().filter(|blob| !self.is_intact(&blob.digest)) {
@@ -65,7 +68,8 @@ impl Blobs<'_> {
         Ok(())
     }
 
-    /// Stores the content, unless it is there. Of several processes one reads it, and the others wait for it. `came` hears of every piece.
+    /// Stores the content, unless it is there. Of several processes one reads it, and the others
+    /// wait for it. `came` hears of every piece.
     pub(super) fn fetch(
         &self,
         blob: &Descriptor,

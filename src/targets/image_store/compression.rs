@@ -1,4 +1,5 @@
-//! The ways in which layers are compressed. It looks at the content, because media types are not always right, and knows nothing of archives.
+//! The ways in which layers are compressed. It looks at the content, because media types are not
+//! always right, and knows nothing of archives.
 
 use flate2::bufread::MultiGzDecoder;
 use ruzstd::decoding::{

@@ -154,7 +154,8 @@ impl Connection {
         }
     }
 
-    /// What a request without an answer means. The words of `ureq` are not shown: they may hold an address with a signature.
+    /// What a request without an answer means. The words of `ureq` are not shown: they may hold an
+    /// address with a signature.
     fn failure(&self, error: &Error) -> ImageError {
         let network = |reason: &str| {
             self.unreachable(&format!(
@@ -225,9 +226,14 @@ impl Connection {
 fn distrust(error: &rustls::Error) -> String {
     match error {
         rustls::Error::InvalidCertificate(CertificateError::UnknownIssuer) => {
-            "its certificate comes from a CA that is not trusted here; name a file with the CA certificate under `registries.authorities` in redis-conformance.yaml".to_owned()
+            "its certificate comes from a CA that is not trusted here; name a file with the CA \
+             certificate under `registries.authorities` in redis-conformance.yaml"
+                .to_owned()
         }
-        rustls::Error::InvalidMessage(_) => "it does not speak TLS; if that is right, set a mirror with an `http://` address".to_owned(),
+        rustls::Error::InvalidMessage(_) => {
+            "it does not speak TLS; if that is right, set a mirror with an `http://` address"
+                .to_owned()
+        }
         _ => format!("{error}; check its address and its certificate"),
     }
 }
@@ -248,7 +254,8 @@ fn code(body: &mut Body) -> Option<String> {
         .then_some(code)
 }
 
-/// The CA certificates that this machine trusts. Reading them takes longer than a question to a registry.
+/// The CA certificates that this machine trusts. Reading them takes longer than a question to a
+/// registry.
 static MACHINE: LazyLock<Vec<Certificate<'static>>> = LazyLock::new(|| {
     let found = rustls_native_certs::load_native_certs().certs;
     found.iter().map(|certificate| Certificate::from_der(certificate).to_owned()).collect()

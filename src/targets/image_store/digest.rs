@@ -1,4 +1,5 @@
-//! Digests, by which registries and the cache call content. They are never made from text that was not checked, because they become file names.
+//! Digests, by which registries and the cache call content. They are never made from text that was
+//! not checked, because they become file names.
 
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};

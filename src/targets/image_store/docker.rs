@@ -1,4 +1,5 @@
-//! Images that Docker on this machine has, such as those that were built here. Docker's own program is asked, because it knows where Docker is.
+//! Images that Docker on this machine has, such as those that were built here. Docker's own program
+//! is asked, because it knows where Docker is.
 
 use super::{ImageError, Store, digest::Digest, reference::Reference, store::Record};
 use serde_json::Value;
@@ -11,7 +12,8 @@ use std::{
     time::Duration,
 };
 
-/// The label of images that were made from programs of this machine, to stand for the one that it names.
+/// The label of images that were made from programs of this machine, to stand for the one that it
+/// names.
 pub const STANDS_FOR: &str = "redis-conformance.io/stands-for";
 /// The daemon may first have to start, or to wake its virtual machine.
 const INSPECT: Duration = Duration::from_secs(30);
@@ -62,7 +64,8 @@ impl Docker {
         ABSENT.iter().any(|words| message.to_lowercase().contains(words))
     }
 
-    /// Whether Docker has the image, and not only a stand-in for it. An error counts as yes: a pull could replace the user's build.
+    /// Whether Docker has the image, and not only a stand-in for it. An error counts as yes: a pull
+    /// could replace the user's build.
     #[cfg(feature = "docker")]
     pub(crate) fn may_have(&self, image: &str) -> bool {
         match self.inspect(image, INSPECT) {
@@ -88,13 +91,15 @@ impl Docker {
             .is_some_and(|label| Self::is_stand_in(image, label))
     }
 
-    /// Whether an image whose label [`STANDS_FOR`] has this value is a stand-in. An image that is built from one inherits the label.
+    /// Whether an image whose label [`STANDS_FOR`] has this value is a stand-in. An image that is
+    /// built from one inherits the label.
     pub(crate) fn is_stand_in(image: &str, label: &str) -> bool {
         Reference::parse(label)
             .is_ok_and(|label| Reference::parse(image).is_ok_and(|image| image == label))
     }
 
-    /// Runs `docker image VERB IMAGE`, and returns what `read` makes of its output. If the command fails, its message comes with that.
+    /// Runs `docker image VERB IMAGE`, and returns what `read` makes of its output. If the command
+    /// fails, its message comes with that.
     fn run<T: Send + 'static>(
         &self,
         [verb, image]: [&str; 2],
@@ -139,7 +144,8 @@ impl Docker {
         ))
     }
 
-    /// Docker's description of an image. No template is used: the names of fields and the handling of absent ones differ between clients.
+    /// Docker's description of an image. No template is used: the names of fields and the handling
+    /// of absent ones differ between clients.
     fn inspect(
         &self,
         image: &str,
@@ -157,7 +163,8 @@ impl Docker {
 }
 
 impl Store {
-    /// Takes the image from Docker into the cache, unless it is there already. Says whether Docker has it; `None` if no daemon can be reached.
+    /// Takes the image from Docker into the cache, unless it is there already. Says whether Docker
+    /// has it; `None` if no daemon can be reached.
     ///
     /// # Errors
     /// [`ImageError`] when Docker answers with an error or hangs, or its image cannot be used.
@@ -221,7 +228,8 @@ impl Store {
         };
         let record = self.record(&file).filter(|_| names.contains(&name));
         let record = record.ok_or_else(|| refused("its archive does not name it".to_owned()))?;
-        // With the containerd store, the id is the digest of an index and not that of the configuration.
+        // With the containerd store, the id is the digest of an index and not that of the
+        // configuration.
         self.write_record(&file, &Record { digest: id, ..record })
             .map_err(|cause| ImageError::writing(&name, &self.directory, cause))?;
         Ok(Lookup::Taken)

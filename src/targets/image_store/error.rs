@@ -1,4 +1,5 @@
-//! Why there is no image. Each message says what happened, where, and what to do; none holds a password or a token.
+//! Why there is no image. Each message says what happened, where, and what to do; none holds a
+//! password or a token.
 
 use crate::manifest::ImageRef;
 use std::{
@@ -28,7 +29,8 @@ pub enum ImageError {
     },
     /// What a mirror is to stand for is no registry.
     #[error(
-        "`{registry}` is not the name of a registry; write it under `mirrors` as in the names of images, such as `docker.io`"
+        "`{registry}` is not the name of a registry; write it under `mirrors` as in the names of \
+         images, such as `docker.io`"
     )]
     Mirrored {
         /// As it was given.
@@ -44,7 +46,8 @@ pub enum ImageError {
     },
     /// It is not in the cache, and no registry may be asked.
     #[error(
-        "{reference} is not in the cache, and {reason}; pull it first, while the registry can be reached"
+        "{reference} is not in the cache, and {reason}; pull it first, while the registry can be \
+         reached"
     )]
     NotCached {
         /// The image.
@@ -62,7 +65,8 @@ pub enum ImageError {
     },
     /// The connection broke each time.
     #[error(
-        "the connection to the registry {host} broke several times; check the network, and try again"
+        "the connection to the registry {host} broke several times; check the network, and try \
+         again"
     )]
     Interrupted {
         /// The registry.
@@ -127,7 +131,8 @@ pub enum ImageError {
     },
     /// What came is not what was asked for.
     #[error(
-        "{host} sent damaged data for {reference}: {reason}; try again, and if it stays so, push the image again"
+        "{host} sent damaged data for {reference}: {reason}; try again, and if it stays so, push \
+         the image again"
     )]
     Damaged {
         /// The registry.
@@ -165,7 +170,8 @@ pub enum ImageError {
     },
     /// An archive of images cannot be read.
     #[error(
-        "the archive holds no images that can be used: {reason}; write one with `docker save --output FILE IMAGE`"
+        "the archive holds no images that can be used: {reason}; write one with `docker save \
+         --output FILE IMAGE`"
     )]
     Archive {
         /// What is wrong with it.
@@ -173,7 +179,8 @@ pub enum ImageError {
     },
     /// Docker on this machine answers with an error, or hangs.
     #[error(
-        "Docker fails to give {reference}: {reason}; restart Docker, or stop it to test the registry's image"
+        "Docker fails to give {reference}: {reason}; restart Docker, or stop it to test the \
+         registry's image"
     )]
     Docker {
         /// The image.
@@ -236,7 +243,8 @@ impl fmt::Display for Hint<'_> {
         if let Some(copy) = ImageRef::parse(self.reference).withdrawn_to() {
             return write!(
                 f,
-                "; its publisher has withdrawn all version tags. Use `{copy}` for now; it gets no updates"
+                "; its publisher has withdrawn all version tags. Use `{copy}` for now; it gets no \
+                 updates"
             );
         }
         match self.near {

@@ -1,4 +1,5 @@
-//! Images of the cache for a container or for Docker. Nothing is unpacked, so it also works on macOS.
+//! Images of the cache for a container or for Docker. Nothing is unpacked, so it also works on
+//! macOS.
 
 use super::{
     ImageError, Progress, Pull, Registries, Store, lock, manifest::Manifest, reference::Reference,

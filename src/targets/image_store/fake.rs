@@ -1,4 +1,5 @@
-//! A registry for tests of failures and token logins. It serves what it is given, on this machine only, and remembers what it was asked.
+//! A registry for tests of failures and token logins. It serves what it is given, on this machine
+//! only, and remembers what it was asked.
 
 use super::digest::Digest;
 use serde_json::{Value, json};
@@ -143,7 +144,8 @@ fn answer(mut stream: TcpStream, state: &Mutex<State>) {
     }
 }
 
-/// A layer with these entries: path, kind, and content or target. Paths are written as they are, however bad.
+/// A layer with these entries: path, kind, and content or target. Paths are written as they are,
+/// however bad.
 pub(super) fn layer(entries: &[(&str, EntryType, &str)]) -> Vec<u8> {
     let mut archive = Builder::new(Vec::new());
     for (path, kind, text) in entries {

@@ -1,6 +1,8 @@
-//! Unpacking one layer: it reads an archive, checks it against limits and says to the tree what is to be made. It touches no file itself.
+//! Unpacking one layer: it reads an archive, checks it against limits and says to the tree what is
+//! to be made. It touches no file itself.
 //!
-//! Extended attributes are left out. An overlay takes some of them for its own notes, and a hostile image could write those.
+//! Extended attributes are left out. An overlay takes some of them for its own notes, and a hostile
+//! image could write those.
 
 use super::{
     compression::decompressed,
@@ -127,7 +129,8 @@ fn too_much(what: &str) -> io::Error {
     io::Error::other(format!("it has too many {what}"))
 }
 
-/// Reads no more than is allowed at the moment: the headers of an archive can be as large as they say.
+/// Reads no more than is allowed at the moment: the headers of an archive can be as large as they
+/// say.
 struct Metered<'a, R> {
     content: R,
     length: u64,

@@ -10,7 +10,8 @@ use std::{
     path::Path,
 };
 
-/// Unlocks when it is dropped. Closing the file is not enough: a child that another thread is starting has it open until `exec`.
+/// Unlocks when it is dropped. Closing the file is not enough: a child that another thread is
+/// starting has it open until `exec`.
 pub(super) type Lock = Flock<File>;
 
 /// Waits until nobody has `file` exclusively; others may share it.

@@ -1,4 +1,5 @@
-//! Logins to registries: it answers a registry's challenge with a password or a token. What it knows is never printed.
+//! Logins to registries: it answers a registry's challenge with a password or a token. What it
+//! knows is never printed.
 
 use super::{
     ImageError,
@@ -188,7 +189,8 @@ fn find(host: &str) -> Result<Option<DockerCredential>, ImageError> {
             ) => {
                 return Err(ImageError::Credentials { host: host.to_owned() });
             }
-            // No file, no entry, or a helper that is not installed here or knows no login: as for everybody who has none.
+            // No file, no entry, or a helper that is not installed here or knows no login: as for
+            // everybody who has none.
             Err(_) => {}
         }
     }

@@ -1,12 +1,15 @@
-//! What registries say about an image: indexes, manifests and the choice of a platform. It reads bytes and asks nobody.
+//! What registries say about an image: indexes, manifests and the choice of a platform. It reads
+//! bytes and asks nobody.
 
 use super::digest::Digest;
 use serde::Deserialize;
 use std::{env::consts, fmt};
 
 /// The media types that we understand, as the header `Accept` wants them.
-pub(super) const ACCEPTED: &str = "application/vnd.oci.image.index.v1+json, application/vnd.docker.distribution.manifest.list.v2+json, \
-     application/vnd.oci.image.manifest.v1+json, application/vnd.docker.distribution.manifest.v2+json";
+pub(super) const ACCEPTED: &str = "application/vnd.oci.image.index.v1+json, \
+                                   application/vnd.docker.distribution.manifest.list.v2+json, \
+                                   application/vnd.oci.image.manifest.v1+json, \
+                                   application/vnd.docker.distribution.manifest.v2+json";
 
 /// A piece of content and what is known about it beforehand.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
@@ -64,14 +67,19 @@ impl Document {
             Any { manifests: Some(manifests), .. } => Ok(Self::Index(manifests)),
             Any { config: Some(config), layers: Some(layers), .. } => {
                 // The second comes from a Docker of 2016.
-                if !["", "application/octet-stream"].contains(&config.media_type.as_str()) && !config.media_type.contains("image") {
-                    return Err(format!("it is not a container image but holds {}", config.media_type.escape_debug()));
+                if !["", "application/octet-stream"].contains(&config.media_type.as_str())
+                    && !config.media_type.contains("image")
+                {
+                    return Err(format!(
+                        "it is not a container image but holds {}",
+                        config.media_type.escape_debug()
+                    ));
                 }
                 Ok(Self::Image(Manifest { config, layers }))
             }
-            Any { schema: 1, .. } => {
-                Err("its format (schema 1) is out of use since 2019; push it again with a current Docker or skopeo".to_owned())
-            }
+            Any { schema: 1, .. } => Err("its format (schema 1) is out of use since 2019; push \
+                                          it again with a current Docker or skopeo"
+                .to_owned()),
             _ => Err("its manifest has no layers".to_owned()),
         }
     }
@@ -96,7 +104,8 @@ impl Platform {
         }
     }
 
-    /// How well an image for `other` runs here, the best first; `None` if it does not. An ARM runs what was made for older ones.
+    /// How well an image for `other` runs here, the best first; `None` if it does not. An ARM runs
+    /// what was made for older ones.
     pub(super) fn runs(&self, other: &Self) -> Option<u32> {
         let number = |platform: &Self| {
             platform

@@ -1,6 +1,8 @@
-//! Container images without a daemon: an unpacked root file system and its configuration for a reference. It runs nothing and mounts nothing.
+//! Container images without a daemon: an unpacked root file system and its configuration for a
+//! reference. It runs nothing and mounts nothing.
 //!
-//! A reference leads to a [`Store`], a cache that asks a registry for what it lacks. Where registries are and how they are reached is in [`Registries`].
+//! A reference leads to a [`Store`], a cache that asks a registry for what it lacks. Where
+//! registries are and how they are reached is in [`Registries`].
 
 mod account;
 mod blobs;

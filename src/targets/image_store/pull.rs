@@ -37,7 +37,8 @@ pub enum Stage {
     Unpack,
 }
 
-/// What a reference means: the digest that the registry gave for it, and that of the manifest for this machine.
+/// What a reference means: the digest that the registry gave for it, and that of the manifest for
+/// this machine.
 pub(super) type Found = (Digest, Digest);
 
 /// Pulls what the cache does not have. `known` is what the reference meant before.
@@ -145,7 +146,8 @@ mod tests {
     fn what_is_no_image_is_refused() {
         let fake = Fake::start();
         fake.push_manifest("x", "1", &json!({ "schemaVersion": 1, "fsLayers": [] }));
-        let reason = "its format (schema 1) is out of use since 2019; push it again with a current Docker or skopeo";
+        let reason = "its format (schema 1) is out of use since 2019; push it again with a \
+                      current Docker or skopeo";
         assert_eq!(failure(&fake), format!("x:1 cannot be run: {reason}"));
     }
 

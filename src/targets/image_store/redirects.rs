@@ -12,7 +12,8 @@ use ureq::{
 /// More than any registry needs between a blob's address and the blob.
 const REDIRECTS: usize = 8;
 
-/// The answer at the end of all redirects, with its address. `authorization` gives the login for each address.
+/// The answer at the end of all redirects, with its address. `authorization` gives the login for
+/// each address.
 pub(super) fn follow<'a>(
     connection: &Connection,
     method: Method,

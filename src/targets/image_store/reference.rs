@@ -1,4 +1,5 @@
-//! References to images, checked. What is accepted here can stand in an address and in a message as it is.
+//! References to images, checked. What is accepted here can stand in an address and in a message as
+//! it is.
 
 use super::{ImageError, digest::Digest};
 use crate::manifest::ImageRef;
@@ -30,7 +31,8 @@ impl Reference {
         }
         if repository.len() > 255 || !repository.split('/').all(is_part) {
             return Err(refused(
-                "its repository may have lower-case letters and digits, with `.`, `_`, `-` or `/` between them",
+                "its repository may have lower-case letters and digits, with `.`, `_`, `-` or `/` \
+                 between them",
             ));
         }
         if !tag.as_deref().is_none_or(is_tag) {
@@ -82,7 +84,8 @@ fn is_registry(text: &str) -> bool {
     })
 }
 
-/// Words of small letters and digits with one `.`, one or two `_`, or any number of `-` between them.
+/// Words of small letters and digits with one `.`, one or two `_`, or any number of `-` between
+/// them.
 fn is_part(text: &str) -> bool {
     let word = |byte: &u8| byte.is_ascii_lowercase() || byte.is_ascii_digit();
     let between = |run: &[u8]| {

@@ -6,8 +6,10 @@ use std::{collections::BTreeMap, net::Ipv4Addr, path::PathBuf, time::Duration};
 /// How registries are reached. The default is as Docker does it, without mirrors.
 #[derive(Clone, Debug)]
 pub struct Registries {
-    /// Where images of a registry come from instead: `docker.io` → `https://mirror.example`, or with a folder in which the mirror keeps them,
-    /// `https://harbor.example/docker`. The registry itself is then never asked. An `http://` address is the only way to plain HTTP beyond this machine.
+    /// Where images of a registry come from instead: `docker.io` → `https://mirror.example`, or
+    /// with a folder in which the mirror keeps them, `https://harbor.example/docker`. The registry
+    /// itself is then never asked. An `http://` address is the only way to plain HTTP beyond this
+    /// machine.
     pub mirrors: BTreeMap<String, String>,
     /// Files with certificates of authorities (PEM) that are trusted besides the machine's own.
     pub authorities: Vec<PathBuf>,

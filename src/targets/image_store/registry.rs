@@ -1,4 +1,5 @@
-//! Questions to a registry about one repository, with the login and the redirects that they need. What comes back is checked, but not kept.
+//! Questions to a registry about one repository, with the login and the redirects that they need.
+//! What comes back is checked, but not kept.
 
 use super::{
     ImageError,
@@ -61,7 +62,8 @@ impl Registry {
         })
     }
 
-    /// The digest of what a tag means now. Docker's registry does not count this question as a pull.
+    /// The digest of what a tag means now. Docker's registry does not count this question as a
+    /// pull.
     pub(super) fn digest(&self, version: &str) -> Result<Digest, ImageError> {
         let answer =
             repeated(|| self.ask(Method::Head, &format!("manifests/{version}"), ACCEPTED))?;
@@ -89,7 +91,8 @@ impl Registry {
         bytes.map_err(|error| self.connection.interruption(&error.into_io()))
     }
 
-    /// Asks for a blob from `offset` on. Returns the content and the offset at which it begins: a registry may send all of it.
+    /// Asks for a blob from `offset` on. Returns the content and the offset at which it begins: a
+    /// registry may send all of it.
     pub(super) fn blob(&self, digest: &Digest, offset: u64) -> Result<(Body, u64), ImageError> {
         let method = if offset == 0 { Method::Get } else { Method::GetFrom(offset) };
         let answer = self.ask(method, &format!("blobs/{digest}"), "*/*")?;
@@ -135,7 +138,8 @@ impl Registry {
         }
     }
 
-    /// One request and what it leads to. Only this registry's own interface gets the login, as with Docker.
+    /// One request and what it leads to. Only this registry's own interface gets the login, as with
+    /// Docker.
     fn follow(
         &self,
         method: Method,
@@ -154,9 +158,10 @@ impl Registry {
         {
             let (registry, host) =
                 (&self.connection.host, url.split(['/', '?']).nth(2).unwrap_or_default());
-            return Err(self
-                .connection
-                .unusable(format!("{registry} redirects to {host}, which refuses (status 403); check your firewall or proxy")));
+            return Err(self.connection.unusable(format!(
+                "{registry} redirects to {host}, which refuses (status 403); check your firewall \
+                 or proxy"
+            )));
         }
         Ok(answer)
     }
@@ -205,7 +210,8 @@ mod tests {
     #[case(
         429,
         "",
-        "refuses more pulls for now (status 429); wait, or run `docker login`: users who are logged in may pull more"
+        "refuses more pulls for now (status 429); wait, or run `docker login`: users who are \
+         logged in may pull more"
     )]
     #[case(400, "", "answers HOST/x:7.1 with status 400; check the registry's address")]
     #[case(500, "", "answers HOST/x:7.1 with status 500; try again later")]

@@ -31,7 +31,8 @@ impl Store {
     /// Takes all images of an archive into the cache, and gives their names in full.
     ///
     /// # Errors
-    /// [`ImageError`] when the archive cannot be read, has no named image, or only some for other machines.
+    /// [`ImageError`] when the archive cannot be read, has no named image, or only some for other
+    /// machines.
     pub fn load(&self, archive: impl Read) -> Result<Vec<String>, ImageError> {
         let _pulling = lock::shared(&self.directory.join("lock"))
             .map_err(|cause| ImageError::writing(&"the archive", &self.directory, cause))?;
@@ -84,7 +85,8 @@ impl Store {
     }
 }
 
-/// Keeps every file of an archive as content. The next clean-up of the cache removes what no image needs.
+/// Keeps every file of an archive as content. The next clean-up of the cache removes what no image
+/// needs.
 fn files(blobs: &Blobs<'_>, archive: impl Read) -> io::Result<Files> {
     let (mut files, mut links) = (Files::new(), Vec::new());
     let mut archive = Archive::new(decompressed(BufReader::new(archive))?);

@@ -1,4 +1,5 @@
-//! The cache of images, and the way of an image through it: known or pulled, unpacked, handed out. How registries are asked is for others.
+//! The cache of images, and the way of an image through it: known or pulled, unpacked, handed out.
+//! How registries are asked is for others.
 
 use super::{
     Config, ImageError,
@@ -32,7 +33,8 @@ pub enum Pull {
     /// Only where the cache has no such image.
     #[default]
     IfNotPresent,
-    /// Each time, whether there is a newer one. Where the registry does not answer, the image of the cache is used.
+    /// Each time, whether there is a newer one. Where the registry does not answer, the image of
+    /// the cache is used.
     Always,
     /// Not at all.
     Never,
@@ -43,7 +45,8 @@ pub enum Pull {
 pub struct Image {
     /// Its name in full: `docker.io/library/redis:7`.
     pub reference: String,
-    /// What the registry gives for the reference: `sha256:…`. For an image of Docker's it is Docker's number.
+    /// What the registry gives for the reference: `sha256:…`. For an image of Docker's it is
+    /// Docker's number.
     pub digest: String,
     /// Whether it came from Docker, or from an archive, and not from a registry.
     pub is_saved: bool,
@@ -51,7 +54,8 @@ pub struct Image {
     pub tree: PathBuf,
     /// How a container of it starts.
     pub config: Config,
-    /// Whether all files have their owners. They have not where this user namespace lacks them; all then belong to the user.
+    /// Whether all files have their owners. They have not where this user namespace lacks them; all
+    /// then belong to the user.
     pub owners: bool,
     /// Why it is not known whether there is a newer one, where that was to be asked.
     pub unchecked: Option<String>,
@@ -108,10 +112,12 @@ impl Store {
         Ok(Self { directory })
     }
 
-    /// The image that `reference` names, pulled where `policy` says so. Blocks, for minutes where an image is large and the network slow.
-    /// [`Pull::Always`] waits for a registry that does not answer each time; after the first, [`Registries::offline`] saves the rest.
+    /// The image that `reference` names, pulled where `policy` says so. Blocks, for minutes where
+    /// an image is large and the network slow. [`Pull::Always`] waits for a registry that does not
+    /// answer each time; after the first, [`Registries::offline`] saves the rest.
     ///
-    /// Runs in the user namespace in which the image is to be used, because its files get their owners there.
+    /// Runs in the user namespace in which the image is to be used, because its files get their
+    /// owners there.
     ///
     /// # Errors
     /// [`ImageError`]; the cache then holds nothing half done.
@@ -137,7 +143,8 @@ impl Store {
         Err(unusable(io::Error::other("its files change after they are written")))
     }
 
-    /// The record of an image whose blobs are in the cache, and why the registry was not asked for a newer one. The caller holds the lock.
+    /// The record of an image whose blobs are in the cache, and why the registry was not asked for
+    /// a newer one. The caller holds the lock.
     pub(super) fn resolve(
         &self,
         reference: &Reference,
@@ -227,7 +234,8 @@ impl Store {
         }))
     }
 
-    /// The error for a layer that cannot be unpacked. The next run asks the registry again, which may have a corrected image.
+    /// The error for a layer that cannot be unpacked. The next run asks the registry again, which
+    /// may have a corrected image.
     fn reject(&self, reference: &Reference, cause: io::Error) -> ImageError {
         let cause = match ImageError::writing(reference, &self.directory, cause) {
             ImageError::Cache { cause, .. } => cause,

@@ -1,4 +1,5 @@
-//! Walks an unpacked image: to see whether it is still as it was written, and to let the owner of the cache remove it.
+//! Walks an unpacked image: to see whether it is still as it was written, and to let the owner of
+//! the cache remove it.
 
 use super::digest::Digest;
 use nix::unistd::geteuid;
@@ -32,7 +33,8 @@ pub(super) fn fingerprint(root: &Path) -> io::Result<Digest> {
     Ok(Digest::finished(hasher))
 }
 
-/// Gives this user each directory that `rm -r` could not empty. Returns what these had before, which each container gets back.
+/// Gives this user each directory that `rm -r` could not empty. Returns what these had before,
+/// which each container gets back.
 pub(super) fn make_removable(root: &Path) -> io::Result<Directories> {
     let user = geteuid().as_raw();
     let mut changed = Directories::new();
@@ -55,7 +57,8 @@ fn is_empty(directory: &Path) -> bool {
     fs::read_dir(directory).is_ok_and(|mut entries| entries.next().is_none())
 }
 
-/// Visits each entry with its place on this machine and its path in the image, a directory before its content. It follows no link.
+/// Visits each entry with its place on this machine and its path in the image, a directory before
+/// its content. It follows no link.
 fn walk(
     place: &Path,
     path: &Path,

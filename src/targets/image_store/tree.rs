@@ -1,6 +1,8 @@
-//! A tree of files that is written as if it were the root of the file system: links of an image lead to places of the image, never outside.
+//! A tree of files that is written as if it were the root of the file system: links of an image
+//! lead to places of the image, never outside.
 //!
-//! It knows nothing of archives. Every path is resolved by the kernel beneath the tree (`openat2` with `RESOLVE_IN_ROOT`), so this needs no privilege.
+//! It knows nothing of archives. Every path is resolved by the kernel beneath the tree (`openat2`
+//! with `RESOLVE_IN_ROOT`), so this needs no privilege.
 
 use nix::{
     dir::{Dir, Type},
@@ -29,13 +31,15 @@ use std::{
     time::Duration,
 };
 
-/// Folders within folders; more than any image has, and few enough that a tree can always be removed.
+/// Folders within folders; more than any image has, and few enough that a tree can always be
+/// removed.
 const DEPTH: u32 = 200;
 /// Folders and links on the way to one that is missing.
 const STEPS: u32 = 2 * DEPTH;
 const FOLDER: OFlag = OFlag::O_DIRECTORY.union(OFlag::O_CLOEXEC);
 
-/// Says that an open file is meant, and no name in it. Other systems have no such thing, and unpack nothing.
+/// Says that an open file is meant, and no name in it. Other systems have no such thing, and unpack
+/// nothing.
 #[cfg(target_os = "linux")]
 const ITSELF: AtFlags = AtFlags::AT_EMPTY_PATH;
 #[cfg(not(target_os = "linux"))]
@@ -57,7 +61,8 @@ const IMPLIED: Attributes = Attributes { mode: 0o755, uid: 0, gid: 0, modified: 
 /// A tree that is being written, layer by layer.
 pub(super) struct Tree {
     root: OwnedFd,
-    /// By inode. They get their modes and times at the end, because both would hinder or be changed by what comes into them.
+    /// By inode. They get their modes and times at the end, because both would hinder or be changed
+    /// by what comes into them.
     folders: HashMap<u64, Folder>,
     /// What this layer brought: the folder's inode and the name.
     brought: HashSet<(u64, OsString)>,
@@ -85,7 +90,8 @@ impl Tree {
         match open_beneath(&root, Path::new(""), FOLDER) {
             Err(Errno::ENOSYS | Errno::EPERM) => {
                 return Err(io::Error::other(
-                    "this needs the system call openat2: Linux 5.6, and a container runtime that lets it through",
+                    "this needs the system call openat2: Linux 5.6, and a container runtime that \
+                     lets it through",
                 ));
             }
             opened => opened?,

@@ -1,4 +1,5 @@
-//! Unpacked images in the cache: each is made once for those who own its files alike, and is whole or not there. It pulls nothing.
+//! Unpacked images in the cache: each is made once for those who own its files alike, and is whole
+//! or not there. It pulls nothing.
 
 use super::{
     blobs::Blobs,
@@ -52,7 +53,8 @@ impl From<io::Error> for Refusal {
 }
 
 impl Unpacked {
-    /// The image of `manifest`, whose digest is `digest`; unpacked now, unless it was before. `progress` hears of the bytes that are done, and of all.
+    /// The image of `manifest`, whose digest is `digest`; unpacked now, unless it was before.
+    /// `progress` hears of the bytes that are done, and of all.
     pub(super) fn of(
         blobs: &Blobs<'_>,
         digest: &Digest,
@@ -155,7 +157,8 @@ impl Unpacked {
     }
 }
 
-/// A short name for who owns what in a tree that is unpacked here: the same owner is another user in another namespace.
+/// A short name for who owns what in a tree that is unpacked here: the same owner is another user
+/// in another namespace.
 fn id_map() -> io::Result<String> {
     let maps =
         fs::read_to_string("/proc/self/uid_map")? + &fs::read_to_string("/proc/self/gid_map")?;

@@ -89,7 +89,8 @@ impl Store {
         Ok(Removal::Removed)
     }
 
-    /// Removes images until the cache takes at most `limit` bytes, those first that were not used for longest. Gives their names.
+    /// Removes images until the cache takes at most `limit` bytes, those first that were not used
+    /// for longest. Gives their names.
     ///
     /// Does nothing while a process pulls images.
     ///

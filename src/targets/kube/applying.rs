@@ -1,4 +1,5 @@
-//! How a scenario applies objects to its part of a cluster: what is left out and said, what comes first, and what belongs to others.
+//! How a scenario applies objects to its part of a cluster: what is left out and said, what comes
+//! first, and what belongs to others.
 
 use super::{
     cluster::GONE,
@@ -171,7 +172,8 @@ impl Scenario {
         if key.kind == "Namespace" { pods_can_be_made(&self.cluster, &name).await } else { Ok(()) }
     }
 
-    /// Several scenarios may have an object that is in no namespace, if its kind keeps its name: it goes with the last of them.
+    /// Several scenarios may have an object that is in no namespace, if its kind keeps its name: it
+    /// goes with the last of them.
     async fn share(&self, object: &Object, kind: &Kind, name: &str) -> Result<(), TargetError> {
         let users = self.cluster.users(object.kind(), name);
         let mut users = users.lock().await;
@@ -182,7 +184,8 @@ impl Scenario {
         Ok(())
     }
 
-    /// Where others may have an object of that name, it is not touched: in a namespace that was lent, and in none.
+    /// Where others may have an object of that name, it is not touched: in a namespace that was
+    /// lent, and in none.
     async fn is_ours_or_new(
         &self,
         object: &Object,
@@ -232,7 +235,8 @@ impl Scenario {
             .await
     }
 
-    /// Events live on after what they are about: in a namespace that was lent those are left out that were there before.
+    /// Events live on after what they are about: in a namespace that was lent those are left out
+    /// that were there before.
     async fn remember_events(&self) -> Result<(), TargetError> {
         let Some(namespace) =
             self.cluster.given.lent.as_ref().filter(|_| self.held().namespaces.is_empty())
@@ -285,7 +289,8 @@ impl Scenario {
         })
     }
 
-    /// Containers that cannot run since the cluster has no such image, and those that run a fixture of ours.
+    /// Containers that cannot run since the cluster has no such image, and those that run a fixture
+    /// of ours.
     async fn judge_images(
         &self,
         objects: &[Object],
@@ -355,7 +360,8 @@ fn name_built_images(outgoing: &mut Value, workload: &Workload<'_>, programs: &P
     }
 }
 
-/// With `Always`, the default for `latest` and for no tag, the kubelet would ask a registry in place of the image that the run imported.
+/// With `Always`, the default for `latest` and for no tag, the kubelet would ask a registry in
+/// place of the image that the run imported.
 fn use_imported_images(outgoing: &mut Value, workload: &Workload<'_>) {
     for container in workload.containers() {
         // The API server must still see a misspelt policy.
@@ -366,8 +372,9 @@ fn use_imported_images(outgoing: &mut Value, workload: &Workload<'_>) {
     }
 }
 
-/// Does not start what the cluster has no image of: pods of which nothing could run are not asked for, and of the others a kubelet does not
-/// try to pull repeatedly, during which it does little else.
+/// Does not start what the cluster has no image of: pods of which nothing could run are not asked
+/// for, and of the others a kubelet does not try to pull repeatedly, during which it does little
+/// else.
 fn leave_out(outgoing: &mut Value, workload: &Workload<'_>, absent: &BTreeSet<String>) {
     let is_absent = |container: &Container<'_>| {
         absent.contains(container.json["image"].as_str().unwrap_or_default())
@@ -385,7 +392,8 @@ fn leave_out(outgoing: &mut Value, workload: &Workload<'_>, absent: &BTreeSet<St
     }
 }
 
-/// What an API server would say of a name that cannot stand in a URL (RFC 3986, `pchar`), so that none can be asked.
+/// What an API server would say of a name that cannot stand in a URL (RFC 3986, `pchar`), so that
+/// none can be asked.
 fn misnamed(object: &Object) -> Option<TargetError> {
     if object
         .name()

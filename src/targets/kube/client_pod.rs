@@ -1,4 +1,5 @@
-//! The pod in which clients run: on the cluster like any application, so that they see its DNS, its Services and its policies.
+//! The pod in which clients run: on the cluster like any application, so that they see its DNS, its
+//! Services and its policies.
 
 use super::{
     error::broken,
@@ -47,24 +48,34 @@ impl Scenario {
         Until::within(LIMIT)
             .on(self.changes())
             .met::<_, TargetError, _>("the client pod to be ready", || async {
-                let Some(pod) = self.get(&key).await? else { return Ok(Look::NotYet("no pod".into())) };
+                let Some(pod) = self.get(&key).await? else {
+                    return Ok(Look::NotYet("no pod".into()));
+                };
                 if let Some(reason) = without_image(&pod) {
                     let image = &self.cluster.given.client_image;
                     return Err(broken(
                         "starting the client pod",
-                        anyhow::anyhow!("the cluster cannot have image {image}: {reason}; `redis-conformance image` makes it, --client-image names another"),
+                        anyhow::anyhow!(
+                            "the cluster cannot have image {image}: {reason}; `redis-conformance \
+                             image` makes it, --client-image names another"
+                        ),
                     ));
                 }
                 if let Some(obstacle) = permanent_obstacle(&pod, &container.container, RESTARTS) {
                     return Err(broken("starting the client pod", anyhow::anyhow!(obstacle.words)));
                 }
                 let state = ContainerStatus::only(&pod).state;
-                Ok(if json::holds(&pod, "Ready") { Look::Ready(()) } else { Look::NotYet(format!("{} {state}", unscheduled(&pod))) })
+                Ok(if json::holds(&pod, "Ready") {
+                    Look::Ready(())
+                } else {
+                    Look::NotYet(format!("{} {state}", unscheduled(&pod)))
+                })
             })
             .await
     }
 
-    /// Waits until client pods run again whose nodes were without power: until their kubelets speak, the cluster takes them for ready.
+    /// Waits until client pods run again whose nodes were without power: until their kubelets
+    /// speak, the cluster takes them for ready.
     pub(super) async fn clients_run_again(&self, since: SystemTime) -> Result<(), TargetError> {
         Until::within(LIMIT)
             .on(self.changes())

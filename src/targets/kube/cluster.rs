@@ -36,13 +36,15 @@ use tokio::sync::{OnceCell, RwLock};
 /// Until a namespace is gone: its pods' grace, its claims, and what a loaded machine adds.
 pub(super) const GONE: Duration = Duration::from_secs(180);
 
-/// How many scenarios have an object that is in no namespace; held by the one that makes or deletes it.
+/// How many scenarios have an object that is in no namespace; held by the one that makes or deletes
+/// it.
 type Users = Arc<tokio::sync::Mutex<usize>>;
 
 /// Whether an image is there, and which fixture of ours that is; or why not. Found out once.
 type Found = Arc<OnceCell<Result<Option<&'static str>, String>>>;
 
-/// Whether the cluster carries something out: the inner error is what was seen instead, the outer one why that is unknown.
+/// Whether the cluster carries something out: the inner error is what was seen instead, the outer
+/// one why that is unknown.
 pub(super) type Tried = Result<Result<(), String>, String>;
 
 /// Gives a run its cluster, and takes it back.
@@ -54,8 +56,9 @@ pub trait Source: Send + Sync {
     /// There is none to be had; the error says how to get one.
     async fn get(&self, journal: &Journal) -> anyhow::Result<Given>;
 
-    /// Brings an image to every node that lacks it: what stands for it on this machine, or else the one of that name from this machine's
-    /// Docker, which pulls it where it must; the inner error is its reason.
+    /// Brings an image to every node that lacks it: what stands for it on this machine, or else the
+    /// one of that name from this machine's Docker, which pulls it where it must; the inner error
+    /// is its reason.
     ///
     /// # Errors
     /// The image is here, and the cluster does not take it.
@@ -100,9 +103,11 @@ pub struct Given {
     pub target: &'static str,
     /// How it is reached.
     pub access: Access,
-    /// Its nodes, where we have power over them: the cluster is the run's alone then, which may disturb it and bring images to it.
+    /// Its nodes, where we have power over them: the cluster is the run's alone then, which may
+    /// disturb it and bring images to it.
     pub nodes: Option<Nodes>,
-    /// The one namespace that the run may use, which must be there and hold nobody's work; `None` where it may make its own.
+    /// The one namespace that the run may use, which must be there and hold nobody's work; `None`
+    /// where it may make its own.
     pub lent: Option<String>,
     /// The image of the client pods.
     pub client_image: String,
@@ -211,8 +216,8 @@ impl Cluster {
         let image = &self.given.client_image;
         if let Err(reason) = self.has_image(image, "IfNotPresent").await? {
             anyhow::bail!(
-                "the cluster cannot have the client image {image}: {reason}; `redis-conformance image` makes it, \
-                 --client-image names another"
+                "the cluster cannot have the client image {image}: {reason}; `redis-conformance \
+                 image` makes it, --client-image names another"
             );
         }
         Ok(())
@@ -237,7 +242,8 @@ impl Cluster {
         format!("redis-conformance-{}", self.run)
     }
 
-    /// Makes the namespace for what serves the run as a whole, at the first call; where one was lent it is that.
+    /// Makes the namespace for what serves the run as a whole, at the first call; where one was
+    /// lent it is that.
     pub(super) async fn own_namespace(&self) -> Result<String, TargetError> {
         if let Some(namespace) = &self.given.lent {
             return Ok(namespace.clone());
@@ -273,8 +279,9 @@ impl Cluster {
         self.going.lock().unwrap_or_else(PoisonError::into_inner).insert(namespace.to_owned());
         gone(self.kind("Namespace")?.api("").delete(namespace, &DeleteParams::default()).await)
             .map_err(|error| broken(format!("deleting namespace {namespace}"), error))?;
-        // The controller looks after five seconds. What it then finds that others hold, as a pod its claim, it leaves for eight more: nothing in it
-        // is needed any longer, and pods need not end in order.
+        // The controller looks after five seconds. What it then finds that others hold, as a pod
+        // its claim, it leaves for eight more: nothing in it is needed any longer, and pods need
+        // not end in order.
         if let Err(error) = self.empty(namespace).await {
             tracing::debug!(%error, namespace, "what is in it goes with the namespace");
         }
@@ -340,8 +347,8 @@ fn held(namespace: &Value) -> String {
     )
 }
 
-/// Deletes everything of a run that its label names: namespaces, and objects that are in none. One kind that its server cannot serve keeps
-/// nobody from deleting the others.
+/// Deletes everything of a run that its label names: namespaces, and objects that are in none. One
+/// kind that its server cannot serve keeps nobody from deleting the others.
 pub(super) async fn sweep(kinds: &Kinds, run: &str) -> anyhow::Result<()> {
     const LIMIT: Duration = Duration::from_secs(60);
     let labelled = ListParams::default().labels(&format!("{RUN_LABEL}={run}"));
@@ -378,9 +385,11 @@ pub(super) async fn sweep(kinds: &Kinds, run: &str) -> anyhow::Result<()> {
     swept
 }
 
-/// Deletes the resources of a definition that a run has installed. Their operator goes too, and would leave its finalizers for ever.
+/// Deletes the resources of a definition that a run has installed. Their operator goes too, and
+/// would leave its finalizers for ever.
 async fn release(kind: &Kind) -> kube::Result<()> {
-    // The first request for a custom resource starts its watch cache. Until that is ready, a list without a limit gets 429.
+    // The first request for a custom resource starts its watch cache. Until that is ready, a list
+    // without a limit gets 429.
     for resource in kind.everywhere().list(&ListParams::default().limit(u32::MAX)).await? {
         let (api, name) =
             (kind.api(&resource.namespace().unwrap_or_default()), resource.name_any());

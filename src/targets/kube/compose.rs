@@ -10,7 +10,8 @@ use crate::{
     targets::{Applied, Capability, Unsupported},
 };
 
-/// Refuses the services whose addresses would lead out of the run, and records what the others lose.
+/// Refuses the services whose addresses would lead out of the run, and records what the others
+/// lose.
 pub(super) fn judge(objects: &[Object], applied: &mut Applied) -> Result<(), Unsupported> {
     for service in objects {
         let Some(life) = service.life() else { continue };

@@ -1,4 +1,5 @@
-//! Links that are cut on the cluster's nodes, where each scenario has packet filters of its own; they go with it.
+//! Links that are cut on the cluster's nodes, where each scenario has packet filters of its own;
+//! they go with it.
 
 use super::{journal::Healing, scenario::Scenario};
 use crate::{
@@ -23,7 +24,8 @@ impl Scenario {
         Ok(if nodes.has_filters(node).await? { Ok(()) } else { Err(lack.into()) })
     }
 
-    /// Cuts these links and no others, each on the node of the pod that gets the packets: there all of them come by.
+    /// Cuts these links and no others, each on the node of the pod that gets the packets: there all
+    /// of them come by.
     pub(super) async fn cut_instead(
         &self,
         cuts: &mut Cuts,

@@ -1,4 +1,5 @@
-//! Saves work on a cluster that is deleted after the run: it removes workers that no scenario needs, and deletes no volumes one by one.
+//! Saves work on a cluster that is deleted after the run: it removes workers that no scenario
+//! needs, and deletes no volumes one by one.
 
 use super::{
     cluster::Cluster,
@@ -41,7 +42,8 @@ impl Cluster {
 }
 
 impl Scenario {
-    /// Leaves its volumes to the end of the cluster. Their provisioner would start a pod to delete each.
+    /// Leaves its volumes to the end of the cluster. Their provisioner would start a pod to delete
+    /// each.
     pub(super) async fn leave_volumes(&self) -> anyhow::Result<()> {
         let is_late = self.cluster.scenarios.load(Ordering::Relaxed) > SCENARIOS_THAT_LEAVE_VOLUMES;
         if self.cluster.source.stays() || self.held().fills_volumes || is_late {
@@ -62,7 +64,8 @@ impl Scenario {
     }
 }
 
-/// The workers beyond a few, first those that are not ready. One that runs a pod of the cluster itself, such as its DNS, is not idle.
+/// The workers beyond a few, first those that are not ready. One that runs a pod of the cluster
+/// itself, such as its DNS, is not idle.
 fn idle_workers(nodes: &[Value], pods: &[Value]) -> Vec<String> {
     let mut workers: Vec<&Value> = nodes.iter().rev().filter(|node| !is_apart(node)).collect();
     workers.sort_by_key(|node| json::holds(node, "Ready"));

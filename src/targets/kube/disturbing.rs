@@ -1,4 +1,5 @@
-//! What a scenario that has the cluster for itself changes of it: its nodes and its default class; each is put back.
+//! What a scenario that has the cluster for itself changes of it: its nodes and its default class;
+//! each is put back.
 
 use super::{
     error::broken,
@@ -107,8 +108,9 @@ impl Scenario {
         self.nodes()?.power_off(&names, &self.cluster.journal).await
     }
 
-    /// Takes the power of all nodes, and gives it back: pods are started again in place, from their volumes. The clients' node is among them:
-    /// left alone it would know the addresses from before for as long as its line to the API server that went seems to stand.
+    /// Takes the power of all nodes, and gives it back: pods are started again in place, from their
+    /// volumes. The clients' node is among them: left alone it would know the addresses from before
+    /// for as long as its line to the API server that went seems to stand.
     pub(super) async fn restart_nodes(&self) -> Result<(), TargetError> {
         // Before anything is lost: what pods have in emptyDirs goes first.
         self.capability(Capability::NodeFaults).await?;
@@ -141,12 +143,13 @@ impl Scenario {
             })
             .await?;
         self.clients_run_again(off).await?;
-        // Not before: a `clean` that repairs it must know that the API server has but begun to start.
+        // Not before: a `clean` that repairs it must know that the API server has but begun to
+        // start.
         owed.into_iter().try_for_each(|(debt, _)| self.healed(debt))
     }
 
-    /// A machine that gets its power back still has what pods had written to emptyDirs; one that comes in its place has volumes alone, and
-    /// those are what is to be kept.
+    /// A machine that gets its power back still has what pods had written to emptyDirs; one that
+    /// comes in its place has volumes alone, and those are what is to be kept.
     async fn drop_scratch(&self, nodes: &[&str]) -> Result<(), TargetError> {
         let pods = self.list("Pod", None).await?;
         for pod in &pods {
@@ -158,8 +161,8 @@ impl Scenario {
         Ok(())
     }
 
-    /// Objects of the whole cluster stay as they are, but for whether a class is the default and whether a node takes pods: how that is
-    /// put back is written down before it is changed.
+    /// Objects of the whole cluster stay as they are, but for whether a class is the default and
+    /// whether a node takes pods: how that is put back is written down before it is changed.
     pub(super) async fn will_change_the_cluster(
         &self,
         key: &ObjectKey,
@@ -202,7 +205,8 @@ impl Scenario {
         Ok(())
     }
 
-    /// Puts back what is still as this scenario left it, the last first; the first problem is reported, and nothing is left out for it.
+    /// Puts back what is still as this scenario left it, the last first; the first problem is
+    /// reported, and nothing is left out for it.
     pub(super) async fn put_back(&self) -> Result<(), TargetError> {
         let mut first = Ok(());
         for (debt, healing) in self.owed(|_| true).into_iter().rev() {

@@ -7,7 +7,8 @@ use crate::{
 };
 use kube::core::Status;
 
-/// What this cluster forbids beside Kubernetes itself: that says nothing about the manifests elsewhere.
+/// What this cluster forbids beside Kubernetes itself: that says nothing about the manifests
+/// elsewhere.
 const HOUSE_RULES: &[&str] = &[
     "exceeded quota",
     "admission webhook",
@@ -17,7 +18,8 @@ const HOUSE_RULES: &[&str] = &[
     "is forbidden: User ",
 ];
 
-/// Something of the cluster does not work. Of what the API server answers its own words are reported, and not how the library holds them.
+/// Something of the cluster does not work. Of what the API server answers its own words are
+/// reported, and not how the library holds them.
 pub(super) fn broken(doing: impl Into<String>, cause: impl Into<anyhow::Error>) -> TargetError {
     let cause = cause.into();
     let said = cause.chain().find_map(|link| match link.downcast_ref::<kube::Error>() {
@@ -58,7 +60,8 @@ pub(super) fn refused(
                 anyhow::anyhow!(names.words(&status.message)),
             )
         }
-        // A server that is overloaded, that stops, or that no longer knows us says nothing about the object; nor does another's change of it.
+        // A server that is overloaded, that stops, or that no longer knows us says nothing about
+        // the object; nor does another's change of it.
         kube::Error::Api(status)
             if (400..500).contains(&status.code) && !matches!(status.code, 401 | 409 | 429) =>
         {
@@ -72,7 +75,8 @@ pub(super) fn refused(
     }
 }
 
-/// What the API server says to an eviction: a budget keeps the pod (429, with the budget as the cause), or two do (500).
+/// What the API server says to an eviction: a budget keeps the pod (429, with the budget as the
+/// cause), or two do (500).
 pub(super) fn kept(pod: &ObjectKey, names: &Names) -> impl FnOnce(kube::Error) -> TargetError {
     move |error| match error {
         kube::Error::Api(status) if status.is_not_found() => TargetError::Missing(pod.to_string()),
@@ -105,8 +109,8 @@ pub(super) fn gone<T>(deleted: kube::Result<T>) -> kube::Result<()> {
     }
 }
 
-/// Whether a kind's objects cannot be ours, since they could not be listed: a user that may not see such objects has not made any, and a
-/// kind that is gone took them with it.
+/// Whether a kind's objects cannot be ours, since they could not be listed: a user that may not see
+/// such objects has not made any, and a kind that is gone took them with it.
 pub(super) fn holds_nothing_of_ours(error: &kube::Error) -> bool {
     matches!(error, kube::Error::Api(status) if status.is_forbidden() || status.is_not_found() || status.code == 405)
 }
@@ -129,7 +133,8 @@ mod tests {
         assert_eq!(
             shown,
             format!(
-                "clearing: deleting each Pod of run r: the API server says: {words} (403 Forbidden)"
+                "clearing: deleting each Pod of run r: the API server says: {words} (403 \
+                 Forbidden)"
             )
         );
     }

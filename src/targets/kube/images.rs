@@ -1,5 +1,5 @@
-//! Which images the cluster can run. To a cluster of ours they are brought; elsewhere each is tried once a run, by a pod that needs
-//! nothing of the image but its being there.
+//! Which images the cluster can run. To a cluster of ours they are brought; elsewhere each is tried
+//! once a run, by a pod that needs nothing of the image but its being there.
 
 use super::{
     cluster::Cluster,
@@ -25,8 +25,8 @@ use std::{
 const PULL: Duration = Duration::from_secs(180);
 
 impl Cluster {
-    /// Whether the cluster can run the image, pulled as the container asks for it, and which fixture of ours stands for it there; the inner
-    /// error is the reason why not.
+    /// Whether the cluster can run the image, pulled as the container asks for it, and which
+    /// fixture of ours stands for it there; the inner error is the reason why not.
     pub(super) async fn has_image(
         &self,
         image: &str,
@@ -68,7 +68,8 @@ impl Cluster {
         }
         if let Some(server) = fixture.filter(|_| !cfg!(target_os = "linux")) {
             return Ok(Err(format!(
-                "the example server {server} runs on a cluster only if this machine runs Linux; use `--target docker`"
+                "the example server {server} runs on a cluster only if this machine runs Linux; \
+                 use `--target docker`"
             )));
         }
         // An archive cannot carry a digest as its name, so the nodes must pull it.
@@ -103,7 +104,8 @@ impl Cluster {
         Ok(brought.map(|()| fixture))
     }
 
-    /// Records whether the nodes have the image itself or a stand-in. Of an existing cluster that is unknown.
+    /// Records whether the nodes have the image itself or a stand-in. Of an existing cluster that
+    /// is unknown.
     pub(super) fn record_origin(&self, image: &str, is_fixture: bool, applied: &mut Applied) {
         if self.given.nodes.is_none() {
             return;
@@ -149,12 +151,14 @@ impl Cluster {
     }
 }
 
-/// What Compose has built; `None` for another image, or if a program of the config file stands in for it.
+/// What Compose has built; `None` for another image, or if a program of the config file stands in
+/// for it.
 pub(super) fn built_image(image: &str, programs: &Programs) -> Option<BuiltImage> {
     BuiltImage::of(image).filter(|_| programs.image(image).is_err())
 }
 
-/// The first image of a pod whose registry the node does not reach. An operator or a procedure may name one that the run did not import.
+/// The first image of a pod whose registry the node does not reach. An operator or a procedure may
+/// name one that the run did not import.
 pub(super) fn out_of_reach(pod: &Value) -> Option<Unsupported> {
     // A pod that only lacks a sidecar, such as an exporter, can still be judged.
     if ContainerStatus::lasting(pod)

@@ -1,4 +1,5 @@
-//! What must be repaired when a run ends in the middle of a fault: written down before the fault, taken up by `clean`.
+//! What must be repaired when a run ends in the middle of a fault: written down before the fault,
+//! taken up by `clean`.
 
 use super::access::Access;
 use crate::{
@@ -73,14 +74,15 @@ pub enum Healing {
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 enum Line {
-    /// The process whose run it is, and when the kernel started it, in its own ticks: numbers are given again.
+    /// The process whose run it is, and when the kernel started it, in its own ticks: numbers are
+    /// given again.
     Of(u32, u64),
     Owes(u64, Healing),
     Healed(u64),
 }
 
-/// The journal of a run that goes on: the process that holds it is alive, which the kernel forgets in no way of ending. Commands that the run has
-/// started and that outlive it hold it as well.
+/// The journal of a run that goes on: the process that holds it is alive, which the kernel forgets
+/// in no way of ending. Commands that the run has started and that outlive it hold it as well.
 #[derive(Debug)]
 pub struct Journal {
     file: Mutex<File>,
@@ -118,7 +120,8 @@ impl Journal {
         Ok(journal)
     }
 
-    /// The journal for a command that breaks or makes something: as long as it runs, nobody repairs what is written here.
+    /// The journal for a command that breaks or makes something: as long as it runs, nobody repairs
+    /// what is written here.
     ///
     /// # Errors
     /// The kernel gives no second descriptor of the file.
@@ -179,13 +182,15 @@ impl Journal {
 pub(super) struct Left {
     /// The journal itself.
     pub(super) path: PathBuf,
-    /// What is owed, the last first: what was broken last is repaired first; or why that cannot be read.
+    /// What is owed, the last first: what was broken last is repaired first; or why that cannot be
+    /// read.
     pub(super) debts: anyhow::Result<Vec<Healing>>,
     // Held, so that nobody else repairs the same.
     _file: File,
 }
 
-/// Journals whose runs are over. One whose run was killed and has a command at work still is waited for.
+/// Journals whose runs are over. One whose run was killed and has a command at work still is waited
+/// for.
 ///
 /// # Errors
 /// The folder or a file in it cannot be opened.
@@ -319,7 +324,8 @@ mod tests {
             "whoever holds it lives"
         );
         drop(journal);
-        // Whatever another test starts has our descriptors for the moment between its fork and its exec.
+        // Whatever another test starts has our descriptors for the moment between its fork and its
+        // exec.
         let seen = || async {
             let left = left_in(folder.path()).await?;
             Ok::<_, anyhow::Error>(if left.is_empty() {

@@ -54,11 +54,13 @@ impl Kind {
 /// All of them.
 #[derive(Default)]
 pub(super) struct Kinds {
-    /// Each in the version that its group prefers, the core group first, so that an `Event` is the usual one.
+    /// Each in the version that its group prefers, the core group first, so that an `Event` is the
+    /// usual one.
     preferred: Vec<Kind>,
     /// By `apiVersion` and name.
     by_version: BTreeMap<(String, String), Kind>,
-    /// Each kind of each group once, those included whose name another group has as well: OpenShift's Role hides the one of RBAC.
+    /// Each kind of each group once, those included whose name another group has as well:
+    /// OpenShift's Role hides the one of RBAC.
     of_groups: Vec<Kind>,
     /// What is served since an operator was installed.
     later: std::sync::OnceLock<Box<Self>>,

@@ -1,4 +1,5 @@
-//! The one namespace that a run was lent, where it may make none: taken while nobody's work is in it, and left as it was.
+//! The one namespace that a run was lent, where it may make none: taken while nobody's work is in
+//! it, and left as it was.
 
 use super::{
     error::{gone, holds_nothing_of_ours},
@@ -36,8 +37,8 @@ const WORK: &[&str] = &[
 /// Kinds whose objects make others or hold them, each after those that make it.
 const MAKERS: &[&str] =
     &["CronJob", "DaemonSet", "Deployment", "StatefulSet", "ReplicaSet", "Job", "Pod"];
-/// Nothing in a pod is needed any more. With no grace at all it would be gone for the API server while its containers still run, and meet
-/// the next scenario, which has the same names.
+/// Nothing in a pod is needed any more. With no grace at all it would be gone for the API server
+/// while its containers still run, and meet the next scenario, which has the same names.
 const GRACE: u32 = 1;
 /// Until what was made is gone: its claims, and what a loaded machine adds.
 const GONE: Duration = Duration::from_secs(180);
@@ -88,8 +89,8 @@ impl<'a> Lent<'a> {
                 let labels = there.and_then(|mark| mark.metadata.labels).unwrap_or_default();
                 let whose = labels.get(RUN_LABEL).map_or("an unknown owner", String::as_str);
                 bail!(
-                    "namespace {namespace} is in use by run {whose}, as its ConfigMap {MARK} says; if that run was killed, \
-                     `redis-conformance clean` removes what it left"
+                    "namespace {namespace} is in use by run {whose}, as its ConfigMap {MARK} \
+                     says; if that run was killed, `redis-conformance clean` removes what it left"
                 );
             }
             Err(error) => {
@@ -113,7 +114,8 @@ impl<'a> Lent<'a> {
         }
         anyhow::ensure!(
             work.is_empty(),
-            "namespace {namespace} holds {}; a run breaks what it finds: name an empty namespace with --namespace",
+            "namespace {namespace} holds {}; a run breaks what it finds: name an empty namespace \
+             with --namespace",
             work.join(", ")
         );
         Ok(())
@@ -142,7 +144,8 @@ impl<'a> Lent<'a> {
     /// Deletes what the labels name, but for the mark, and waits until it is gone.
     ///
     /// # Errors
-    /// The API server refuses it, or something stays, with what keeps it; whatever could be deleted is.
+    /// The API server refuses it, or something stays, with what keeps it; whatever could be deleted
+    /// is.
     pub(super) async fn empty(&self, labels: &str) -> anyhow::Result<()> {
         // A StatefulSet at work would recreate a claim that was just deleted.
         let makers = self.delete(labels, true).await;
@@ -197,13 +200,15 @@ impl<'a> Lent<'a> {
             if kind.resource.kind == "ConfigMap" && name == MARK {
                 continue;
             }
-            // What has an owner goes with it. The owner stays until then, so that its absence proves that the rest is gone.
+            // What has an owner goes with it. The owner stays until then, so that its absence
+            // proves that the rest is gone.
             if object.metadata.owner_references.is_none_or(|owners| owners.is_empty()) {
                 match gone(
                     api.delete(&name, &this_one(DeleteParams::foreground(), Some(uid.clone())))
                         .await,
                 ) {
-                    // Controllers copy labels to what they make, as from a Service to its endpoints, and delete it themselves.
+                    // Controllers copy labels to what they make, as from a Service to its
+                    // endpoints, and delete it themselves.
                     Err(kube::Error::Api(status)) if status.is_forbidden() => {}
                     deleted => deleted?,
                 }
@@ -213,7 +218,8 @@ impl<'a> Lent<'a> {
         Ok(())
     }
 
-    /// Ends the pods of what was asked to terminate, and those whose maker a scenario has deleted itself: they bear no labels.
+    /// Ends the pods of what was asked to terminate, and those whose maker a scenario has deleted
+    /// itself: they bear no labels.
     async fn end_pods(&self, terminating: &mut Vec<Terminating<'a>>) -> kube::Result<()> {
         let mut of_ours: BTreeSet<String> =
             terminating.iter().map(|terminating| terminating.uid.clone()).collect();

@@ -1,4 +1,5 @@
-//! A Kubernetes cluster as a target: real API server, scheduler, kubelets; each scenario in namespaces of its own.
+//! A Kubernetes cluster as a target: real API server, scheduler, kubelets; each scenario in
+//! namespaces of its own.
 
 mod access;
 mod applying;

@@ -1,4 +1,5 @@
-//! Nodes that are containers of this machine's Docker, as kind and k3d make them: their power, packet filters and processes.
+//! Nodes that are containers of this machine's Docker, as kind and k3d make them: their power,
+//! packet filters and processes.
 
 use super::{
     error::broken,
@@ -8,7 +9,8 @@ use super::{
 use crate::targets::{Kill, TargetError, links};
 use std::net::Ipv4Addr;
 
-/// The processes of a container, as its node's `/proc` has them. The container's number stands in the name of each one's cgroup.
+/// The processes of a container, as its node's `/proc` has them. The container's number stands in
+/// the name of each one's cgroup.
 const PROCESSES: &str = r#"grep -ls "$1" /proc/[0-9]*/cgroup | cut -d/ -f3 | while read -r pid; do cat "/proc/$pid/stat" 2>/dev/null; done; true"#;
 
 /// Sends a signal to processes, of which some, a probe's say, may have ended since they were seen.
@@ -78,8 +80,9 @@ impl Nodes {
         Ok(main(&processes).is_some_and(|main| main.state == 'T'))
     }
 
-    /// The nodes by their addresses, the lowest first. Docker gives a container that it starts the lowest address that is free: started in
-    /// this order each gets its own again, as machines do that come up, and routes that others have to them stay right.
+    /// The nodes by their addresses, the lowest first. Docker gives a container that it starts the
+    /// lowest address that is free: started in this order each gets its own again, as machines do
+    /// that come up, and routes that others have to them stay right.
     pub(super) async fn by_address(&self, nodes: &[&str]) -> Result<Vec<String>, TargetError> {
         const FORMAT: &str = "{{.Name}}{{range .NetworkSettings.Networks}} {{.IPAddress}}{{end}}";
         let printed = self
@@ -117,12 +120,14 @@ impl Nodes {
         self.breaking("cutting links on a node", &["exec", node, "nft", rules], journal).await
     }
 
-    /// Takes a table of them away; one that is gone is no error, and a node that was restarted has none.
+    /// Takes a table of them away; one that is gone is no error, and a node that was restarted has
+    /// none.
     pub(super) async fn unfilter(&self, node: &str, table: &str) -> Result<(), TargetError> {
         self.within(node, &["nft", &links::no_rules(table)]).await.map(drop)
     }
 
-    /// Deletes what a pod has in emptyDirs; its kubelet recreates them when it starts the pod again.
+    /// Deletes what a pod has in emptyDirs; its kubelet recreates them when it starts the pod
+    /// again.
     pub(super) async fn drop_scratch(&self, node: &str, pod: &str) -> Result<(), TargetError> {
         let directory = format!("/var/lib/kubelet/pods/{pod}/volumes/kubernetes.io~empty-dir");
         self.within(node, &["rm", "-rf", &directory]).await.map(drop)

@@ -75,7 +75,8 @@ impl Cluster {
         Ok(None)
     }
 
-    /// Creates the object with the run's label, in the run's namespace. Its pods run where no fault reaches them.
+    /// Creates the object with the run's label, in the run's namespace. Its pods run where no fault
+    /// reaches them.
     async fn install(&self, object: &Object, namespace: &str) -> anyhow::Result<()> {
         let kind = self
             .kinds

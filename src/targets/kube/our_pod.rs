@@ -1,4 +1,5 @@
-//! Pods of ours on the cluster: as restricted as any policy asks for, made where a service account is, watched, and gone when they have served.
+//! Pods of ours on the cluster: as restricted as any policy asks for, made where a service account
+//! is, watched, and gone when they have served.
 
 use super::{cluster::Cluster, error::broken, kinds::Kind, names::RUN_LABEL, watches::Watches};
 use crate::{
@@ -21,7 +22,8 @@ use std::time::Duration;
 const OURS: &str = "redis-conformance.io/pod";
 /// The user of pods that need none in particular.
 pub(super) const NOBODY: i64 = 65534;
-/// A namespace gets what its pods need within a second; where the controller manager has just ended, after its restart and election.
+/// A namespace gets what its pods need within a second; where the controller manager has just
+/// ended, after its restart and election.
 const ACCOUNT: Duration = Duration::from_secs(90);
 /// Pods of ours are scheduled and started, and a controller has seen them.
 pub(super) const START: Duration = Duration::from_secs(60);
@@ -43,7 +45,8 @@ pub(super) struct OurPod<'a> {
     name: String,
 }
 
-/// A pod that any policy lets in: `user` runs `container`, which gets what it needs to be restricted.
+/// A pod that any policy lets in: `user` runs `container`, which gets what it needs to be
+/// restricted.
 pub(super) fn restricted(name: &str, user: i64, mut container: Value) -> Value {
     container["securityContext"] =
         json!({ "allowPrivilegeEscalation": false, "capabilities": { "drop": ["ALL"] } });
@@ -106,7 +109,8 @@ impl<'a> OurPod<'a> {
         json!({ "matchLabels": { OURS: self.name } })
     }
 
-    /// Makes a policy or a budget for the pod, and waits until it is as asked; it goes with the pod.
+    /// Makes a policy or a budget for the pod, and waits until it is as asked; it goes with the
+    /// pod.
     pub(super) async fn under(
         &self,
         mut rule: Value,
@@ -201,7 +205,8 @@ impl<'a> OurPod<'a> {
     }
 }
 
-/// A pod is refused as long as its namespace has no service account, and is not started as long as it has no certificate of the API server.
+/// A pod is refused as long as its namespace has no service account, and is not started as long as
+/// it has no certificate of the API server.
 pub(super) async fn pods_can_be_made(
     cluster: &Cluster,
     namespace: &str,

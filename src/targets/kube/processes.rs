@@ -28,7 +28,8 @@ use tokio_util::{io::StreamReader, sync::WaitForCancellationFutureOwned};
 
 /// A command that takes longer hangs: it reaches a frozen process, or a node that is gone.
 const LONGEST: Duration = Duration::from_secs(180);
-/// The library's own buffer is a kilobyte, and one task serves all streams: who reads slowly would hold up everything.
+/// The library's own buffer is a kilobyte, and one task serves all streams: who reads slowly would
+/// hold up everything.
 const BUFFER: usize = 1 << 20;
 /// More of a log is for nobody.
 const LOG: i64 = 16 << 20;
@@ -160,7 +161,8 @@ impl Scenario {
         }
     }
 
-    /// Streams the log of a running container. The kubelet keeps the file open, so deleting the pod does not cut the stream short.
+    /// Streams the log of a running container. The kubelet keeps the file open, so deleting the pod
+    /// does not cut the stream short.
     pub(super) async fn stream_logs(
         &self,
         container: &ContainerRef,
@@ -188,7 +190,8 @@ impl Scenario {
         Ok(Box::pin(StreamReader::new(lines.take_until(cut).fuse())))
     }
 
-    /// Listens to a container until it ends: a kubelet may have forgotten the log of an ended one before anybody asks for it.
+    /// Listens to a container until it ends: a kubelet may have forgotten the log of an ended one
+    /// before anybody asks for it.
     pub(super) async fn remember_log(&self, container: &ContainerRef) -> Result<(), TargetError> {
         let parameters = LogParams {
             container: Some(container.container.clone()),
@@ -201,7 +204,8 @@ impl Scenario {
         self.held().heard.insert(container.clone(), Arc::clone(&heard));
         tokio::spawn(async move {
             let mut lines = stream.lines();
-            // The end of the stream is the end of the container; a broken one gives what came before.
+            // The end of the stream is the end of the container; a broken one gives what came
+            // before.
             while let Ok(Some(line)) = lines.try_next().await {
                 let mut heard = heard.lock().unwrap_or_else(PoisonError::into_inner);
                 heard.extend_from_slice(line.as_bytes());
@@ -277,7 +281,8 @@ fn message(status: &Status) -> &str {
     status.message.as_deref().unwrap_or("the API server tells no reason")
 }
 
-/// The exit code that a status stands for, and what the container runtime says where it could not start the command, as a shell would.
+/// The exit code that a status stands for, and what the container runtime says where it could not
+/// start the command, as a shell would.
 fn code(status: &Status) -> Option<(i32, String)> {
     if status.status.as_deref() == Some("Success") {
         return Some((0, String::new()));

@@ -48,7 +48,8 @@ impl Program {
         self.run_with(Stdio::null(), arguments, limit).await
     }
 
-    /// The same with this as its standard input: `Journal::held`, so that nobody repairs what it is still breaking if we are killed.
+    /// The same with this as its standard input: `Journal::held`, so that nobody repairs what it is
+    /// still breaking if we are killed.
     ///
     /// # Errors
     /// As [`Program::run`].
@@ -61,7 +62,8 @@ impl Program {
         let name = self.path.file_name().unwrap_or_default().to_string_lossy();
         let shown = format!("{name} {}", arguments.join(" "));
         let mut command = Command::new(&self.path);
-        // A process group of its own: Ctrl-C is ours to hear, and a tool that is cut short leaves half of its work.
+        // A process group of its own: Ctrl-C is ours to hear, and a tool that is cut short leaves
+        // half of its work.
         command.args(arguments).process_group(0).stdin(stdin).kill_on_drop(true);
         let Some(output) = at_most(limit, &format!("the end of {shown}"), command.output()).await
         else {

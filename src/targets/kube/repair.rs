@@ -18,7 +18,8 @@ use kube::api::{Patch, PatchParams};
 use serde_json::json;
 use std::{sync::Arc, time::Duration};
 
-/// A control plane that gets its power back answers within half a minute; a loaded machine takes longer.
+/// A control plane that gets its power back answers within half a minute; a loaded machine takes
+/// longer.
 const START: Duration = Duration::from_secs(120);
 /// One that has power answers at once.
 const ANSWER: Duration = Duration::from_secs(15);
@@ -32,8 +33,9 @@ pub struct Repaired {
     pub problem: Option<String>,
 }
 
-/// Repairs everything that is written in journals of runs that are over; a journal goes when nothing in it is left. One that cannot be read
-/// keeps nobody from mending what stands in the others.
+/// Repairs everything that is written in journals of runs that are over; a journal goes when
+/// nothing in it is left. One that cannot be read keeps nobody from mending what stands in the
+/// others.
 ///
 /// # Errors
 /// The journals cannot be looked for, or one not be removed.
@@ -87,7 +89,8 @@ fn words(healing: &Healing) -> String {
     }
 }
 
-/// Repairs one thing on the cluster of these kinds, which is asked for only where it is needed; what is repaired already stays as it is.
+/// Repairs one thing on the cluster of these kinds, which is asked for only where it is needed;
+/// what is repaired already stays as it is.
 pub(super) async fn repair(
     healing: &Healing,
     kinds: impl Future<Output = anyhow::Result<Arc<Kinds>>>,
@@ -132,7 +135,8 @@ pub(super) async fn repair(
     }
 }
 
-/// Reaches the cluster on which a run owes something; one whose nodes were just started is given the time that its API server takes.
+/// Reaches the cluster on which a run owes something; one whose nodes were just started is given
+/// the time that its API server takes.
 async fn open(debts: &[Healing]) -> anyhow::Result<Arc<Kinds>> {
     let access = debts.iter().find_map(|debt| match debt {
         Healing::DeleteObjects { access, .. } => Some(access),

@@ -1,4 +1,5 @@
-//! The part of a cluster that one scenario has for itself: namespaces and objects under names of its own, and the verbs on them.
+//! The part of a cluster that one scenario has for itself: namespaces and objects under names of
+//! its own, and the verbs on them.
 
 use super::{
     access::Access,
@@ -58,13 +59,15 @@ pub(super) struct Held {
     pub(super) namespaces: BTreeSet<String>,
     /// Objects that are in no namespace: kind and name on the cluster.
     pub(super) objects: BTreeSet<(String, String)>,
-    /// The events that a namespace of `--namespace` already had, about objects of the same names: uids.
+    /// The events that a namespace of `--namespace` already had, about objects of the same names:
+    /// uids.
     pub(super) events_before: BTreeSet<String>,
     /// What is to be put back, in the order in which it was changed.
     pub(super) disturbed: Vec<(Debt, Healing)>,
     /// What containers wrote that were ended.
     pub(super) heard: BTreeMap<ContainerRef, Arc<Mutex<Vec<u8>>>>,
-    /// The node and the id of each frozen container. The API server forgets both when their pod is deleted.
+    /// The node and the id of each frozen container. The API server forgets both when their pod is
+    /// deleted.
     frozen: BTreeMap<ContainerRef, (String, String)>,
     /// It has asked how much data there is room for.
     pub(super) fills_volumes: bool,
@@ -79,8 +82,8 @@ pub(super) enum Share {
 }
 
 impl Cluster {
-    /// A place of its own for a scenario; one that disturbs the cluster waits until it is alone there, and the others wait for it. In the
-    /// one namespace that was lent each is alone.
+    /// A place of its own for a scenario; one that disturbs the cluster waits until it is alone
+    /// there, and the others wait for it. In the one namespace that was lent each is alone.
     pub async fn scenario(self: &Arc<Self>, alone: bool) -> Arc<dyn Target> {
         let number = self.scenarios.fetch_add(1, Ordering::Relaxed);
         let (gate, lent) = (Arc::clone(&self.gate), self.given.lent.clone());
@@ -128,7 +131,8 @@ impl Scenario {
         }
     }
 
-    /// Where an object is: its kind, its namespace on the cluster and its name there. `None` where it can be nowhere.
+    /// Where an object is: its kind, its namespace on the cluster and its name there. `None` where
+    /// it can be nowhere.
     fn find(&self, key: &ObjectKey) -> Option<(&Kind, String, String)> {
         let kind = self.cluster.kinds.named(&key.kind)?;
         if key.kind == "Namespace" {
@@ -182,10 +186,9 @@ impl Target for Scenario {
                     Err("none of its classes allows volumes to grow".into())
                 }
             }
-            Capability::SharedStorage => Err(
-                "whether a volume follows its pod is known only of classes that are bound to nodes"
-                    .into(),
-            ),
+            Capability::SharedStorage => Err("whether a volume follows its pod is known only of \
+                                              classes that are bound to nodes"
+                .into()),
             Capability::RootOwnedVolumes => {
                 Err("its storage makes directories that everybody may write".into())
             }
@@ -210,7 +213,8 @@ impl Target for Scenario {
     }
 
     fn has_late_policies(&self) -> bool {
-        // Only a cluster of ours is known to have the client image of this build, which waits for them.
+        // Only a cluster of ours is known to have the client image of this build, which waits for
+        // them.
         self.cluster.given.nodes.is_some()
     }
 
@@ -404,7 +408,8 @@ impl Target for Scenario {
     async fn stop_node(&self, node: &str) -> Result<(), TargetError> {
         if !leaves_a_control_plane(&self.machines().await?, node) {
             let reason = format!(
-                "node {node} runs the API server as well; ci/kind.yaml and ci/k3d.yaml make clusters that keep pods away from it"
+                "node {node} runs the API server as well; ci/kind.yaml and ci/k3d.yaml make \
+                 clusters that keep pods away from it"
             );
             return Err(Unsupported { capability: Capability::NodeFaults, reason }.into());
         }
@@ -446,7 +451,8 @@ impl Target for Scenario {
         let Access { kubeconfig, context } = &self.cluster.given.access;
         let (pod, name) = (&container.pod, &container.container);
         Ok(format!(
-            "kubectl --kubeconfig {} --context {context} exec -it -n {namespace} {pod} -c {name} -- sh",
+            "kubectl --kubeconfig {} --context {context} exec -it -n {namespace} {pod} -c {name} \
+             -- sh",
             kubeconfig.display()
         ))
     }
@@ -479,7 +485,8 @@ impl Target for Scenario {
 }
 
 impl Scenario {
-    /// In a namespace that was lent, an object is this scenario's to change that bears its labels or was made by one that does.
+    /// In a namespace that was lent, an object is this scenario's to change that bears its labels
+    /// or was made by one that does.
     async fn may_change(
         &self,
         kind: &Kind,

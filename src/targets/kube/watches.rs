@@ -54,7 +54,8 @@ struct State {
     fresh: bool,
     /// The last thing that kept it from being heard.
     problem: String,
-    /// How often in a row the server has said no: once or twice it does so while it starts and does not know its own rules yet.
+    /// How often in a row the server has said no: once or twice it does so while it starts and does
+    /// not know its own rules yet.
     denials: u32,
 }
 
@@ -64,7 +65,8 @@ impl Watches {
         self.changes.subscribe()
     }
 
-    /// Ends all watches: the next read starts them again. What is heard of a server without power is nothing, not even its end.
+    /// Ends all watches: the next read starts them again. What is heard of a server without power
+    /// is nothing, not even its end.
     pub(super) fn forget(&self) {
         *self.lock() = Open::default();
     }
@@ -79,7 +81,8 @@ impl Watches {
         self.read(kind, namespace, |state| state.objects.get(name).cloned()).await
     }
 
-    /// All live objects of a kind in a namespace of the cluster, or of a kind that is in none (`""`).
+    /// All live objects of a kind in a namespace of the cluster, or of a kind that is in none
+    /// (`""`).
     pub(super) async fn list(
         &self,
         kind: &Kind,
@@ -192,7 +195,8 @@ fn key(kind: &Kind, namespace: &str) -> (String, String) {
     )
 }
 
-/// Listens to one kind for good. After a break everything is listed again: what was missed is then known as well.
+/// Listens to one kind for good. After a break everything is listed again: what was missed is then
+/// known as well.
 async fn follow(
     kind: Kind,
     namespace: String,
@@ -252,7 +256,8 @@ impl State {
         self.objects.insert(name, Arc::new(json));
     }
 
-    /// Numbers by Kubernetes' own storage, which only grow; where they are none, nothing is waited for.
+    /// Numbers by Kubernetes' own storage, which only grow; where they are none, nothing is waited
+    /// for.
     fn see(&mut self, object: &DynamicObject) {
         let version =
             object.metadata.resource_version.as_deref().and_then(|version| version.parse().ok());

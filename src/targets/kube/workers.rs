@@ -4,9 +4,11 @@ use crate::manifest::json;
 use serde_json::{Value, json};
 use std::sync::Arc;
 
-/// The label of the node that runs the clients and nothing that is tested, where there is one. It may be the key of its taint too.
+/// The label of the node that runs the clients and nothing that is tested, where there is one. It
+/// may be the key of its taint too.
 pub(super) const OBSERVER: &str = "redis-conformance.io/observer";
-/// The label of a node that runs a control plane, and the key of the taint that keeps pods away from it.
+/// The label of a node that runs a control plane, and the key of the taint that keeps pods away
+/// from it.
 const CONTROL_PLANE: &str = "node-role.kubernetes.io/control-plane";
 /// With fewer a control plane does not outlive the loss of one.
 const QUORUM: usize = 3;
@@ -20,7 +22,8 @@ pub(super) fn tolerations(has_observer: bool) -> Value {
         .collect()
 }
 
-/// Whether an object is a node that is for the control plane or for clients alone: how a cluster is run is no matter of what runs on it.
+/// Whether an object is a node that is for the control plane or for clients alone: how a cluster is
+/// run is no matter of what runs on it.
 pub(super) fn is_apart(object: &Value) -> bool {
     let is_tainted = || {
         json::list(object, "/spec/taints")
@@ -30,7 +33,8 @@ pub(super) fn is_apart(object: &Value) -> bool {
     object["kind"] == "Node" && (json::labels(object).contains_key(OBSERVER) || is_tainted())
 }
 
-/// Whether the cluster outlives the loss of a node: one that takes pods may run its API server as well.
+/// Whether the cluster outlives the loss of a node: one that takes pods may run its API server as
+/// well.
 pub(super) fn leaves_a_control_plane(nodes: &[Arc<Value>], lost: &str) -> bool {
     let planes: Vec<&str> = nodes
         .iter()

@@ -1,10 +1,12 @@
-//! Which users and groups exist in the keeper's user namespace; written by the outer process, from outside.
+//! Which users and groups exist in the keeper's user namespace; written by the outer process, from
+//! outside.
 
 use crate::base::host::{ThisHost, id_ranges, pods::users_remedy};
 use nix::unistd::{Gid, Pid, Uid};
 use std::{fmt::Write, fs, io, process::Command};
 
-/// Gives the user namespace of `pid` its maps. `Ok(Some(reason))` when only a single user could be had, and why.
+/// Gives the user namespace of `pid` its maps. `Ok(Some(reason))` when only a single user could be
+/// had, and why.
 ///
 /// # Errors
 /// When the kernel refuses even a single user.

@@ -1,4 +1,5 @@
-//! The keeper: it owns the user namespace and the run directory, starts the node, and clears up when node or outer process is gone.
+//! The keeper: it owns the user namespace and the run directory, starts the node, and clears up
+//! when node or outer process is gone.
 //!
 //! It stays outside the node's PID namespace, so that it lives on when everything within is killed.
 
@@ -169,7 +170,8 @@ fn run_node(
     watch(&mut node, signals, outer_gone).map_err(at(Stage::Start, "waiting for the node"))
 }
 
-/// Passes the first signal on and waits for the orderly end; a second one, or the outer process's death, kills everything.
+/// Passes the first signal on and waits for the orderly end; a second one, or the outer process's
+/// death, kills everything.
 fn watch(node: &mut Child, signals: &SigSet, outer_gone: bool) -> io::Result<u8> {
     let mut asked = false;
     if outer_gone {
@@ -212,8 +214,8 @@ fn await_end(node: &mut Child) -> io::Result<Option<ExitStatus>> {
     node.try_wait()
 }
 
-/// Waits until the node has a handler for the signal: the kernel drops what the first process of a PID namespace does not handle, so
-/// that a Ctrl-C while it starts would be lost.
+/// Waits until the node has a handler for the signal: the kernel drops what the first process of a
+/// PID namespace does not handle, so that a Ctrl-C while it starts would be lost.
 fn on_signal(node: Pid, signal: Signal) -> io::Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build()?;
     let status = Path::new("/proc").join(node.to_string()).join("status");

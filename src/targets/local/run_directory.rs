@@ -1,6 +1,7 @@
 //! The directory of one run on disk, its lock, and the sweeping of those whose keeper was killed.
 //!
-//! A run directory is in use exactly as long as its `lock` is held: the kernel lets go of it when the keeper dies, however it dies.
+//! A run directory is in use exactly as long as its `lock` is held: the kernel lets go of it when
+//! the keeper dies, however it dies.
 
 use crate::base::wait::{Look, TimedOut, Until};
 use nix::{
@@ -41,8 +42,8 @@ fn candidates() -> Vec<PathBuf> {
     all
 }
 
-/// Makes sure of the directory under which runs have theirs: on a disk where there is one, since files of a tmpfs would
-/// count as memory of the container that writes them.
+/// Makes sure of the directory under which runs have theirs: on a disk where there is one, since
+/// files of a tmpfs would count as memory of the container that writes them.
 ///
 /// # Errors
 /// When none of the places can be written, with what each of them said.
@@ -123,8 +124,8 @@ pub(super) fn stale(base: &Path) -> Vec<PathBuf> {
     found
 }
 
-/// Whether a process has the lock of a run directory, or may have it. No lock is made here: one that came into a directory while its own run
-/// removes it would keep it from going.
+/// Whether a process has the lock of a run directory, or may have it. No lock is made here: one
+/// that came into a directory while its own run removes it would keep it from going.
 fn is_held(path: &Path) -> bool {
     match fs::File::open(path.join("lock")) {
         Ok(file) => Flock::lock(file, FlockArg::LockExclusiveNonblock).is_err(),
@@ -167,7 +168,8 @@ fn remove(path: &Path) -> io::Result<()> {
         .or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })
 }
 
-/// The lock goes last: without it nothing is left that its run would miss, and any run that finds the directory then may remove it as well.
+/// The lock goes last: without it nothing is left that its run would miss, and any run that finds
+/// the directory then may remove it as well.
 fn emptied(path: &Path) -> io::Result<()> {
     for entry in fs::read_dir(path)? {
         let entry = entry?;
@@ -185,7 +187,8 @@ fn emptied(path: &Path) -> io::Result<()> {
     }
 }
 
-/// Removes a control group with its children; right after its last process has ended, the kernel may still call it busy.
+/// Removes a control group with its children; right after its last process has ended, the kernel
+/// may still call it busy.
 pub(super) async fn remove_cgroup(path: &Path) -> Result<(), TimedOut> {
     Until::within(Duration::from_secs(5))
         .every(Duration::from_millis(5))

@@ -1,4 +1,5 @@
-//! Moves a run into a scope of the user's systemd. A login session may create no cgroup, and so could not limit memory.
+//! Moves a run into a scope of the user's systemd. A login session may create no cgroup, and so
+//! could not limit memory.
 
 use crate::base::wait::{Look, Until};
 use anyhow::ensure;
@@ -14,7 +15,8 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 const MANAGER: [&str; 3] =
     ["org.freedesktop.systemd1", "/org/freedesktop/systemd1", "org.freedesktop.systemd1.Manager"];
 
-/// Moves the process if it is in a login session with a user manager. The scope ends with its last process.
+/// Moves the process if it is in a login session with a user manager. The scope ends with its last
+/// process.
 pub(super) fn enter(pid: Pid) -> anyhow::Result<()> {
     let cgroups = format!("/proc/{pid}/cgroup");
     let has_manager = env::var_os("XDG_RUNTIME_DIR")
@@ -59,7 +61,8 @@ pub(super) fn enter(pid: Pid) -> anyhow::Result<()> {
     )
 }
 
-/// A service keeps its processes, because its limits and its end must apply to them. With cgroup v1, systemd delegates nothing.
+/// A service keeps its processes, because its limits and its end must apply to them. With cgroup
+/// v1, systemd delegates nothing.
 fn is_login_session(cgroups: &str) -> bool {
     cgroups.starts_with("0::/user.slice/")
         && cgroups.rsplit('/').next().is_some_and(|unit| unit.starts_with("session-"))

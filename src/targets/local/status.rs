@@ -1,4 +1,5 @@
-//! The line by which keeper and node report to the outer process how far they have come; it decides nothing.
+//! The line by which keeper and node report to the outer process how far they have come; it decides
+//! nothing.
 
 use nix::{
     fcntl::{FcntlArg, FdFlag, OFlag, fcntl},
@@ -53,7 +54,8 @@ impl Status {
     }
 }
 
-/// A pipe of which one end is inherited by the process that is started next; only to be made while there is a single thread.
+/// A pipe of which one end is inherited by the process that is started next; only to be made while
+/// there is a single thread.
 pub(super) struct Inherited {
     /// The end that stays here.
     pub(super) ours: File,
@@ -90,7 +92,8 @@ impl Inherited {
     }
 }
 
-/// Opens an inherited end again, closed on exec; `keep` leaves the inherited one open for the process that comes next.
+/// Opens an inherited end again, closed on exec; `keep` leaves the inherited one open for the
+/// process that comes next.
 pub(super) fn open_inherited(number: i32, write: bool, keep: bool) -> io::Result<File> {
     let file = File::options().read(!write).write(write).open(format!("/proc/self/fd/{number}"))?;
     if !keep {

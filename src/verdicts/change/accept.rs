@@ -1,4 +1,5 @@
-//! The entries of `accept:` that let a change pass. One function names them, for the report and for the decision.
+//! The entries of `accept:` that let a change pass. One function names them, for the report and for
+//! the decision.
 
 use super::{Change, Changes, Found, Turn};
 use crate::{

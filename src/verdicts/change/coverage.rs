@@ -25,7 +25,8 @@ impl Changes {
         self.not_run.push(not_run);
     }
 
-    /// Leaves a guarantee undecided: this scenario of it cannot run, and the change edits what it checks.
+    /// Leaves a guarantee undecided: this scenario of it cannot run, and the change edits what it
+    /// checks.
     pub(crate) fn add_unguarded(&mut self, system: &str, result: &ScenarioResult) {
         let of_guarantee = self
             .changes

@@ -65,7 +65,8 @@ impl Changes {
         }
     }
 
-    /// Names each exemption. A new one counts as a removed Rule, and none excuses a result that got worse.
+    /// Names each exemption. A new one counts as a removed Rule, and none excuses a result that got
+    /// worse.
     pub(crate) fn add_exemptions(&mut self, old: &Systems, new: &Systems) {
         for exemption in &new.exemptions {
             let Exemption { system, guarantee, .. } = exemption;
@@ -95,7 +96,8 @@ impl Changes {
             .collect()
     }
 
-    /// Adds a remark on something that blocks nothing and was not tested. The heading is then not green.
+    /// Adds a remark on something that blocks nothing and was not tested. The heading is then not
+    /// green.
     pub(crate) fn leave_out(&mut self, remark: String) {
         self.remarks.push(remark);
         self.is_partial = true;

@@ -9,7 +9,8 @@ impl Changes {
         self.changes.iter().filter(|change| turns.contains(&change.turn))
     }
 
-    /// The Redis and the guarantees that turned out so, each once. An untested Redis has its first reason.
+    /// The Redis and the guarantees that turned out so, each once. An untested Redis has its first
+    /// reason.
     fn subjects(&self, turns: &[Turn]) -> String {
         let (mut names, mut texts) = (Vec::<String>::new(), Vec::<String>::new());
         for change in self.turned(turns) {
@@ -46,7 +47,8 @@ impl Changes {
         Some(line.split_once(" was not tested: ").map_or(line, |(_, cause)| cause))
     }
 
-    /// The exit code that it makes, and why; `strict` lets nothing bad pass, whatever it was before.
+    /// The exit code that it makes, and why; `strict` lets nothing bad pass, whatever it was
+    /// before.
     #[must_use]
     pub fn exit(&self, strict: bool) -> Ending {
         if let Some(error) = &self.error {
@@ -82,7 +84,8 @@ impl Changes {
             (
                 Exit::Conformant,
                 format!(
-                    "nothing got worse; {bad} loses writes or fails, which passes because {why} (to fail on it, add --strict)"
+                    "nothing got worse; {bad} loses writes or fails, which passes because {why} \
+                     (to fail on it, add --strict)"
                 ),
             )
         } else {

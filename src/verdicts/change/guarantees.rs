@@ -173,7 +173,8 @@ impl<'v> GuaranteeRuns<'v> {
         all
     }
 
-    /// A scenario that the base does not have. It may be the edited form of one of the `unmatched`, which ended in the same way.
+    /// A scenario that the base does not have. It may be the edited form of one of the `unmatched`,
+    /// which ended in the same way.
     fn turn_of_new(&self, new: &ScenarioResult, unmatched: &mut Vec<&ScenarioResult>) -> Turn {
         let id = &new.guarantee;
         let before = standing(self.before, id);
@@ -236,7 +237,8 @@ fn fails_earlier(old: &ScenarioResult, new: &ScenarioResult) -> bool {
     new.outcome.standing() == Standing::Violated && new.steps.len() < old.steps.len()
 }
 
-/// Whether both are untested for one reason. A second attempt shows that the reason is in the machine, and will not last.
+/// Whether both are untested for one reason. A second attempt shows that the reason is in the
+/// machine, and will not last.
 fn has_same_gap(old: &ScenarioResult, new: &ScenarioResult) -> bool {
     match (&old.outcome, &new.outcome) {
         (Outcome::Unsupported { .. }, Outcome::Unsupported { .. }) => true,

@@ -13,7 +13,8 @@ impl Change {
 }
 
 impl Changes {
-    /// An error blocks the change and an untested finding leaves it undecided, unless it is accepted.
+    /// An error blocks the change and an untested finding leaves it undecided, unless it is
+    /// accepted.
     pub(crate) fn add_loss(&mut self, mut reported: Reported) {
         let Reported { finding, system, of_compose, .. } = &mut reported;
         self.of_compose.extend(of_compose.then(|| system.clone()));

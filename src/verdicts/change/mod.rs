@@ -192,7 +192,8 @@ pub struct Changes {
 }
 
 impl Changes {
-    /// Holds the two verdicts about one set of manifests against each other; either may be of nothing.
+    /// Holds the two verdicts about one set of manifests against each other; either may be of
+    /// nothing.
     pub fn add(&mut self, system: &str, before: &Verdict, after: &Verdict) {
         self.add_events(system, before, after);
         self.add_guarantees(
@@ -243,7 +244,8 @@ impl Changes {
                 let before = old.map(|old| old.found);
                 let turn =
                     seen.turn(before, seen.errors.iter().any(|id| !is_known(&seen.key.0, id)));
-                // An isolated master gets writes for seconds, so a new cause of loss there is no accident of timing.
+                // An isolated master gets writes for seconds, so a new cause of loss there is no
+                // accident of timing.
                 let is_looser = |old: &Seen| {
                     seen.has(|traits| traits.master == Some(Master::Isolated))
                         && old.observed.is_empty()
@@ -317,7 +319,8 @@ impl Changes {
         }
     }
 
-    /// Adds what rolling the change out did. It is worse if it loses what a restart of the base keeps, or has an error that the base has not.
+    /// Adds what rolling the change out did. It is worse if it loses what a restart of the base
+    /// keeps, or has an error that the base has not.
     pub(crate) fn add_upgrade(&mut self, system: &str, before: &Verdict, upgrade: &Verdict) {
         self.note_compose(system, [before, upgrade]);
         let mut upgrade = upgrade.clone();
@@ -366,7 +369,10 @@ impl Changes {
             };
             if turn == Turn::Same && old.is_empty() && seen.connections.values().any(|works| !works)
             {
-                self.leave_out(format!("a client in {system} fails; run gate without --event to see whether it worked before"));
+                self.leave_out(format!(
+                    "a client in {system} fails; run gate without --event to see whether it \
+                     worked before"
+                ));
             }
             let before =
                 Some(if matches!(turn, Turn::Worse | Turn::Accepted) { keeps } else { seen.found });
@@ -394,7 +400,9 @@ impl Changes {
     fn call_untested(&mut self, system: &str, seen: &Seen, causes: &[usize]) -> usize {
         let system =
             causes.first().map_or(system, |index| &self.findings[*index].system).to_owned();
-        let text = "Redis does not start, so nothing shows what the change does to its data. Correct the error that stops it".to_owned();
+        let text = "Redis does not start, so nothing shows what the change does to its data. \
+                    Correct the error that stops it"
+            .to_owned();
         let finding = Finding::not_tested(seen.key.0.clone(), text, seen.place.clone());
         self.findings.iter().position(|known| known.is(&system, &finding)).unwrap_or_else(|| {
             let first = causes.first().map(|index| &self.findings[*index]);

@@ -39,7 +39,8 @@ impl Changes {
         self.old.contains(&index)
     }
 
-    /// The indices of the findings that are new, or that explain a result which fails, is open or is accepted.
+    /// The indices of the findings that are new, or that explain a result which fails, is open or
+    /// is accepted.
     pub(crate) fn findings_to_show(&self, strict: bool) -> Vec<usize> {
         let deciding = self.changes.iter().filter(|one| {
             one.turn.fails(strict) || one.turn.is_open() || one.turn == Turn::Accepted

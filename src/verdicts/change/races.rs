@@ -8,7 +8,8 @@ use crate::{
 use std::collections::BTreeSet;
 
 impl Changes {
-    /// The worse results of a system that timing may have decided. `is_single` says whether a subject has only one pod.
+    /// The worse results of a system that timing may have decided. `is_single` says whether a
+    /// subject has only one pod.
     pub(crate) fn possible_races(
         &self,
         system: &str,
@@ -42,7 +43,8 @@ impl Changes {
         same.map(|other| other.turn).min()
     }
 
-    /// Names the possible races with these indices, which stay worse because another regression has decided the exit code.
+    /// Names the possible races with these indices, which stay worse because another regression has
+    /// decided the exit code.
     pub(crate) fn add_unrepeated(&mut self, indices: impl Iterator<Item = usize>) {
         let changes = indices.map(|index| &self.changes[index]);
         let names: BTreeSet<String> =

@@ -37,7 +37,8 @@ pub(super) struct Seen {
     pub(super) errors: Vec<String>,
     /// The ids of the warnings among them that the run proved.
     pub(super) observed: Vec<String>,
-    /// Each client with the setting of a connection, and whether every try of it worked. Those that were not tried are missing.
+    /// Each client with the setting of a connection, and whether every try of it worked. Those that
+    /// were not tried are missing.
     pub(super) connections: BTreeMap<(String, String), bool>,
     /// Whether each application listens again; `None` if it was not tested.
     pub(super) workers: BTreeMap<String, Option<bool>>,

@@ -11,7 +11,8 @@ use std::{
 };
 use tempfile::TempDir;
 
-/// A Compose project in a folder of its own. Its containers, volumes and images are removed with it.
+/// A Compose project in a folder of its own. Its containers, volumes and images are removed with
+/// it.
 struct Project {
     folder: TempDir,
     images: Vec<String>,
@@ -114,7 +115,8 @@ fn in_docker_compose_each_command_does_what_the_table_says(#[case] mut redis: Va
     let _alone = ready();
     let before = left();
     redis["image"] = json!("redis:7");
-    // For data in the container the table has `up --force-recreate`, which loses it, and not `restart`.
+    // For data in the container the table has `up --force-recreate`, which loses it, and not
+    // `restart`.
     let is_in_container =
         redis["command"] == "--appendonly yes --dir /tmp" && redis["tmpfs"].is_null();
     let project =
@@ -157,7 +159,8 @@ fn in_docker_compose_each_command_does_what_the_table_says(#[case] mut redis: Va
 const SERVERS: [(&str, u16); 2] =
     [("mcp-postgres-server-new", 8001), ("mcp-minio-server-new", 8002)];
 
-/// The file of MCP-S8 without fixed names and ports on this machine, and with a database and an object store for a tenant.
+/// The file of MCP-S8 without fixed names and ports on this machine, and with a database and an
+/// object store for a tenant.
 fn file_of_the_document() -> Value {
     let mut file: Value = serde_saphyr::from_str(include_str!(
         "../../../k8s/mcp/overlays/compose/docker-compose.yml"

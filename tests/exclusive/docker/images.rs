@@ -37,7 +37,8 @@ fn write_pod(folder: &Path, image: &str) {
     fs::write(folder.join("pod.yaml"), pod.to_string()).expect("written");
 }
 
-/// A registry that has `redis:7-of-the-registry`, as the mirror of a folder with a pod of that image.
+/// A registry that has `redis:7-of-the-registry`, as the mirror of a folder with a pod of that
+/// image.
 fn mirror(folder: &Path) -> Registry {
     let (registry, (config, layer)) = (Registry::start(false), official::redis());
     registry.push("library/redis", "7-of-the-registry", &config, &[layer]);

@@ -1,6 +1,8 @@
-//! The lane in Docker: the same verdicts as on this machine, and nothing left behind, whatever ends a run.
+//! The lane in Docker: the same verdicts as on this machine, and nothing left behind, whatever ends
+//! a run.
 //!
-//! Needs Docker and a static busybox. The image is made from the program under test and the programs of this machine.
+//! Needs Docker and a static busybox. The image is made from the program under test and the
+//! programs of this machine.
 
 #[path = "../../support/built.rs"]
 mod built;
@@ -38,7 +40,8 @@ fn ready() -> MutexGuard<'static, ()> {
     BUILT.call_once_force(|_| {
         let answers = Command::new("docker").arg("info").output().is_ok_and(|output| output.status.success());
         assert!(answers, "`docker info` fails: run `sudo systemctl start docker`, or leave these tests out with `--skip in_docker_`");
-        // Each build has an image of its own, and they would fill the disk. The first run builds that of this one.
+        // Each build has an image of its own, and they would fill the disk. The first run builds
+        // that of this one.
         for image in docker(&["image", "ls", "--format", "{{.Repository}}:{{.Tag}}", "redis-conformance-node:*"]).lines() {
             docker(&["image", "rm", "--force", image]);
         }

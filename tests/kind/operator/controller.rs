@@ -1,4 +1,5 @@
-//! A small operator: two Redis without volumes, a Service that selects the master by a label, and a failover.
+//! A small operator: two Redis without volumes, a Service that selects the master by a label, and a
+//! failover.
 
 use anyhow::Context as _;
 use k8s_openapi::api::{

@@ -517,7 +517,8 @@ async fn a_container_over_its_memory_limit_is_killed_for_it() -> Result<()> {
     let scene = Scene::new().await?;
     scene.put(&[bare("redis", json!({ "resources": { "limits": { "memory": "32Mi" } } }))]).await?;
     scene.ready_pod("redis").await?;
-    // Without a probe the pod is ready before Redis listens. The command itself gets no answer: Redis is killed over it.
+    // Without a probe the pod is ready before Redis listens. The command itself gets no answer:
+    // Redis is killed over it.
     let fill = "until redis-cli ping | grep -q PONG; do :; done; redis-cli setrange k 100000000 x";
     drop(scene.exec(&of("redis", "redis"), &["sh", "-c", fill], &[]).await);
     let killed =

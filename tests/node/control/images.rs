@@ -1,4 +1,5 @@
-//! Containers whose images come from a registry on this machine, with an image that is made of the programs here.
+//! Containers whose images come from a registry on this machine, with an image that is made of the
+//! programs here.
 
 use super::scene::{Scene, pod, workload};
 use crate::{official, registry::Registry};

@@ -35,7 +35,8 @@ async fn two(scene: &Scene) -> Result<(String, String)> {
     Ok((name(&redis).to_owned(), name(&other).to_owned()))
 }
 
-/// Whether a new connection through the Service is left without an answer; one that is refused is none of that.
+/// Whether a new connection through the Service is left without an answer; one that is refused is
+/// none of that.
 async fn hangs(scene: &Scene, from: &str) -> Result<bool> {
     let output = scene
         .exec(

@@ -1,4 +1,5 @@
-//! The local target as a cluster, tried from within its node with real Redis: each test is a sentence about Kubernetes.
+//! The local target as a cluster, tried from within its node with real Redis: each test is a
+//! sentence about Kubernetes.
 
 mod admission;
 mod containers;

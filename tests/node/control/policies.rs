@@ -1,4 +1,5 @@
-//! Network policies: who hears whom, by new connections between pods; what is forbidden vanishes without a word.
+//! Network policies: who hears whom, by new connections between pods; what is forbidden vanishes
+//! without a word.
 
 use super::scene::{NAMESPACE, Scene, key, merge, pod, service};
 use anyhow::{Context, Result, bail, ensure};
@@ -85,7 +86,8 @@ fn container(place: &str) -> ContainerRef {
     ContainerRef { namespace: namespace.into(), pod: pod.into(), container: "redis".into() }
 }
 
-/// Of `a > b` and `a > b:6380`, all tried at once, those that get an answer. One that is refused is no matter of policies.
+/// Of `a > b` and `a > b:6380`, all tried at once, those that get an answer. One that is refused is
+/// no matter of policies.
 async fn heard(scene: &Scene, asked: &[&str]) -> Result<BTreeSet<String>> {
     let tries = asked.iter().map(|ask| async move {
         let (from, to) = ask.split_once(" > ").context("a > b")?;
@@ -319,7 +321,8 @@ async fn new_pods_and_new_labels_count_at_once() -> Result<()> {
         )
         .await?;
     only(&scene, &ask, &ask).await?;
-    // One that comes later is a peer from its first packet on, and one that is isolated is so as well.
+    // One that comes later is a peer from its first packet on, and one that is isolated is so as
+    // well.
     let mut later = redis("later");
     later["metadata"]["labels"] = json!({ "app": "redis", "role": "client" });
     scene.put(&[later]).await?;

@@ -64,7 +64,8 @@ async fn a_frozen_redis_leaves_its_service_and_is_restarted() -> Result<()> {
             pod["status"]["containerStatuses"][0]["restartCount"] == 1 && is_ready(pod)
         })
         .await?;
-    // Two failures of a period of 2 s, a time-out of 1 s, and the whole grace, since a frozen process notices no SIGTERM.
+    // Two failures of a period of 2 s, a time-out of 1 s, and the whole grace, since a frozen
+    // process notices no SIGTERM.
     ensure!((3..20).contains(&begun.elapsed().as_secs()), "{:?}", begun.elapsed());
     ensure!(
         restarted["status"]["containerStatuses"][0]["lastState"]["terminated"]["exitCode"] == 137,

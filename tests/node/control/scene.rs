@@ -175,8 +175,8 @@ impl Scene {
         .await
     }
 
-    /// Runs a command in a container; its output, if it succeeds. A Redis that does not listen yet, and a Service
-    /// that does not lead to it yet, are given a moment.
+    /// Runs a command in a container; its output, if it succeeds. A Redis that does not listen yet,
+    /// and a Service that does not lead to it yet, are given a moment.
     pub(crate) async fn run(&self, pod: &str, container: &str, command: &[&str]) -> Result<String> {
         let wait = Until::within(Duration::from_secs(60));
         wait.met(format!("{command:?} to find its Redis"), || async {

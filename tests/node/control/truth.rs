@@ -1,4 +1,5 @@
-//! Rules of a real cluster that are easily taken otherwise, each with the place in Kubernetes' sources that has it.
+//! Rules of a real cluster that are easily taken otherwise, each with the place in Kubernetes'
+//! sources that has it.
 
 use super::scene::{Scene, claim, key, merge, name, pod, workload};
 use anyhow::{Result, ensure};
@@ -34,7 +35,8 @@ fn name_of(volume: &Value) -> &str {
     volume["name"].as_str().unwrap_or_default()
 }
 
-/// `makeEnvironmentVariables` of the kubelet: the container's `env` and `envFrom`, and Services; neither the image's variables nor the host name.
+/// `makeEnvironmentVariables` of the kubelet: the container's `env` and `envFrom`, and Services;
+/// neither the image's variables nor the host name.
 async fn only_what_manifests_give_is_filled_into_commands() -> Result<()> {
     let scene = Scene::new().await?;
     let env = json!([{ "name": "OWN", "value": "x" }]);

@@ -326,7 +326,8 @@ async fn a_bare_pod_is_not_made_again() -> Result<()> {
 
 async fn a_deleted_pod_gets_its_grace_and_a_forced_one_does_not() -> Result<()> {
     let scene = Scene::new().await?;
-    // A shell as first process notices no SIGTERM without a trap. The grace is above the kubelet's minimum of 2 s.
+    // A shell as first process notices no SIGTERM without a trap. The grace is above the kubelet's
+    // minimum of 2 s.
     let spec = json!({ "terminationGracePeriodSeconds": 3, "containers": [{ "name": "redis", "image": "redis:7", "command": ["sh", "-c", "while true; do sleep 0.1; done"] }] });
     scene.put(&[pod("slow", spec.clone()), pod("forced", spec)]).await?;
     scene.ready_pod("slow").await?;
@@ -335,7 +336,8 @@ async fn a_deleted_pod_gets_its_grace_and_a_forced_one_does_not() -> Result<()> 
     ensure!(scene.get(&key("Pod", "forced")).await?.is_none());
     let begun = std::time::Instant::now();
     scene.delete(&key("Pod", "slow"), None).await?;
-    // The grace ends with the process. Removing its files and its network comes later, and waits for the disk and for other tests.
+    // The grace ends with the process. Removing its files and its network comes later, and waits
+    // for the disk and for other tests.
     let wait = Until::within(Duration::from_secs(10)).every(Duration::from_millis(20));
     wait.met("the process to end", || async {
         match scene.process(&of("slow", "redis")).await {

@@ -1,4 +1,5 @@
-//! The runtime of the local target, tried from within a node of its own: sandboxes, networks, containers and what is left of them.
+//! The runtime of the local target, tried from within a node of its own: sandboxes, networks,
+//! containers and what is left of them.
 
 mod commands;
 mod containers;

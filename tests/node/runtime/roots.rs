@@ -1,4 +1,5 @@
-//! What a container finds on its disk: its root, its volumes, and nothing of the machine that it should not see.
+//! What a container finds on its disk: its root, its volumes, and nothing of the machine that it
+//! should not see.
 
 use super::scene::{container, script};
 use crate::needs;
@@ -153,7 +154,8 @@ async fn a_program_is_for_every_user_wherever_it_lies() -> Result<()> {
     needs(&facts().run_as_user)?;
     let network = Network::new("for-all").await?;
     let pod = Sandbox::create(&network, "pod", None).await?;
-    // Root's home is closed in every image; a build under `umask 077` makes programs that are closed themselves.
+    // Root's home is closed in every image; a build under `umask 077` makes programs that are
+    // closed themselves.
     let machine = tempfile::tempdir_in("/root").or_else(|_| tempfile::tempdir())?;
     for (name, directory, program) in
         [("open", 0o755, 0o755), ("in-closed", 0o700, 0o755), ("closed", 0o755, 0o700)]

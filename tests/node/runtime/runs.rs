@@ -1,4 +1,5 @@
-//! A whole run: many pods at once, what is left behind, and how it ends when it is interrupted or killed.
+//! A whole run: many pods at once, what is left behind, and how it ends when it is interrupted or
+//! killed.
 
 use super::scene::{container, exec, pong, redis, script};
 use anyhow::{Context, Result, ensure};

@@ -1,4 +1,5 @@
-//! Which module imports which, read from the code: drawn in `ARCHITECTURE.md`, and never in a circle.
+//! Which module imports which, read from the code: drawn in `ARCHITECTURE.md`, and never in a
+//! circle.
 
 use super::{read, sources, support};
 use std::{

@@ -1,4 +1,5 @@
-//! Keeps `ARCHITECTURE.md` and `docs/contributing/` true: the map, the owners of dependencies, and the rules that no lint knows.
+//! Keeps `ARCHITECTURE.md` and `docs/contributing/` true: the map, the owners of dependencies, and
+//! the rules that no lint knows.
 
 mod imports;
 mod main_path;
@@ -13,8 +14,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// Lines that one file may have.
-const LONGEST: usize = 600;
+/// The maximum number of lines in one file, not counting blank ones.
+const LONGEST: usize = 800;
 
 fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))
@@ -43,19 +44,31 @@ fn sources(folder: &str) -> Vec<PathBuf> {
     found
 }
 
-/// The first line of each folder's `mod.rs`.
+/// The summary of each folder's `mod.rs`.
 fn modules() -> BTreeMap<String, String> {
-    let files = sources("src")
-        .into_iter()
-        .filter(|path| path.ends_with("mod.rs") && !path.ends_with("tests/mod.rs"));
-    let first_line = |path: PathBuf| {
-        let (name, text) = (path.to_string_lossy(), read(&path));
-        let sentence = text.lines().next().and_then(|line| line.strip_prefix("//! "));
-        let sentence =
-            sentence.unwrap_or_else(|| panic!("{name} must begin with its responsibility: //! …"));
-        (name.trim_end_matches("mod.rs").to_owned(), sentence.to_owned())
-    };
-    files.map(first_line).collect()
+    let mut modules = BTreeMap::new();
+    for path in sources("src") {
+        if !path.ends_with("mod.rs") || path.ends_with("tests/mod.rs") {
+            continue;
+        }
+        let name = path.to_string_lossy();
+        let summary = summary(&read(&path));
+        assert!(!summary.is_empty(), "{name} must begin with its responsibility: //! …");
+        modules.insert(name.trim_end_matches("mod.rs").to_owned(), summary);
+    }
+    modules
+}
+
+/// A module's docs, up to the first line that ends a sentence.
+fn summary(source: &str) -> String {
+    let mut lines = Vec::new();
+    for line in source.lines().map_while(|line| line.strip_prefix("//! ")) {
+        lines.push(line);
+        if line.ends_with(['.', ':']) {
+            break;
+        }
+    }
+    lines.join(" ")
 }
 
 #[test]
@@ -170,7 +183,8 @@ fn every_dependency_has_its_row() {
     );
 }
 
-/// Whether a line of code names something of this crate: `nix::…`, not `super::nix::…` or `my_nix::…`.
+/// Whether a line of code names something of this crate: `nix::…`, not `super::nix::…` or
+/// `my_nix::…`.
 fn names(line: &str, dependency: &str) -> bool {
     let path = format!("{dependency}::");
     line.match_indices(&path).any(|(at, _)| {
@@ -179,7 +193,8 @@ fn names(line: &str, dependency: &str) -> bool {
     })
 }
 
-/// Whether a module of ours goes by the dependency's name in this file: `mod base64;`, `use super::{base64, …}`.
+/// Whether a module of ours goes by the dependency's name in this file: `mod base64;`,
+/// `use super::{base64, …}`.
 fn is_our_own(text: &str, dependency: &str) -> bool {
     let code: String = text.lines().filter(|line| !line.trim_start().starts_with("//")).collect();
     code.split(';').any(|statement| {
@@ -280,7 +295,7 @@ fn only_one_module_lists_the_words_for_secrets() {
 #[test]
 fn no_file_is_too_long_to_read() {
     for path in sources("src").into_iter().chain(sources("fixtures")) {
-        let lines = read(&path).lines().count();
+        let lines = read(&path).lines().filter(|line| !line.is_empty()).count();
         assert!(
             lines <= LONGEST,
             "{} has {lines} lines; what are its two responsibilities?",

@@ -69,7 +69,8 @@ fn inherent_type(line: &str) -> Option<&str> {
     rest.split(['<', ' ']).next()?.rsplit("::").next()
 }
 
-/// The engine could use such an item without importing `systems`. A system may add methods that only it can see, as to `World`.
+/// The engine could use such an item without importing `systems`. A system may add methods that
+/// only it can see, as to `World`.
 #[test]
 fn no_system_offers_an_item_on_a_type_of_the_engine() {
     let mut strays = Vec::new();

@@ -1,9 +1,11 @@
-//! A step can be reworded without a change to how it is scheduled, shared, blocked, dry-run or gated.
+//! A step can be reworded without a change to how it is scheduled, shared, blocked, dry-run or
+//! gated.
 
 use super::{read, sources};
 use regex::Regex;
 
-/// The texts of several words that the code searches for or compares with, and that are part of a released step.
+/// The texts of several words that the code searches for or compares with, and that are part of a
+/// released step.
 fn searched_wordings(code: &str) -> Vec<String> {
     let steps = read("tests/released/phrases.txt").replace("{string}", "\"\"");
     let search = r#"(?:== |!= |\.(?:contains|starts_with|ends_with|strip_\w+|r?split\w*|r?find)\()"((?:[^"\\]|\\.)*)""#;

@@ -26,7 +26,8 @@ spec:
 ";
 const REPOSITORY: &str = "apiVersion: source.toolkit.fluxcd.io/v1\nkind: HelmRepository\nmetadata: {name: charts}\nspec: {url: 'http://HOST/charts'}\n";
 
-/// A git repository with the chart `store` in `charts/`, a chart server, and a cache and Helm settings of its own.
+/// A git repository with the chart `store` in `charts/`, a chart server, and a cache and Helm
+/// settings of its own.
 struct Scene {
     folder: TempDir,
     server: Server,

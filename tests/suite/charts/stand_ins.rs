@@ -1,4 +1,5 @@
-//! What a checkout lacks for rendering: required values, dependencies that are switched off, and files of secrets.
+//! What a checkout lacks for rendering: required values, dependencies that are switched off, and
+//! files of secrets.
 
 use super::{Answer, REPOSITORY, Scene};
 use rstest::rstest;

@@ -1,4 +1,5 @@
-//! What cannot be rendered gets a reason and a remedy, and decides the exit code only if the change touches it.
+//! What cannot be rendered gets a reason and a remedy, and decides the exit code only if the change
+//! touches it.
 
 use super::{
     CLAIM, between, change, expect, forgetful, gate, git,

@@ -1,4 +1,5 @@
-//! `gate` upgrades a chart as Helm does. `ci/parity/helm-upgrade` checks the same answers with Helm on kind.
+//! `gate` upgrades a chart as Helm does. `ci/parity/helm-upgrade` checks the same answers with Helm
+//! on kind.
 
 use super::{gate, git, succeeds};
 use rstest::rstest;
@@ -6,7 +7,8 @@ use std::{fs, process::Command};
 
 const UPGRADES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/fixtures/upgrades");
 
-/// Commits the chart twice, each time with these `KEY=VALUE,…` and one more comment, and runs `gate`.
+/// Commits the chart twice, each time with these `KEY=VALUE,…` and one more comment, and runs
+/// `gate`.
 fn upgrade(installed: &str, changed: &str) -> (Option<i32>, String) {
     let folder = tempfile::tempdir().expect("a folder");
     succeeds(

@@ -1,4 +1,5 @@
-//! Whichever layer takes the claim from a Redis, the gate does not pass. A comment in the same place always does.
+//! Whichever layer takes the claim from a Redis, the gate does not pass. A comment in the same
+//! place always does.
 
 use super::{expect, gate, history};
 use rstest::rstest;

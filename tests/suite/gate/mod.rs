@@ -1,4 +1,5 @@
-//! `gate` over small histories: `fixtures/changes/` has a repository, the changes to it, and the right answer for each.
+//! `gate` over small histories: `fixtures/changes/` has a repository, the changes to it, and the
+//! right answer for each.
 
 mod bad_input;
 mod certificates;

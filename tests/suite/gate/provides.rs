@@ -1,4 +1,5 @@
-//! What a change takes away besides claims: objects and keys that pods refer to, ways to Redis, and its own effect.
+//! What a change takes away besides claims: objects and keys that pods refer to, ways to Redis, and
+//! its own effect.
 
 use super::{
     CLAIM, Files, between, expect, gate, history,

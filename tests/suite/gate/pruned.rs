@@ -228,7 +228,8 @@ fn a_namespace_in_a_folder_that_is_not_rendered(
     expect(&between(&before, &[("s/n.yaml", namespace)], &[]), exit, words);
 }
 
-/// The releases `queue` with a Redis and `storage` without one, each with a chart of its name. One of them has the claim.
+/// The releases `queue` with a Redis and `storage` without one, each with a chart of its name. One
+/// of them has the claim.
 fn two_releases(with_claim: &str, mark: &str) -> Vec<(String, String)> {
     let text = annotated(mark);
     let (redis, claim) = text.split_once("---\n").expect("two objects");

@@ -1,4 +1,5 @@
-//! A change runs no program of its own outside a pod, and reads no file or variable of this machine.
+//! A change runs no program of its own outside a pod, and reads no file or variable of this
+//! machine.
 
 use super::{CLAIM, Files, answer, between, command, expect, history, quick};
 use rstest::rstest;

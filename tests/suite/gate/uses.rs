@@ -1,4 +1,5 @@
-//! A Redis drops its volume: its use decides whether that is worse, and the printed lines accept it.
+//! A Redis drops its volume: its use decides whether that is worse, and the printed lines accept
+//! it.
 
 use super::{change, gate, git, shop};
 use rstest::rstest;

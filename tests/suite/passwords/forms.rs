@@ -14,7 +14,8 @@ use std::fs;
 
 const ROUNDS: usize = 3;
 
-/// Files in which a finding quotes each line with a password. No password is used twice, so that no form is hidden thanks to another.
+/// Files in which a finding quotes each line with a password. No password is used twice, so that no
+/// form is hidden thanks to another.
 fn files(mut written: impl FnMut(&str) -> String) -> [(&'static str, String); 2] {
     let (mut compose, mut pods) =
         ("services:\n  jobs: {image: 'redis:7'}\n".to_owned(), Vec::new());

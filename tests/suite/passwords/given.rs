@@ -1,4 +1,5 @@
-//! No output has a password of `--set`, whatever its key is called. The real Helm renders the chart in `set/`.
+//! No output has a password of `--set`, whatever its key is called. The real Helm renders the chart
+//! in `set/`.
 
 use super::shell;
 use redis_conformance::report::{CHANGE_FORMATS, FORMATS, Format};
@@ -17,7 +18,8 @@ fn reports<T>(formats: &[Format<T>]) -> String {
         + " --evidence ../out/evidence"
 }
 
-/// Runs a command on a chart whose last commit turns the AOF off. Returns what it printed, and its reports.
+/// Runs a command on a chart whose last commit turns the AOF off. Returns what it printed, and its
+/// reports.
 fn run_without_leaks(command: &str, exit: i32) -> String {
     let folder = tempfile::tempdir().expect("a folder");
     let script = format!(

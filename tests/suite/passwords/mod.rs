@@ -1,4 +1,5 @@
-//! No password reaches any output. The files beside this one have a different password in each source; all begin with `planted`.
+//! No password reaches any output. The files beside this one have a different password in each
+//! source; all begin with `planted`.
 
 mod forms;
 mod given;
@@ -28,7 +29,8 @@ fn shell(folder: &Path, script: &str) -> (Option<i32>, String) {
     )
 }
 
-/// Runs a command in a copy of the files, searches all that it wrote, and returns its standard output.
+/// Runs a command in a copy of the files, searches all that it wrote, and returns its standard
+/// output.
 fn run_without_leaks<T>(prepare: &str, command: &str, formats: &[Format<T>], exit: i32) -> String {
     let folder = TempDir::new().expect("a folder");
     let reports: String =

@@ -8,7 +8,8 @@ use std::collections::BTreeSet;
 const URL: &str = "environment: [REDIS_URL=redis://redis]";
 const WRONG_HOST: &str = "redis:\n  host: staging\n";
 
-/// The service `web` with these fields beside a Redis. `redis` is its name, followed by its arguments.
+/// The service `web` with these fields beside a Redis. `redis` is its name, followed by its
+/// arguments.
 fn project(web: &str, redis: &str, files: &[(&str, &str)]) -> Repository {
     let (name, arguments) = redis.split_once(' ').unwrap_or((redis, ""));
     let image = if web.contains("build:") { "" } else { "image: example.org/web, " };
@@ -105,7 +106,8 @@ fn check_and_verify_agree(#[case] web: &str, #[case] redis: &str, #[case] expect
     );
 }
 
-/// The service `tool` has these fields, shares an env file with a client, and has no network in common with Redis.
+/// The service `tool` has these fields, shares an env file with a client, and has no network in
+/// common with Redis.
 #[rstest]
 #[case::nothing_else("build: tools", "")]
 #[case::a_database("image: 'postgres:16', depends_on: [redis]", "")]

@@ -1,4 +1,5 @@
-//! A verdict answers for what the run ignored, added and guessed. An ordinary Redis keeps its plain one.
+//! A verdict answers for what the run ignored, added and guessed. An ordinary Redis keeps its plain
+//! one.
 
 use super::{Answer, PROGRAM, Repository};
 use rstest::rstest;

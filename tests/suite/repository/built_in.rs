@@ -10,7 +10,8 @@ const WRONG_PORT: &str = "sed -i s/8001/8009/ REDIS_DATABASE_PATTERN.md";
 const FAILING: &str = "echo false >ops/prepare.sh";
 const NO_OVERLAYS: &str = "rm -r overlays";
 
-/// Commits a copy of the examples after the edit `base`, and then the `change`. Both run in the folder of the manifests.
+/// Commits a copy of the examples after the edit `base`, and then the `change`. Both run in the
+/// folder of the manifests.
 fn repository(system: &str, base: &str, change: &str) -> Repository {
     let repository = Repository::of(&[(
         "redis-conformance.yaml",

@@ -6,7 +6,8 @@ use serde_json::Value;
 
 type Files<'f> = &'f [(&'f str, &'f str)];
 
-/// In the files, `REDIS` stands for the start of a service, `CAPPED` for fields with a variable, and `WEB` for the start of a client.
+/// In the files, `REDIS` stands for the start of a service, `CAPPED` for fields with a variable,
+/// and `WEB` for the start of a client.
 fn project(compose: &str, others: Files<'_>) -> Repository {
     let repository = Repository::of(&[]);
     for (name, text) in [("compose.yaml", compose)].iter().chain(others) {

@@ -1,4 +1,5 @@
-//! A violation is an answer that points into the user's document, and a known build error hides nothing.
+//! A violation is an answer that points into the user's document, and a known build error hides
+//! nothing.
 
 use super::Repository;
 use rstest::rstest;

@@ -44,7 +44,8 @@ const COMPOSE: &str = "services:
   jobs: {image: 'redis:7.0', restart: always, command: redis-server --appendonly yes --requirepass made-up-4711, volumes: ['data:/data']}
 volumes: {data: {}}
 ";
-/// Shell functions that edit the manifests, the feature and the config file, and that add to the last two.
+/// Shell functions that edit the manifests, the feature and the config file, and that add to the
+/// last two.
 const EDITORS: &str = r#"set -e
 redis() { sed -i "$1" k8s/redis.yaml; }
 feature() { sed -i "$1" ./*.feature; }

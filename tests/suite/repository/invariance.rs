@@ -1,4 +1,5 @@
-//! Neutral names, the order of services, and unrelated services and files change no finding. Another Redis takes none away.
+//! Neutral names, the order of services, and unrelated services and files change no finding.
+//! Another Redis takes none away.
 
 use super::Repository;
 use proptest::{
@@ -173,7 +174,8 @@ fn a_change_without_meaning_changes_no_finding(
     });
 }
 
-/// A workload with a Service of its name. It mounts the ConfigMap of its name if its command names `/conf`.
+/// A workload with a Service of its name. It mounts the ConfigMap of its name if its command names
+/// `/conf`.
 fn server(name: &str, replicas: u32, command: &str) -> String {
     let (labels, mounts) =
         (json!({ "app": name }), json!([{ "name": "conf", "mountPath": "/conf" }]));

@@ -115,7 +115,8 @@ fn a_built_in_system_takes_no_general_mistake() {
     shop().run("mutate mcp --mutant open-port").is(2, &["a system of the config file"]);
 }
 
-/// A failed recommendation is a warning with and without the mistake. A deleted object is noticed by a check of its fields.
+/// A failed recommendation is a warning with and without the mistake. A deleted object is noticed
+/// by a check of its fields.
 #[test]
 fn a_warning_is_not_red_and_a_deleted_object_is() {
     let feature = r#"Feature: Claims

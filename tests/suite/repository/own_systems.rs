@@ -1,4 +1,5 @@
-//! A system of the config file takes all that a path takes, has variants, and is described by a JSON Schema.
+//! A system of the config file takes all that a path takes, has variants, and is described by a
+//! JSON Schema.
 
 use super::Repository;
 use rstest::rstest;
@@ -20,7 +21,8 @@ fn clients(start: &str, number: u32) -> String {
     format!("Given {start}\nThen Redis answers CONFIG GET \"maxclients\" with \"{number}\"")
 }
 
-/// The system `shop` with these keys and one scenario. Its chart renders only with a number of clients.
+/// The system `shop` with these keys and one scenario. Its chart renders only with a number of
+/// clients.
 fn shop(keys: &str, steps: &str) -> Repository {
     let command = |number: u32| {
         format!("services:\n  redis:\n    command: redis-server --maxclients {number}\n")

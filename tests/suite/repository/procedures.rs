@@ -1,4 +1,5 @@
-//! A procedure acts on its scenario or is refused. Scripts play the tools of the machine, and record that they were called.
+//! A procedure acts on its scenario or is refused. Scripts play the tools of the machine, and
+//! record that they were called.
 
 use super::{Answer, Repository};
 use rstest::rstest;

@@ -1,4 +1,5 @@
-//! A team's ordinary services start beside Redis, and what keeps one from starting here is no violation.
+//! A team's ordinary services start beside Redis, and what keeps one from starting here is no
+//! violation.
 
 use super::Repository;
 use rstest::rstest;

@@ -1,4 +1,5 @@
-//! What only a cluster's own controllers supply: the policies of a network plugin, and the keys that an operator merges.
+//! What only a cluster's own controllers supply: the policies of a network plugin, and the keys
+//! that an operator merges.
 
 use super::Repository;
 

@@ -35,7 +35,8 @@ fn serve(answer: &'static str) -> (String, Receiver<()>) {
     (host, requests)
 }
 
-/// Checks a repository with so many copies of a file, none of which can be tested, and counts the requests.
+/// Checks a repository with so many copies of a file, none of which can be tested, and counts the
+/// requests.
 fn requests(
     answer: &'static str,
     (name, text): (&str, &str),

@@ -152,7 +152,8 @@ async fn every_command_of_our_own_runbooks_is_mapped() {
             let mut lab = Lab::new();
             lab.fake = Arc::new(Fake::without_commands());
             copy(&systems, lab.path()).await;
-            // What a fake cannot say may end a block early; here each of its commands is to be tried.
+            // What a fake cannot say may end a block early; here each of its commands is to be
+            // tried.
             let mut all = block.clone();
             all.text.insert_str(0, "set +e; ");
             let output = lab.block(&all, SECONDS).await;

@@ -1,4 +1,5 @@
-//! A target in memory: objects that follow their owners, and containers whose commands run right here.
+//! A target in memory: objects that follow their owners, and containers whose commands run right
+//! here.
 
 use async_trait::async_trait;
 use redis_conformance::{
@@ -31,7 +32,8 @@ pub(super) struct Fake {
 }
 
 impl Fake {
-    /// One Deployment `redis` in `mcp` with its pod, claim and Service, and a StatefulSet `redis` in `aikernel` whose pod has two containers.
+    /// One Deployment `redis` in `mcp` with its pod, claim and Service, and a StatefulSet `redis`
+    /// in `aikernel` whose pod has two containers.
     pub(super) fn new() -> Self {
         let fake = Self {
             objects: Arc::default(),
@@ -103,7 +105,8 @@ impl Fake {
         self.reconcile_stateful_sets();
     }
 
-    /// A pod of a StatefulSet has its number for a name, which a new one gets only when the old one is gone.
+    /// A pod of a StatefulSet has its number for a name, which a new one gets only when the old one
+    /// is gone.
     fn reconcile_stateful_sets(&self) {
         for mut set in self.of("StatefulSet") {
             let (namespace, name) = (

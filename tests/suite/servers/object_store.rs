@@ -1,4 +1,5 @@
-//! The object store as strangers meet it; that it serves whoever signs is shown by the scenarios that use it.
+//! The object store as strangers meet it; that it serves whoever signs is shown by the scenarios
+//! that use it.
 
 use super::processes::{Running, free_port, program, until};
 use std::{

@@ -1,4 +1,5 @@
-//! What the program says of small manifest sets: the fate of acknowledged writes at each event, with its cause, and the exit code.
+//! What the program says of small manifest sets: the fate of acknowledged writes at each event,
+//! with its cause, and the exit code.
 
 use rstest::rstest;
 use serde_json::Value;
@@ -159,7 +160,8 @@ fn a_feature_can_name_each_end() {
     );
 }
 
-/// Master and replicas are workloads of their own. The master's pod comes back empty, after Sentinels have chosen another one.
+/// Master and replicas are workloads of their own. The master's pod comes back empty, after
+/// Sentinels have chosen another one.
 #[test]
 #[ignore = "slow: runs Sentinels"]
 fn the_master_that_sentinels_chose_is_asked_and_not_the_old_one() {
@@ -334,7 +336,8 @@ fn a_volume_at_etc_does_not_hide_the_resolver() {
     assert_eq!(exit, Some(0), "{report:#}");
 }
 
-/// The second crash would show the fault only if the Sentinels did not promote the first master again.
+/// The second crash would show the fault only if the Sentinels did not promote the first master
+/// again.
 #[test]
 #[ignore = "slow: runs Sentinels"]
 fn a_replica_with_a_fixed_master_is_found_before_the_second_crash() {

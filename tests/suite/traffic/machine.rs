@@ -1,4 +1,5 @@
-//! Real Redis on loopback and a real agent beside it; each ends with its test, by its own process id.
+//! Real Redis on loopback and a real agent beside it; each ends with its test, by its own process
+//! id.
 
 use nix::{
     sys::signal::{self, Signal},
@@ -36,7 +37,8 @@ pub(crate) struct Certificate {
 impl Certificate {
     pub(crate) const NAME: &str = "redis.test";
 
-    /// An X.509 v1 certificate, as `openssl x509 -req` makes it before OpenSSL 3.2, or one with `CA:TRUE`.
+    /// An X.509 v1 certificate, as `openssl x509 -req` makes it before OpenSSL 3.2, or one with
+    /// `CA:TRUE`.
     pub(crate) fn by_openssl(is_ca: bool) -> Self {
         let folder = tempfile::tempdir().expect("a folder");
         let signing =
@@ -180,7 +182,8 @@ impl Redis {
     }
 }
 
-/// Below the ports that the kernel gives away. Not found by binding one: a process that another test is just starting would hold it open.
+/// Below the ports that the kernel gives away. Not found by binding one: a process that another
+/// test is just starting would hold it open.
 fn next_port() -> u16 {
     static NEXT: AtomicU16 = AtomicU16::new(0);
     let first = u16::try_from(std::process::id() % 1000).expect("less than a thousand") * 12;

@@ -1,4 +1,5 @@
-//! The agent, the ledger and its comparison against real Redis on this machine, with what can happen to one.
+//! The agent, the ledger and its comparison against real Redis on this machine, with what can
+//! happen to one.
 
 mod machine;
 mod routes;
@@ -414,7 +415,8 @@ async fn what_somebody_else_did_to_strings_is_told() {
     }
     client.command(&at, &["RENAME", "ours:3", "ours:2"]).await.expect("asks");
     let comparison = client.compare(&ledger, &at).await.expect("compares");
-    // ours:0 is empty, which is not absent; ours:1 and ours:3 are gone; ours:2 has another key's value; ours:77 is nobody's.
+    // ours:0 is empty, which is not absent; ours:1 and ours:3 are gone; ours:2 has another key's
+    // value; ours:77 is nobody's.
     assert_eq!(
         (comparison.kept, comparison.lost, comparison.changed, comparison.phantom),
         (16, 2, 2, 3),
@@ -493,7 +495,8 @@ async fn what_somebody_else_did_to_a_stream_is_told(#[case] command: &[&str], #[
     assert_eq!(comparison.kept + comparison.lost + comparison.changed, comparison.acknowledged);
 }
 
-/// Relays one connection to the Redis at this port, and sends `change` to that Redis just before it gets this command.
+/// Relays one connection to the Redis at this port, and sends `change` to that Redis just before it
+/// gets this command.
 async fn changed_before(command: &'static str, change: String, port: u16) -> Endpoint {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let endpoint = Endpoint::new("127.0.0.1", listener.local_addr().expect("an address").port());

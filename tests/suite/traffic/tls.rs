@@ -1,4 +1,5 @@
-//! Clients over TLS: the same fates as without, and a handshake that comes to nothing is a refusal that says why.
+//! Clients over TLS: the same fates as without, and a handshake that comes to nothing is a refusal
+//! that says why.
 
 use super::{
     AOF,

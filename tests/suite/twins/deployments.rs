@@ -1,4 +1,5 @@
-//! Each scenario of deployments.txt runs on manifests where its English is true, and on some where it is false or true of nothing.
+//! Each scenario of deployments.txt runs on manifests where its English is true, and on some where
+//! it is false or true of nothing.
 
 use rstest::rstest;
 use serde_json::Value;

@@ -1,4 +1,5 @@
-//! Each check of table.txt runs against a real Redis in two states: one in which its English is true, and one in which it is false.
+//! Each check of table.txt runs against a real Redis in two states: one in which its English is
+//! true, and one in which it is false.
 
 mod deployments;
 mod faults;

@@ -1,4 +1,5 @@
-//! A user's feature in the steps of the vocabulary passes and fails rightly, whatever the login and the topology are.
+//! A user's feature in the steps of the vocabulary passes and fails rightly, whatever the login and
+//! the topology are.
 
 mod promises;
 mod topologies;
@@ -220,7 +221,8 @@ fn silent_sentinels_get_time_to_confirm_that_the_master_stayed(
     );
 }
 
-/// Without a Service for the Sentinels, a new client follows the pod's address while the old one still waits for its timeout.
+/// Without a Service for the Sentinels, a new client follows the pod's address while the old one
+/// still waits for its timeout.
 #[test]
 #[ignore = "slow: runs Sentinels"]
 fn an_outage_ends_although_a_connection_to_the_old_pod_fails_later() {

@@ -1,4 +1,5 @@
-//! Each usual promise holds on its manifests, and is violated for the right reason after one change to them.
+//! Each usual promise holds on its manifests, and is violated for the right reason after one change
+//! to them.
 
 use super::{ROOT, Report};
 use rstest::rstest;

@@ -1,4 +1,5 @@
-//! Each general step works on each topology, or says why it cannot. `topologies/general.feature` is the table.
+//! Each general step works on each topology, or says why it cannot. `topologies/general.feature` is
+//! the table.
 
 use super::{ROOT, Report, read};
 use cucumber::gherkin::{Feature, GherkinEnv};

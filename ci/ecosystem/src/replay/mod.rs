@@ -1,4 +1,5 @@
-//! Runs `gate` on labelled public commits, and compares the exit codes with the labels and the last run.
+//! Runs `gate` on labelled public commits, and compares the exit codes with the labels and the last
+//! run.
 
 mod totals;
 

@@ -1,4 +1,5 @@
-//! Finds the passwords in objects and in text, and follows variables and files to the place that has the value.
+//! Finds the passwords in objects and in text, and follows variables and files to the place that
+//! has the value.
 
 use super::{
     expression,
@@ -15,7 +16,8 @@ use std::{
     sync::LazyLock,
 };
 
-/// The file of `$(cat /etc/auth/file)`, or the variable of `$(NAME)`, `${NAME}` and `$NAME`. The `$x` in `pa$x` is part of a password.
+/// The file of `$(cat /etc/auth/file)`, or the variable of `$(NAME)`, `${NAME}` and `$NAME`. The
+/// `$x` in `pa$x` is part of a password.
 static REFERENCE: LazyLock<Regex> = LazyLock::new(|| {
     expression(
         r"(?:\$\(|`)(?:cat |< ?)\S*/([-.0-9A-Z_a-z]+)|(?:^\\?\$+|\$[({])([A-Z_a-z][0-9A-Z_a-z]*)|\$([A-Z_][0-9A-Z_]{2,})",
@@ -180,7 +182,8 @@ impl Search {
     }
 }
 
-/// The passwords in a log or a message. Such text is full of sentences about passwords, so plain words do not count.
+/// The passwords in a log or a message. Such text is full of sentences about passwords, so plain
+/// words do not count.
 pub(super) fn in_output(text: &str) -> impl Iterator<Item = String> {
     // A server in a loop repeats its lines with other time stamps.
     static STAMP: LazyLock<Regex> =

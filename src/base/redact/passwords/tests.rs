@@ -215,9 +215,12 @@ fn no_text_before_a_password_hides_it() {
 #[test]
 fn what_only_speaks_of_passwords_stays_as_it_is() {
     let texts = [
-        "# requirepass is not compatible with aclfile\n# using the \"requirepass\" configuration directive",
-        "echo 'setting requirepass worked'; echo \"Wrong password: retrying\"; echo \"password: not given\"",
-        "requirepass \"\"\nmasterauth ${REDIS_PASSWORD}\ntls-auth-clients optional\ntls-key-file /tls/tls.key",
+        "# requirepass is not compatible with aclfile\n# using the \"requirepass\" configuration \
+         directive",
+        "echo 'setting requirepass worked'; echo \"Wrong password: retrying\"; echo \"password: \
+         not given\"",
+        "requirepass \"\"\nmasterauth ${REDIS_PASSWORD}\ntls-auth-clients optional\ntls-key-file \
+         /tls/tls.key",
         "sentinel auth-pass mymaster $PASSWORD\nsentinel auth-user mymaster watcher",
         "redis-server --requirepass --appendonly yes",
         "redis-server --requirepass \"$(cat /run/secrets/x)\"",
@@ -225,20 +228,28 @@ fn what_only_speaks_of_passwords_stays_as_it_is() {
         "# masterauth <master-password>\npassword: '%%env_PASSWORD%%'",
         "redis-cli --askpass info; psql --no-password shop; initdb --auth=scram-sha-256",
         "sed -i \"s/^requirepass .*/requirepass $X/\" redis.conf",
-        "cp -a source target; echo x | tee -a redis6379.conf; [ \"$(redis-cli ping)\" = PONG -a ready = \"$x\" ]",
+        "cp -a source target; echo x | tee -a redis6379.conf; [ \"$(redis-cli ping)\" = PONG -a \
+         ready = \"$x\" ]",
         "echo 'user default on nopass ~* &* +@all' >/data/users.acl",
         "redis://redis:6379/0 http://auth:8080/users/a@example.com registry:5000/auth@sha256:1234",
-        "ALLOW_EMPTY_PASSWORD=yes REDIS_AUTH=false PASSWORD_FILE=/etc/x AUTH_MODE=simple CACHE_KEY=sessions TOKEN_TTL=3600",
-        "password: {{ include \"shop.password\" . | quote }}\nrequirepass {{ required \"Set it\" .Values.password }}",
+        "ALLOW_EMPTY_PASSWORD=yes REDIS_AUTH=false PASSWORD_FILE=/etc/x AUTH_MODE=simple \
+         CACHE_KEY=sessions TOKEN_TTL=3600",
+        "password: {{ include \"shop.password\" . | quote }}\nrequirepass {{ required \"Set it\" \
+         .Values.password }}",
         "--requirepass ${PASSWORD:?must be set} --masterauth \"$${PASSWORD}\" ${MORE}",
-        "REDISCLI_AUTH=\"$PASSWORD\" timeout 3 redis-cli ping; sed \"s|x|requirepass ${PASSWORD}|g\"",
-        "image: redis:7.2@sha256:1234 mailto:team@example.com 10.0.0.1:6379@16379 redis://redis:6379 by team@example.com",
-        "[10/Oct/2024:10:11:12] 2001:db8:1234:5:6::1 127.0.0.1:6379:6379 redis://:$(PASSWORD)@redis",
+        "REDISCLI_AUTH=\"$PASSWORD\" timeout 3 redis-cli ping; sed \"s|x|requirepass \
+         ${PASSWORD}|g\"",
+        "image: redis:7.2@sha256:1234 mailto:team@example.com 10.0.0.1:6379@16379 \
+         redis://redis:6379 by team@example.com",
+        "[10/Oct/2024:10:11:12] 2001:db8:1234:5:6::1 127.0.0.1:6379:6379 \
+         redis://:$(PASSWORD)@redis",
         "volumes: [{name: tls, secret: {secretName: tls}}]\n# user <username> rules",
-        "define('REDIS_HOST', 'jobs'); define('PASSWORD_FILE', '/etc/x'); getSecret('shop'); if (password == 'x') { setKey('orders') }",
+        "define('REDIS_HOST', 'jobs'); define('PASSWORD_FILE', '/etc/x'); getSecret('shop'); if \
+         (password == 'x') { setKey('orders') }",
         "<property name=\"host\" value=\"jobs\"/><entry key=\"timeout\">2000</entry>",
         "id --user redis >/dev/null\necho adding user app >notes",
-        "existingSecret: shop-auth\nsecretName: shop-tls\ntopologyKey: topology.k8s.io/zone\nkey: password2",
+        "existingSecret: shop-auth\nsecretName: shop-tls\ntopologyKey: topology.k8s.io/zone\nkey: \
+         password2",
     ];
     let written = texts.map(|text| knowing(&json!(text)).json(json!(text)));
     assert_eq!(written, texts.map(|text| json!(text)));

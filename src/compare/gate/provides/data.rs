@@ -1,4 +1,5 @@
-//! Data that the change leaves behind, or that a deployment tool deletes even if the objects stay equal.
+//! Data that the change leaves behind, or that a deployment tool deletes even if the objects stay
+//! equal.
 
 use super::view::Pair;
 use crate::{
@@ -39,7 +40,8 @@ pub(super) fn losses(pair: &Pair<'_>) -> Vec<Loss> {
     all
 }
 
-/// For each Redis workload that loses a claim, why the change deletes its data; `None` if the tool keeps it.
+/// For each Redis workload that loses a claim, why the change deletes its data; `None` if the tool
+/// keeps it.
 pub(super) fn deletions(pair: &Pair<'_>) -> BTreeMap<ObjectKey, Option<String>> {
     let mut all = BTreeMap::new();
     for redis in pair.old.roles.redis.iter().filter(|redis| !pair.old.is_of_compose(redis)) {
@@ -158,7 +160,12 @@ fn of_removal(
     let text = format!("The change would delete {holder}, which has the data of {redis}: {why}.");
     let fix = mark.map_or_else(
         || MIGRATE.to_owned(),
-        |mark| format!("Annotate it with `{mark}` in an earlier change. Or migrate the data, and accept this finding."),
+        |mark| {
+            format!(
+                "Annotate it with `{mark}` in an earlier change. Or migrate the data, and accept \
+                 this finding."
+            )
+        },
     );
     Loss::new(VOLUME_REPLACED, Severity::Untested, redis, place, text, &fix)
 }

@@ -70,7 +70,8 @@ fn not_restarted(pair: &Pair<'_>, id: &ContainerId, changed: &BTreeSet<String>) 
     } else {
         (
             "pod",
-            "Put a checksum of the ConfigMap or Secret into the annotations of the pod template, or restart it after the rollout.",
+            "Put a checksum of the ConfigMap or Secret into the annotations of the pod template, \
+             or restart it after the rollout.",
         )
     };
     warning(
@@ -83,7 +84,8 @@ fn not_restarted(pair: &Pair<'_>, id: &ContainerId, changed: &BTreeSet<String>) 
     )
 }
 
-/// The known variables and files of a server and its init containers, without comments and the scripts of probes.
+/// The known variables and files of a server and its init containers, without comments and the
+/// scripts of probes.
 fn read_at_start(
     view: &View<'_>,
     workload: &Workload<'_>,
@@ -150,10 +152,12 @@ fn unset_variables(pair: &Pair<'_>) -> Vec<Loss> {
     });
     let loss = |(name, place): (&str, &Place)| {
         let text = format!(
-            "The Flux variable {name} has no value. Since Flux 2.9 that stops its whole Kustomization; earlier versions substitute nothing."
+            "The Flux variable {name} has no value. Since Flux 2.9 that stops its whole \
+             Kustomization; earlier versions substitute nothing."
         );
         let fix = format!(
-            "Set it in `postBuild`, give it a default with `${{{name}:=}}`, or write `$${{{name}}}` if it is meant for a shell."
+            "Set it in `postBuild`, give it a default with `${{{name}:=}}`, or write \
+             `$${{{name}}}` if it is meant for a shell."
         );
         let redis = &pair.new.roles.redis.first()?.server.id.workload;
         Some(Loss::new(FLUX_VARIABLE_UNSET, Severity::Warning, redis, place.clone(), text, &fix))

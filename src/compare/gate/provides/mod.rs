@@ -1,4 +1,5 @@
-//! Compares what both versions provide: the data of each Redis, the objects that pods refer to, the ways to Redis, and a change's effect.
+//! Compares what both versions provide: the data of each Redis, the objects that pods refer to, the
+//! ways to Redis, and a change's effect.
 
 mod data;
 mod effect;

@@ -136,7 +136,8 @@ pub(super) fn losses(pair: &Pair<'_>) -> Vec<Loss> {
     all
 }
 
-/// A run assumes the servers' namespace for an object that they need. That proves nothing if the base did not rely on it.
+/// A run assumes the servers' namespace for an object that they need. That proves nothing if the
+/// base did not rely on it.
 fn unstated_namespaces(pair: &Pair<'_>) -> Vec<Loss> {
     let objects = &pair.new.index.all.objects;
     if !objects.iter().any(Object::shows_namespace) {
@@ -155,10 +156,12 @@ fn unstated_namespaces(pair: &Pair<'_>) -> Vec<Loss> {
         {
             let (kind, name) = (object.kind(), object.name());
             let text = format!(
-                "{kind} {name} states no namespace after the change. It is in {namespace} only if it is applied there."
+                "{kind} {name} states no namespace after the change. It is in {namespace} only if \
+                 it is applied there."
             );
             let fix = format!(
-                "Add `namespace: {namespace}` to it, or pass `--release-namespace {namespace}` if you apply it there."
+                "Add `namespace: {namespace}` to it, or pass `--release-namespace {namespace}` if \
+                 you apply it there."
             );
             all.push(Loss::new(
                 REFERENCE_MISSING,
@@ -173,7 +176,8 @@ fn unstated_namespaces(pair: &Pair<'_>) -> Vec<Loss> {
     all
 }
 
-/// A run generates a certificate under any name. That proves nothing for a new name, or for a certificate that the change removes.
+/// A run generates a certificate under any name. That proves nothing for a new name, or for a
+/// certificate that the change removes.
 fn unproven_certificates(pair: &Pair<'_>, old: &Supply<'_>, new: &Supply<'_>) -> Vec<Loss> {
     let known: BTreeSet<TlsFile> = pair
         .old
@@ -196,7 +200,8 @@ fn unproven_certificates(pair: &Pair<'_>, old: &Supply<'_>, new: &Supply<'_>) ->
 
         let workload = &server.id.workload;
         let text = format!(
-            "{workload} needs the key {entry} of {holder} for TLS, and no file has it after the change."
+            "{workload} needs the key {entry} of {holder} for TLS, and no file has it after the \
+             change."
         );
         let fix = "Make sure that something else creates and renews it, and accept this finding.";
         let loss = Loss::new(
@@ -280,14 +285,16 @@ fn redirected([old, new]: [&Supply<'_>; 2], workload: &ObjectKey, key: &ObjectKe
     Some((
         severity,
         what,
-        "Correct the name. If something else creates the object, make sure that it exists before the rollout.",
+        "Correct the name. If something else creates the object, make sure that it exists before \
+         the rollout.",
     ))
 }
 
 fn removed(pair: &Pair<'_>, old: &Supply<'_>, key: &ObjectKey) -> Option<Lack> {
     let provider = old.provider(key)?;
     let removal = pair.old.stock.removal(&pair.new.stock, provider, None)?;
-    let fix = "Keep it, or add an ExternalSecret or SealedSecret for it. If something else creates it, accept this finding.";
+    let fix = "Keep it, or add an ExternalSecret or SealedSecret for it. If something else \
+               creates it, accept this finding.";
     let fix = if key.kind == "Secret" {
         fix
     } else {

@@ -35,7 +35,8 @@ pub(super) fn losses(pair: &Pair<'_>) -> Vec<Loss> {
         all.extend(followed.clients_without_address());
         all.extend(followed.clients_without_mention());
         all.extend(followed.unpublished());
-        // Only the services of its project know the names of a Compose service, and a run tries their connections.
+        // Only the services of its project know the names of a Compose service, and a run tries
+        // their connections.
         if pair.old.is_of_compose(old) {
             all.extend(followed.other_port());
             continue;
@@ -371,7 +372,8 @@ impl Followed<'_> {
             .collect()
     }
 
-    /// The clients that stay, and whose settings lead to no Redis of these files any more. No run has a connection to try for them.
+    /// The clients that stay, and whose settings lead to no Redis of these files any more. No run
+    /// has a connection to try for them.
     fn clients_without_address(&self) -> Vec<Loss> {
         let state = self.pair.new.state;
         let workloads: BTreeSet<String> =
@@ -410,7 +412,8 @@ impl Followed<'_> {
         losses
     }
 
-    /// The same for a client whose address is no setting: it is in a script, or in a file of another format.
+    /// The same for a client whose address is no setting: it is in a script, or in a file of
+    /// another format.
     fn clients_without_mention(&self) -> Vec<Loss> {
         let Pair { old, new, .. } = self.pair;
         let services: BTreeSet<_> = ways(old, self.old).into_iter().map(|way| way.key).collect();
@@ -462,7 +465,8 @@ impl Followed<'_> {
         )
     }
 
-    /// No run enforces a network plugin's own policies, so none shows whom a change of them shuts out.
+    /// No run enforces a network plugin's own policies, so none shows whom a change of them shuts
+    /// out.
     fn changed_plugin_policy(&self) -> Option<Loss> {
         let before = plugin_policies(&self.pair.old, self.old);
         let after = plugin_policies(&self.pair.new, self.new);
@@ -484,7 +488,8 @@ impl Followed<'_> {
         ))
     }
 
-    /// A client whose own labels or policies changed, so that the files no longer show that it is admitted.
+    /// A client whose own labels or policies changed, so that the files no longer show that it is
+    /// admitted.
     fn client_left_to_plugin(&self) -> Option<Loss> {
         let before = self
             .pair
@@ -515,7 +520,8 @@ impl Followed<'_> {
         None
     }
 
-    /// Network policies that shut out a client which they admitted. A run tries those of the repository.
+    /// Network policies that shut out a client which they admitted. A run tries those of the
+    /// repository.
     fn narrowed(&self) -> Option<Loss> {
         let (before, after) =
             (admitted(&self.pair.old, self.old)?, admitted(&self.pair.new, self.new)?);
@@ -552,7 +558,8 @@ impl Followed<'_> {
             )
         } else {
             let text = format!(
-                "{key} admits {which} clients than before. Those outside these files may lose Redis."
+                "{key} admits {which} clients than before. Those outside these files may lose \
+                 Redis."
             );
             self.loss(WAY_CLOSED, Severity::Warning, place, text, fix)
         })
@@ -601,7 +608,8 @@ fn admitted(view: &View<'_>, redis: &Redis) -> Option<Admitted> {
     Some(all)
 }
 
-/// A pod with rights may add labels, such as `role: master`, and a controller adds the name of a pod.
+/// A pod with rights may add labels, such as `role: master`, and a controller adds the name of a
+/// pod.
 fn selects_nothing(view: &View<'_>, service: &Object) -> bool {
     let wanted = &service.json["spec"]["selector"];
     let mut near = view

@@ -1,4 +1,5 @@
-//! Finds the fields in which two versions of an object differ. Items of a list go by their names, because overlays shift their positions.
+//! Finds the fields in which two versions of an object differ. Items of a list go by their names,
+//! because overlays shift their positions.
 
 use crate::manifest::pointer;
 use serde_json::Value;
@@ -23,7 +24,8 @@ impl<'v> Field<'v> {
         Self { values: [Some(old), Some(new)], ..Self::default() }.differences()
     }
 
-    /// The old and the new key, if one block takes the place of another in an item: `persistentVolumeClaim` and `emptyDir`.
+    /// The old and the new key, if one block takes the place of another in an item:
+    /// `persistentVolumeClaim` and `emptyDir`.
     pub(super) fn replaced_block(&self) -> Option<[&'v str; 2]> {
         let children = self.children();
         let [one, other] = children.as_slice() else { return None };

@@ -17,7 +17,8 @@ use std::{
 
 /// Lines for the same deployments.
 const MOST: usize = 6;
-const NO_EDIT: &str = "the same objects, with other clients, upgrade steps, guarantees or settings of the config file";
+const NO_EDIT: &str = "the same objects, with other clients, upgrade steps, guarantees or \
+                       settings of the config file";
 
 /// One edit, and all that have it.
 #[derive(Default)]
@@ -110,7 +111,8 @@ fn servers(state: &State, what: &str) -> Vec<ObjectEdit> {
         .collect()
 }
 
-/// What Redis needs in this version, and what else this version has of that which it needs in the other. Guarantees may read any object.
+/// What Redis needs in this version, and what else this version has of that which it needs in the
+/// other. Guarantees may read any object.
 fn compared(own: &State, other: &State) -> ManifestSet {
     if own.has_guarantees {
         return own.rendered.set.as_ref().clone();
@@ -129,7 +131,8 @@ fn is_changed(sides: &[Side<'_>; 2], file: &Path) -> bool {
     old != new
 }
 
-/// The changed file that has the field, or else the only changed one, such as the values of a chart.
+/// The changed file that has the field, or else the only changed one, such as the values of a
+/// chart.
 fn edited_file(sides: &[Side<'_>; 2], edit: &ObjectEdit, changed: &[&PathBuf]) -> Option<PathBuf> {
     let mut files = sides
         .iter()

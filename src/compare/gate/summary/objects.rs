@@ -1,4 +1,5 @@
-//! Describes the edits between two sets of objects, without secrets and without what a tool derives from an edit.
+//! Describes the edits between two sets of objects, without secrets and without what a tool derives
+//! from an edit.
 
 use super::{fields::Field, text};
 use crate::{
@@ -13,7 +14,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The ten characters of kustomize's suffix are among these.
 const HASH_LETTERS: &str = "2456789bcdfghkmt";
-/// A part of a pointer, and the field of a Compose service that it comes from. The first match counts.
+/// A part of a pointer, and the field of a Compose service that it comes from. The first match
+/// counts.
 const COMPOSE_FIELDS: [(&str, &str); 14] = [
     ("/initContainers", "volumes"),
     ("/volume", "volumes"),
@@ -121,7 +123,8 @@ fn holds_entries(kind: &str) -> bool {
     matches!(kind, "ConfigMap" | "Secret")
 }
 
-/// Gives generated ConfigMaps and Secrets, and the references to them, the names that their authors wrote.
+/// Gives generated ConfigMaps and Secrets, and the references to them, the names that their authors
+/// wrote.
 fn without_name_hashes(mut set: ManifestSet) -> ManifestSet {
     let mut taken: BTreeSet<ObjectKey> = set.objects.iter().map(Object::key).collect();
     let mut names = BTreeMap::new();
@@ -156,7 +159,8 @@ fn subject(object: &Object, is_of_compose: bool) -> Option<String> {
     }
 }
 
-/// The differences that an author made. An object that only one version has is one field without a path.
+/// The differences that an author made. An object that only one version has is one field without a
+/// path.
 fn written_fields(objects: [Option<&Object>; 2], explains_checksums: bool) -> Vec<Field<'_>> {
     let mut fields = match objects {
         [Some(old), Some(new)] => Field::differing(&old.json, &new.json),
@@ -263,8 +267,10 @@ fn words(value: &Value) -> Option<String> {
 mod tests {
     use super::*;
 
-    const POD: &str = "{apiVersion: v1, kind: Pod, metadata: {name: a}, spec: {containers: [{name: a, image: 'redis:7',
-        args: [--appendonly, 'yes', --requirepass, first-Word7], env: [{name: A, value: plain}, {name: TTL, value: 24h},
+    const POD: &str = "{apiVersion: v1, kind: Pod, metadata: {name: a}, spec: {containers: \
+                       [{name: a, image: 'redis:7',
+        args: [--appendonly, 'yes', --requirepass, first-Word7], env: [{name: A, value: plain}, \
+                       {name: TTL, value: 24h},
         {name: DB_PASS, value: '4711'}]}], volumes: [{name: a, emptyDir: {}}]}}";
 
     fn differences(old: &ManifestSet, new: &ManifestSet, redactor: &Redactor) -> Vec<String> {
@@ -333,7 +339,8 @@ mod tests {
             std::fs::write(folder.path().join(place).join("redis.conf"), "appendonly yes\n")
                 .expect("written");
             let service = format!(
-                "{{image: 'redis:7', command: /etc/redis.conf, volumes: ['./{place}/redis.conf:/etc/redis.conf']}}"
+                "{{image: 'redis:7', command: /etc/redis.conf, volumes: \
+                 ['./{place}/redis.conf:/etc/redis.conf']}}"
             );
             std::fs::write(&file, format!("services:\n  kv: {service}\n")).expect("written");
             sets.push(ManifestSet::load(&file).await.expect("a set"));

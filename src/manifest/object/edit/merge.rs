@@ -9,7 +9,8 @@ use super::{
 use crate::manifest::Place;
 use serde_json::Value;
 
-/// Merges into the map that has `key` at `place`. A place without a column is in a text that holds YAML.
+/// Merges into the map that has `key` at `place`. A place without a column is in a text that holds
+/// YAML.
 pub(super) fn splices(
     text: &str,
     syntax: &Syntax,
@@ -80,7 +81,8 @@ mod tests {
     use proptest::prelude::*;
     use serde_json::{Value, json};
 
-    const VALUES: &str = "a: 1 # one\nblock: |-\n  x\n\n  y\nempty: ''\nflow: {k: 1}\nlist:\n- x # item\nnone:\nmap:\n  k: |\n    z\n# end\n";
+    const VALUES: &str = "a: 1 # one\nblock: |-\n  x\n\n  y\nempty: ''\nflow: {k: 1}\nlist:\n- x \
+                          # item\nnone:\nmap:\n  k: |\n    z\n# end\n";
 
     fn merged(text: &str, line: u64, column: u64, values: Value) -> Option<String> {
         Edit::apply(

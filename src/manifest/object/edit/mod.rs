@@ -13,7 +13,8 @@ use std::{ops::Range, path::Path};
 use style::{Style, is_json};
 use syntax::{Node, Syntax, indentation, line_start};
 
-/// A value may follow its name this many lines later, or as long as the lines are indented below it.
+/// A value may follow its name this many lines later, or as long as the lines are indented below
+/// it.
 const REACH: usize = 4;
 
 type Splice = (Range<usize>, String);
@@ -95,7 +96,8 @@ impl Edit {
         Style::of("", &[]).fields(map, 0).trim_start().to_owned()
     }
 
-    /// What to put where, with `\n` for line ends. Text that an alias repeats elsewhere is never changed.
+    /// What to put where, with `\n` for line ends. Text that an alias repeats elsewhere is never
+    /// changed.
     fn splices(&self, text: &str, syntax: &Syntax) -> Option<Vec<Splice>> {
         let style = Style::of(text, &syntax.documents);
         let (splice, changed) = match self {
@@ -182,7 +184,8 @@ impl Edit {
         Some(vec![splice]).filter(|_| !syntax.is_shared(&changed))
     }
 
-    /// The text with all these edits; `None` if one of them does not fit, two overlap, or JSON would stop being JSON.
+    /// The text with all these edits; `None` if one of them does not fit, two overlap, or JSON
+    /// would stop being JSON.
     pub(crate) fn apply<'e>(
         text: &str,
         edits: impl IntoIterator<Item = &'e Self>,

@@ -1,4 +1,5 @@
-//! Applies edits to objects instead of files, so that a repair can be judged before any file has it.
+//! Applies edits to objects instead of files, so that a repair can be judged before any file has
+//! it.
 
 use super::{Edit, Splice, at_end, spliced, syntax::line_start};
 use crate::manifest::{

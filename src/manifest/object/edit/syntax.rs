@@ -12,7 +12,8 @@ use std::{collections::BTreeMap, ops::Range};
 pub(super) struct Node {
     pub(super) range: Range<usize>,
     mark: Mark,
-    /// As the value of a block map: the position behind the colon of its key, and the key's indentation.
+    /// As the value of a block map: the position behind the colon of its key, and the key's
+    /// indentation.
     pub(super) key: Option<(usize, usize)>,
     pub(super) is_flow: bool,
     pub(super) is_list: bool,
@@ -177,7 +178,8 @@ pub(super) fn indentation(line: &str) -> usize {
     line.len() - line.trim_start_matches([' ', '\t']).len()
 }
 
-/// A template as YAML of the same length: an action becomes spaces if it has its lines to itself, and letters otherwise.
+/// A template as YAML of the same length: an action becomes spaces if it has its lines to itself,
+/// and letters otherwise.
 fn without_actions(text: &str) -> String {
     let (mut plain, mut rest) = (String::with_capacity(text.len()), text);
     while let Some((start, length)) =

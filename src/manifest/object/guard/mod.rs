@@ -75,8 +75,8 @@ impl Refused {
     }
 }
 
-/// The chain of references that led a reader here. All guards that come from one share its budget, and after one limit is exceeded they
-/// refuse everything.
+/// The chain of references that led a reader here. All guards that come from one share its budget,
+/// and after one limit is exceeded they refuse everything.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Guard {
     chain: Vec<Option<u64>>,
@@ -103,7 +103,8 @@ impl Guard {
         self.deeper(id)
     }
 
-    /// The guard for a part of what is being read, such as an archive in an archive. That cannot be a cycle.
+    /// The guard for a part of what is being read, such as an archive in an archive. That cannot be
+    /// a cycle.
     pub(in crate::manifest) fn nest(&self) -> Result<Self, Refused> {
         self.deeper(None)
     }
@@ -156,13 +157,14 @@ impl Guard {
     }
 }
 
-/// The one name of a file or folder, whichever links lead to it. A path that does not exist stays as it is.
+/// The one name of a file or folder, whichever links lead to it. A path that does not exist stays
+/// as it is.
 pub(crate) fn real(path: &Path) -> PathBuf {
     Root::CURRENT.real(path)
 }
 
-/// Calls `read` once for `start` and for each path that it returns, depth first. Cycles are left out. Every route to a path counts against
-/// the budget, because kustomize and Helm take them all.
+/// Calls `read` once for `start` and for each path that it returns, depth first. Cycles are left
+/// out. Every route to a path counts against the budget, because kustomize and Helm take them all.
 pub(crate) fn traverse(
     start: &Path,
     root: &Root,

@@ -14,13 +14,15 @@ use tempfile::TempDir;
 type Files = Vec<(String, String)>;
 
 const SERVICE: &str = "services:\n  redis: {image: redis}\n";
-const POD: &str = "{apiVersion: v1, kind: Pod, metadata: {name: redis}, spec: {containers: [{name: redis, image: redis}]}}";
+const POD: &str = "{apiVersion: v1, kind: Pod, metadata: {name: redis}, spec: {containers: \
+                   [{name: redis, image: redis}]}}";
 
 fn files(all: &[(&str, &str)]) -> Files {
     all.iter().map(|(name, text)| ((*name).into(), (*text).into())).collect()
 }
 
-/// Files in the folders `0` to `count`. In `text`, `THIS` and `NEXT` are folders; the last file has `end`.
+/// Files in the folders `0` to `count`. In `text`, `THIS` and `NEXT` are folders; the last file has
+/// `end`.
 fn levels(count: usize, name: &str, text: &str, end: &str) -> Files {
     let text = |level: usize| {
         (if level == count { end } else { text })

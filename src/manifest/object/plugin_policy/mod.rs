@@ -1,4 +1,5 @@
-//! Reads a network plugin's own policies as far as they are plain: which pods they select, and which traffic their rules cover.
+//! Reads a network plugin's own policies as far as they are plain: which pods they select, and
+//! which traffic their rules cover.
 
 mod calico;
 mod calico_selector;

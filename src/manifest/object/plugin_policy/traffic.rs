@@ -19,7 +19,8 @@ impl Direction {
     }
 }
 
-/// Whether the name server may be among the pods of a policy's own namespace. `None` stands for the whole cluster.
+/// Whether the name server may be among the pods of a policy's own namespace. `None` stands for the
+/// whole cluster.
 pub(super) fn may_hold_name_server(namespace: Option<&str>) -> bool {
     namespace.is_none_or(|namespace| namespace == "kube-system")
 }
@@ -77,7 +78,8 @@ impl Effect {
 
     /// The effect of rules that may not apply to the pod.
     pub(super) fn limited_to(self, applies: Match) -> Self {
-        // Where they do not apply, they drop nothing. So rules that allow the traffic never isolate it.
+        // Where they do not apply, they drop nothing. So rules that allow the traffic never isolate
+        // it.
         let isolates = self.isolates.min(applies).min(!self.allows);
         Self { isolates, allows: self.allows.min(applies), denies: self.denies.min(applies) }
     }

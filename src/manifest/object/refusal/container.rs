@@ -75,7 +75,11 @@ fn environment(report: &mut Report<'_>, container: &Container<'_>) {
             .needed(&name, "")
             .is_some_and(|text| text.contains('=') || text.chars().any(char::is_control))
         {
-            report.invalid(&name, "a valid environment variable name must consist only of printable ASCII characters other than '='");
+            report.invalid(
+                &name,
+                "a valid environment variable name must consist only of printable ASCII \
+                 characters other than '='",
+            );
         }
         let Some(from) = variable.get("valueFrom").and_then(Value::as_object) else { continue };
         let at = format!("{here}/valueFrom");
@@ -83,7 +87,11 @@ fn environment(report: &mut Report<'_>, container: &Container<'_>) {
             report.invalid(&at, "may not be specified when `value` is not empty");
         }
         match from.values().filter(|source| !source.is_null()).count() {
-            0 => report.invalid(&at, "must specify one of: `fieldRef`, `resourceFieldRef`, `configMapKeyRef` or `secretKeyRef`"),
+            0 => report.invalid(
+                &at,
+                "must specify one of: `fieldRef`, `resourceFieldRef`, `configMapKeyRef` or \
+                 `secretKeyRef`",
+            ),
             1 => {}
             _ => report.invalid(&at, "may not have more than one field specified at a time"),
         }
@@ -119,7 +127,14 @@ fn resources(report: &mut Report<'_>, at: &str) {
                 &report.object.json,
                 &format!("{at}/resources/requests"),
             );
-            report.refuse_as(&here, &field, format!("Invalid value: \"{request}\": must be less than or equal to {name} limit of {limit}"));
+            report.refuse_as(
+                &here,
+                &field,
+                format!(
+                    "Invalid value: \"{request}\": must be less than or equal to {name} limit of \
+                     {limit}"
+                ),
+            );
         }
     }
 }

@@ -1,4 +1,5 @@
-//! Finds the immutable field behind a refused update. The API server's message often names only `spec`.
+//! Finds the immutable field behind a refused update. The API server's message often names only
+//! `spec`.
 
 use crate::manifest::{ManifestSet, Object, Quantity, pointer};
 use serde_json::Value;
@@ -41,8 +42,9 @@ fn ease(at: &str) -> u8 {
 }
 
 impl Object {
-    /// The immutable field for which the update to `new` was refused with `reason`. `None` if the reason is another, or if `new` is invalid
-    /// in itself: then it does not help to delete the object.
+    /// The immutable field for which the update to `new` was refused with `reason`. `None` if the
+    /// reason is another, or if `new` is invalid in itself: then it does not help to delete the
+    /// object.
     pub(crate) fn immutable_change(&self, new: &Self, reason: &str) -> Option<String> {
         if !WORDS.iter().any(|words| reason.contains(words)) || !new.refusals().is_empty() {
             return None;
@@ -67,7 +69,8 @@ impl Object {
         changed.min_by_key(|at| ease(at))
     }
 
-    /// Whether this claim names no class, and `new` differs only by naming one. A cluster accepts that if it gave the claim that class.
+    /// Whether this claim names no class, and `new` differs only by naming one. A cluster accepts
+    /// that if it gave the claim that class.
     pub(crate) fn only_gets_a_class(&self, new: &Self) -> bool {
         let [mut before, mut after] = [self, new].map(|claim| claim.json["spec"].clone());
         let [old_class, new_class] = [&mut before, &mut after]
@@ -83,11 +86,15 @@ mod tests {
     use super::*;
     use rstest::rstest;
 
-    const SET: &str = "{apiVersion: apps/v1, kind: StatefulSet, metadata: {name: redis}, spec: {serviceName: one,
+    const SET: &str = "{apiVersion: apps/v1, kind: StatefulSet, metadata: {name: redis}, spec: \
+                       {serviceName: one,
         selector: {matchLabels: {app: redis}},
-        template: {metadata: {labels: {app: redis}}, spec: {containers: [{name: redis, image: redis, volumeMounts: [{name: data, mountPath: /data}]}]}},
-        volumeClaimTemplates: [{metadata: {name: data}, spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 2Gi}}}}]}}";
-    const FORBIDDEN: &str = "spec: Forbidden: updates to statefulset spec for fields other than 'replicas' are forbidden";
+        template: {metadata: {labels: {app: redis}}, spec: {containers: [{name: redis, image: \
+                       redis, volumeMounts: [{name: data, mountPath: /data}]}]}},
+        volumeClaimTemplates: [{metadata: {name: data}, spec: {accessModes: [ReadWriteOnce], \
+                       resources: {requests: {storage: 2Gi}}}}]}}";
+    const FORBIDDEN: &str = "spec: Forbidden: updates to statefulset spec for fields other than \
+                             'replicas' are forbidden";
     const RENAMED: (&str, &str) = ("serviceName: one", "serviceName: two");
 
     #[rstest]
@@ -120,8 +127,10 @@ mod tests {
         #[case] may: bool,
     ) {
         let [before, after] = [before, after].map(|fields| {
-            let text =
-                format!("{{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {{name: c}}, spec: {{{fields} accessModes: []}}}}");
+            let text = format!(
+                "{{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {{name: c}}, spec: \
+                 {{{fields} accessModes: []}}}}"
+            );
             ManifestSet::parse(&text, "claim.yaml").unwrap().objects.remove(0)
         });
         assert_eq!(before.only_gets_a_class(&after), may);

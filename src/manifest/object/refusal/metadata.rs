@@ -40,11 +40,29 @@ pub(super) fn labels(report: &mut Report<'_>, at: &str) {
             || prefix.is_some_and(|prefix| !words::is_subdomain(prefix))
         {
             let field = pointer::dotted(&report.object.json, at);
-            report.refuse_as(&here, &field, format!("Invalid value: \"{key}\": name part must consist of alphanumeric characters, '-', '_' or '.', and must start and end with an alphanumeric character (e.g. 'MyName',  or 'my.name',  or '123-abc', regex used for validation is '([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9]')"));
+            report.refuse_as(
+                &here,
+                &field,
+                format!(
+                    "Invalid value: \"{key}\": name part must consist of alphanumeric characters, \
+                     '-', '_' or '.', and must start and end with an alphanumeric character (e.g. \
+                     'MyName',  or 'my.name',  or '123-abc', regex used for validation is \
+                     '([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9]')"
+                ),
+            );
         }
         if value.as_str().is_some_and(|value| !words::is_label_value(value)) {
             let field = pointer::dotted(&report.object.json, at);
-            report.refuse_as(&here, &field, format!("Invalid value: {value}: a valid label must be an empty string or consist of alphanumeric characters, '-', '_' or '.', and must start and end with an alphanumeric character (e.g. 'MyValue',  or 'my_value',  or '12345', regex used for validation is '(([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9])?')"));
+            report.refuse_as(
+                &here,
+                &field,
+                format!(
+                    "Invalid value: {value}: a valid label must be an empty string or consist of \
+                     alphanumeric characters, '-', '_' or '.', and must start and end with an \
+                     alphanumeric character (e.g. 'MyValue',  or 'my_value',  or '12345', regex \
+                     used for validation is '(([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9])?')"
+                ),
+            );
         }
     }
 }
@@ -56,7 +74,9 @@ fn data(report: &mut Report<'_>) {
         };
         for key in entries.keys().filter(|key| !words::is_data_key(key)) {
             let words = format!(
-                "Invalid value: \"{key}\": a valid config key must consist of alphanumeric characters, '-', '_' or '.' (e.g. 'key.name',  or 'KEY_NAME',  or 'key-name', regex used for validation is '[-._a-zA-Z0-9]+')"
+                "Invalid value: \"{key}\": a valid config key must consist of alphanumeric \
+                 characters, '-', '_' or '.' (e.g. 'key.name',  or 'KEY_NAME',  or 'key-name', \
+                 regex used for validation is '[-._a-zA-Z0-9]+')"
             );
             report.refuse_as(
                 &pointer::join(&format!("/{field}"), key),

@@ -1,7 +1,10 @@
-//! What an API server refuses about an object, in its words as well as we know them; it changes nothing. The local target asks here too.
+//! What an API server refuses about an object, in its words as well as we know them; it changes
+//! nothing. The local target asks here too.
 //!
-//! An object without refusals may still be refused by a real cluster (quotas, webhooks, rules not known here). The other way round is a bug: the rules
-//! follow those of Kubernetes 1.34, and `src/targets/local/control/differential/` fails on a rule that the real server has not confirmed.
+//! An object without refusals may still be refused by a real cluster (quotas, webhooks, rules not
+//! known here). The other way round is a bug: the rules follow those of Kubernetes 1.34, and
+//! `src/targets/local/control/differential/` fails on a rule that the real server has not
+//! confirmed.
 
 mod container;
 mod immutable;
@@ -53,13 +56,15 @@ impl Refusal {
 
 #[doc(hidden)]
 impl Object {
-    /// What the schema of an API server does not have of the object: its version, a field, or a value of this type.
+    /// What the schema of an API server does not have of the object: its version, a field, or a
+    /// value of this type.
     #[must_use]
     pub fn misfits(&self) -> Vec<Refusal> {
         self.decoded().0
     }
 
-    /// Everything for which an API server would refuse the object; empty for kinds that are not its own.
+    /// Everything for which an API server would refuse the object; empty for kinds that are not its
+    /// own.
     ///
     /// Wrong types hide what comes after them, as they do on a server.
     #[must_use]
@@ -88,7 +93,8 @@ impl Object {
         let Some(decoded) = schema::decode_object(api_version, kind, &self.json) else {
             if schema::is_served_elsewhere(api_version, kind) {
                 let reason = format!(
-                    "no matches for kind \"{kind}\" in version \"{api_version}\"; ensure CRDs are installed first"
+                    "no matches for kind \"{kind}\" in version \"{api_version}\"; ensure CRDs are \
+                     installed first"
                 );
                 return (vec![refuse("/apiVersion", reason)], false);
             }
@@ -181,27 +187,33 @@ spec:
     #[case(
         "value: b",
         "value: 6379",
-        "23 Deployment in version \"v1\" cannot be handled as a Deployment: json: cannot unmarshal number into Go struct field EnvVar.spec.template.spec.containers.env.value of type string"
+        "23 Deployment in version \"v1\" cannot be handled as a Deployment: json: cannot \
+         unmarshal number into Go struct field EnvVar.spec.template.spec.containers.env.value of \
+         type string"
     )]
     #[case(
         "replicas: 1",
         "replicas: \"1\"",
-        "6 Deployment in version \"v1\" cannot be handled as a Deployment: json: cannot unmarshal string into Go struct field DeploymentSpec.spec.replicas of type int32"
+        "6 Deployment in version \"v1\" cannot be handled as a Deployment: json: cannot unmarshal \
+         string into Go struct field DeploymentSpec.spec.replicas of type int32"
     )]
     #[case(
         "memory: 128Mi",
         "memory: 128mb",
-        "26 Deployment in version \"v1\" cannot be handled as a Deployment: quantities must match the regular expression '^([+-]?[0-9.]+)([eEinumkKMGTP]*[-+]?[0-9]*)$'"
+        "26 Deployment in version \"v1\" cannot be handled as a Deployment: quantities must match \
+         the regular expression '^([+-]?[0-9.]+)([eEinumkKMGTP]*[-+]?[0-9]*)$'"
     )]
     #[case(
         "replicas: 1",
         "replicas: -1",
-        "6 Deployment.apps \"redis\" is invalid: spec.replicas: Invalid value: -1: must be greater than or equal to 0"
+        "6 Deployment.apps \"redis\" is invalid: spec.replicas: Invalid value: -1: must be \
+         greater than or equal to 0"
     )]
     #[case(
         "        app: redis\n    spec",
         "        app: other\n    spec",
-        "12 Deployment.apps \"redis\" is invalid: spec.template.metadata.labels: Invalid value: {\"app\":\"other\"}: `selector` does not match template `labels`"
+        "12 Deployment.apps \"redis\" is invalid: spec.template.metadata.labels: Invalid value: \
+         {\"app\":\"other\"}: `selector` does not match template `labels`"
     )]
     #[case(
         "  selector:\n    matchLabels:\n      app: redis\n",
@@ -211,57 +223,71 @@ spec:
     #[case(
         "          image: redis:7\n",
         "",
-        "16 Deployment.apps \"redis\" is invalid: spec.template.spec.containers[0].image: Required value"
+        "16 Deployment.apps \"redis\" is invalid: spec.template.spec.containers[0].image: \
+         Required value"
     )]
     #[case(
         "          image: redis:7\n",
         "          image: redis:7\n        - name: redis\n          image: x\n",
-        "18 Deployment.apps \"redis\" is invalid: spec.template.spec.containers[1].name: Duplicate value: \"redis\""
+        "18 Deployment.apps \"redis\" is invalid: spec.template.spec.containers[1].name: \
+         Duplicate value: \"redis\""
     )]
     #[case(
         "containerPort: 6379",
         "containerPort: 70000",
-        "19 Deployment.apps \"redis\" is invalid: spec.template.spec.containers[0].ports[0].containerPort: Invalid value: 70000: must be between 1 and 65535, inclusive"
+        "19 Deployment.apps \"redis\" is invalid: \
+         spec.template.spec.containers[0].ports[0].containerPort: Invalid value: 70000: must be \
+         between 1 and 65535, inclusive"
     )]
     #[case(
         "            tcpSocket:\n              port: redis\n",
         "            periodSeconds: 5\n",
-        "30 Deployment.apps \"redis\" is invalid: spec.template.spec.containers[0].livenessProbe: Required value: must specify a handler type"
+        "30 Deployment.apps \"redis\" is invalid: spec.template.spec.containers[0].livenessProbe: \
+         Required value: must specify a handler type"
     )]
     #[case(
         "            tcpSocket:\n",
         "            successThreshold: 2\n            tcpSocket:\n",
-        "31 Deployment.apps \"redis\" is invalid: spec.template.spec.containers[0].livenessProbe.successThreshold: Invalid value: 2: must be 1"
+        "31 Deployment.apps \"redis\" is invalid: \
+         spec.template.spec.containers[0].livenessProbe.successThreshold: Invalid value: 2: must \
+         be 1"
     )]
     #[case(
         "memory: 256Mi",
         "memory: 64Mi",
-        "26 Deployment.apps \"redis\" is invalid: spec.template.spec.containers[0].resources.requests: Invalid value: \"128Mi\": must be less than or equal to memory limit of 64Mi"
+        "26 Deployment.apps \"redis\" is invalid: \
+         spec.template.spec.containers[0].resources.requests: Invalid value: \"128Mi\": must be \
+         less than or equal to memory limit of 64Mi"
     )]
     #[case(
         "        - name: data\n          pers",
         "        - name: date\n          pers",
-        "34 Deployment.apps \"redis\" is invalid: spec.template.spec.containers[0].volumeMounts[0].name: Not found: \"data\""
+        "34 Deployment.apps \"redis\" is invalid: \
+         spec.template.spec.containers[0].volumeMounts[0].name: Not found: \"data\""
     )]
     #[case(
         "            claimName: data\n",
         "            claimName: \"\"\n",
-        "39 Deployment.apps \"redis\" is invalid: spec.template.spec.volumes[0].persistentVolumeClaim.claimName: Required value"
+        "39 Deployment.apps \"redis\" is invalid: \
+         spec.template.spec.volumes[0].persistentVolumeClaim.claimName: Required value"
     )]
     #[case(
         "      volumes:\n",
         "      restartPolicy: Never\n      volumes:\n",
-        "36 Deployment.apps \"redis\" is invalid: spec.template.spec.restartPolicy: Unsupported value: \"Never\": supported values: \"Always\""
+        "36 Deployment.apps \"redis\" is invalid: spec.template.spec.restartPolicy: Unsupported \
+         value: \"Never\": supported values: \"Always\""
     )]
     #[case(
         "apiVersion: apps/v1",
         "apiVersion: extensions/v1beta1",
-        "1 no matches for kind \"Deployment\" in version \"extensions/v1beta1\"; ensure CRDs are installed first"
+        "1 no matches for kind \"Deployment\" in version \"extensions/v1beta1\"; ensure CRDs are \
+         installed first"
     )]
     #[case(
         "  replicas: 1\n",
         "  replicas: 1\n  strategy: {type: Recreate, rollingUpdate: {maxSurge: 1}}\n",
-        "7 Deployment.apps \"redis\" is invalid: spec.strategy.rollingUpdate: Forbidden: may not be specified when strategy `type` is 'Recreate'"
+        "7 Deployment.apps \"redis\" is invalid: spec.strategy.rollingUpdate: Forbidden: may not \
+         be specified when strategy `type` is 'Recreate'"
     )]
     fn one_mistake_gives_one_refusal(#[case] from: &str, #[case] to: &str, #[case] refused: &str) {
         assert!(DEPLOYMENT.contains(from), "the test's own text is stale: {from}");
@@ -281,8 +307,10 @@ spec:
 
     #[test]
     fn an_empty_word_gets_its_default() {
-        let pod = "{apiVersion: v1, kind: Pod, metadata: {name: p, labels: {version: }}, spec: {restartPolicy: '', dnsPolicy: '',
-            terminationGracePeriodSeconds: -1, containers: [{name: c, image: i, imagePullPolicy: '',
+        let pod = "{apiVersion: v1, kind: Pod, metadata: {name: p, labels: {version: }}, spec: \
+                   {restartPolicy: '', dnsPolicy: '',
+            terminationGracePeriodSeconds: -1, containers: [{name: c, image: i, imagePullPolicy: \
+                   '',
             ports: [{containerPort: 1, hostPort: 0, protocol: ''}]}]}}";
         assert_eq!(refusals(pod), Vec::<String>::new());
         assert_eq!(
@@ -297,7 +325,8 @@ spec:
         assert_eq!(found.len(), 1);
         assert!(
             found[0].starts_with(
-                "4 Deployment.apps \"Redis_1\" is invalid: metadata.name: Invalid value: \"Redis_1\": a lowercase RFC 1123 subdomain"
+                "4 Deployment.apps \"Redis_1\" is invalid: metadata.name: Invalid value: \
+                 \"Redis_1\": a lowercase RFC 1123 subdomain"
             ),
             "{found:?}"
         );
@@ -311,15 +340,18 @@ spec:
     )]
     #[case(
         "{ports: [{port: 0}]}",
-        "Service \"r\" is invalid: spec.ports[0].port: Invalid value: 0: must be between 1 and 65535, inclusive"
+        "Service \"r\" is invalid: spec.ports[0].port: Invalid value: 0: must be between 1 and \
+         65535, inclusive"
     )]
     #[case(
         "{clusterIP: None, type: NodePort, ports: [{port: 1}]}",
-        "Service \"r\" is invalid: spec.clusterIPs[0]: Invalid value: \"None\": may not be set to 'None' for NodePort services"
+        "Service \"r\" is invalid: spec.clusterIPs[0]: Invalid value: \"None\": may not be set to \
+         'None' for NodePort services"
     )]
     #[case(
         "{type: Cluster, ports: [{port: 1}]}",
-        "Service \"r\" is invalid: spec.type: Unsupported value: \"Cluster\": supported values: \"ClusterIP\", \"ExternalName\", \"LoadBalancer\", \"NodePort\""
+        "Service \"r\" is invalid: spec.type: Unsupported value: \"Cluster\": supported values: \
+         \"ClusterIP\", \"ExternalName\", \"LoadBalancer\", \"NodePort\""
     )]
     fn a_service_is_refused(#[case] spec: &str, #[case] reason: &str) {
         assert_eq!(
@@ -349,7 +381,8 @@ spec:
     #[rstest]
     #[case(
         "{resources: {requests: {storage: 1Gi}}}",
-        "PersistentVolumeClaim \"c\" is invalid: spec.accessModes: Required value: at least 1 access mode is required"
+        "PersistentVolumeClaim \"c\" is invalid: spec.accessModes: Required value: at least 1 \
+         access mode is required"
     )]
     #[case(
         "{accessModes: [ReadWriteOnce]}",
@@ -357,16 +390,20 @@ spec:
     )]
     #[case(
         "{accessModes: [ReadWriteTwice], resources: {requests: {storage: 1Gi}}}",
-        "PersistentVolumeClaim \"c\" is invalid: spec.accessModes: Unsupported value: \"ReadWriteTwice\": supported values: \"ReadOnlyMany\", \"ReadWriteMany\", \"ReadWriteOnce\", \"ReadWriteOncePod\""
+        "PersistentVolumeClaim \"c\" is invalid: spec.accessModes: Unsupported value: \
+         \"ReadWriteTwice\": supported values: \"ReadOnlyMany\", \"ReadWriteMany\", \
+         \"ReadWriteOnce\", \"ReadWriteOncePod\""
     )]
     #[case(
         "{accessModes: [ReadWriteOnce], resources: {requests: {storage: 0}}}",
-        "PersistentVolumeClaim \"c\" is invalid: spec.resources[storage]: Invalid value: \"0\": must be greater than zero"
+        "PersistentVolumeClaim \"c\" is invalid: spec.resources[storage]: Invalid value: \"0\": \
+         must be greater than zero"
     )]
     fn a_claim_is_refused(#[case] spec: &str, #[case] reason: &str) {
         assert_eq!(
             refusals(&format!(
-                "apiVersion: v1\nkind: PersistentVolumeClaim\nmetadata: {{name: c}}\nspec: {spec}\n"
+                "apiVersion: v1\nkind: PersistentVolumeClaim\nmetadata: {{name: c}}\nspec: \
+                 {spec}\n"
             )),
             [format!("4 {reason}")]
         );
@@ -375,7 +412,10 @@ spec:
     #[test]
     fn budgets_and_policies_are_refused() {
         let found = refusals(
-            "apiVersion: policy/v1\nkind: PodDisruptionBudget\nmetadata: {name: b}\nspec: {minAvailable: 1, maxUnavailable: 1, selector: {}}\n---\napiVersion: networking.k8s.io/v1\nkind: NetworkPolicy\nmetadata: {name: p}\nspec:\n  podSelector: {}\n  policyTypes: [In]\n  ingress:\n  - from: [{}]\n",
+            "apiVersion: policy/v1\nkind: PodDisruptionBudget\nmetadata: {name: b}\nspec: \
+             {minAvailable: 1, maxUnavailable: 1, selector: {}}\n---\napiVersion: \
+             networking.k8s.io/v1\nkind: NetworkPolicy\nmetadata: {name: p}\nspec:\n  \
+             podSelector: {}\n  policyTypes: [In]\n  ingress:\n  - from: [{}]\n",
         );
         assert_eq!(found.len(), 3, "{found:#?}");
         assert!(found[0].contains("minAvailable and maxUnavailable cannot be both set"));
@@ -385,7 +425,8 @@ spec:
 
     #[rstest]
     #[case::right(
-        "{from: [{ipBlock: {cidr: 10.0.0.0/8, except: [10.1.0.0/16]}}], ports: [{port: 1, endPort: 2}]}",
+        "{from: [{ipBlock: {cidr: 10.0.0.0/8, except: [10.1.0.0/16]}}], ports: [{port: 1, \
+         endPort: 2}]}",
         None
     )]
     #[case::no_range(
@@ -416,7 +457,8 @@ spec:
     )]
     fn the_ranges_of_a_policy_must_be_some(#[case] rule: &str, #[case] reason: Option<&str>) {
         let found = refusals(&format!(
-            "apiVersion: networking.k8s.io/v1\nkind: NetworkPolicy\nmetadata: {{name: p}}\nspec:\n  podSelector: {{}}\n  ingress:\n  - {rule}\n"
+            "apiVersion: networking.k8s.io/v1\nkind: NetworkPolicy\nmetadata: {{name: \
+             p}}\nspec:\n  podSelector: {{}}\n  ingress:\n  - {rule}\n"
         ));
         assert_eq!(found.len(), usize::from(reason.is_some()), "{found:#?}");
         assert!(reason.is_none_or(|reason| found[0].contains(reason)), "{found:#?}");
@@ -425,13 +467,20 @@ spec:
     #[test]
     fn configuration_must_be_text_with_sound_keys() {
         let found = refusals(
-            "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: c}\ndata:\n  a b: x\n---\napiVersion: v1\nkind: ConfigMap\nmetadata: {name: d}\ndata:\n  port: 6379\n---\napiVersion: v1\nkind: Secret\nmetadata: {name: s}\ndata:\n  password: not*base64\n",
+            "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: c}\ndata:\n  a b: \
+             x\n---\napiVersion: v1\nkind: ConfigMap\nmetadata: {name: d}\ndata:\n  port: \
+             6379\n---\napiVersion: v1\nkind: Secret\nmetadata: {name: s}\ndata:\n  password: \
+             not*base64\n",
         );
         assert_eq!(found.len(), 3, "{found:#?}");
-        assert!(
-            found[0].starts_with("5 ConfigMap \"c\" is invalid: data[a b]: Invalid value: \"a b\": a valid config key must consist of")
-        );
-        assert!(found[1].starts_with("11 ConfigMap in version \"v1\" cannot be handled as a ConfigMap: json: cannot unmarshal number into Go struct field ConfigMap.data.port of type string"));
+        assert!(found[0].starts_with(
+            "5 ConfigMap \"c\" is invalid: data[a b]: Invalid value: \"a b\": a valid config key \
+             must consist of"
+        ));
+        assert!(found[1].starts_with(
+            "11 ConfigMap in version \"v1\" cannot be handled as a ConfigMap: json: cannot \
+             unmarshal number into Go struct field ConfigMap.data.port of type string"
+        ));
         assert!(
             found[2].starts_with("17 Secret in version \"v1\" cannot be handled as a Secret: "),
             "{found:#?}"
@@ -442,7 +491,8 @@ spec:
     fn kinds_of_others_are_not_judged() {
         assert_eq!(
             refusals(
-                "apiVersion: monitoring.coreos.com/v1\nkind: ServiceMonitor\nmetadata: {name: m}\nspec: {anything: 1}\n"
+                "apiVersion: monitoring.coreos.com/v1\nkind: ServiceMonitor\nmetadata: {name: \
+                 m}\nspec: {anything: 1}\n"
             ),
             Vec::<String>::new()
         );

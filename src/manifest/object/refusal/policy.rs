@@ -28,8 +28,14 @@ fn budget(report: &mut Report<'_>) {
         if let Some(text) = report.text(&at) {
             let percent = text.strip_suffix('%').and_then(|number| number.parse::<u32>().ok());
             match percent {
-                None => report.invalid(&at, "a valid percent string must be a numeric string followed by an ending '%' (e.g. '1%',  or '93%', regex used for validation is '[0-9]+%')"),
-                Some(percent) if percent > 100 => report.invalid(&at, "must not be greater than 100%"),
+                None => report.invalid(
+                    &at,
+                    "a valid percent string must be a numeric string followed by an ending '%' \
+                     (e.g. '1%',  or '93%', regex used for validation is '[0-9]+%')",
+                ),
+                Some(percent) if percent > 100 => {
+                    report.invalid(&at, "must not be greater than 100%")
+                }
                 Some(_) => {}
             }
         }

@@ -1,4 +1,5 @@
-//! Remembers which line of the source gave each refusal, so that a test can find the rules that no real server has confirmed.
+//! Remembers which line of the source gave each refusal, so that a test can find the rules that no
+//! real server has confirmed.
 
 use super::Refusal;
 use std::{cell::RefCell, panic::Location};

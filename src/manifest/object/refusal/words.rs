@@ -10,9 +10,16 @@ pub(super) struct Report<'o> {
 }
 
 /// The words of a name that is none.
-pub(super) const SUBDOMAIN: &str = "a lowercase RFC 1123 subdomain must consist of lower case alphanumeric characters, '-' or '.', and must start and end with an alphanumeric character (e.g. 'example.com', regex used for validation is '[a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*')";
-pub(super) const LABEL: &str = "a lowercase RFC 1123 label must consist of lower case alphanumeric characters or '-', and must start and end with an alphanumeric character (e.g. 'my-name',  or '123-abc', regex used for validation is '[a-z0-9]([-a-z0-9]*[a-z0-9])?')";
-pub(super) const OLD_LABEL: &str = "a DNS-1035 label must consist of lower case alphanumeric characters or '-', start with an alphabetic character, and end with an alphanumeric character (e.g. 'my-name',  or 'abc-123', regex used for validation is '[a-z]([-a-z0-9]*[a-z0-9])?')";
+pub(super) const SUBDOMAIN: &str = "a lowercase RFC 1123 subdomain must consist of lower case alphanumeric characters, '-' or \
+     '.', and must start and end with an alphanumeric character (e.g. 'example.com', regex used \
+     for validation is '[a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*')";
+pub(super) const LABEL: &str = "a lowercase RFC 1123 label must consist of lower case \
+                                alphanumeric characters or '-', and must start and end with an \
+                                alphanumeric character (e.g. 'my-name',  or '123-abc', regex used \
+                                for validation is '[a-z0-9]([-a-z0-9]*[a-z0-9])?')";
+pub(super) const OLD_LABEL: &str = "a DNS-1035 label must consist of lower case alphanumeric characters or '-', start with an \
+     alphabetic character, and end with an alphanumeric character (e.g. 'my-name',  or 'abc-123', \
+     regex used for validation is '[a-z]([-a-z0-9]*[a-z0-9])?')";
 
 impl<'o> Report<'o> {
     pub(super) fn new(object: &'o Object) -> Self {
@@ -73,7 +80,8 @@ impl<'o> Report<'o> {
         self.refuse(at, format!("Duplicate value: {value}"));
     }
 
-    /// A word out of a closed list; one that is not written is not judged, nor an empty one that gets its default.
+    /// A word out of a closed list; one that is not written is not judged, nor an empty one that
+    /// gets its default.
     #[track_caller]
     pub(super) fn one_of(&mut self, at: &str, supported: &[&str]) {
         if let Some(word) = self.text(at).filter(|word| !supported.contains(word)) {

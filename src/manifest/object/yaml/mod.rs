@@ -27,7 +27,8 @@ use std::{
 /// What a file holds: its documents (empty ones left out), and what is odd about it.
 pub(in crate::manifest) type Read = (Vec<Object>, Vec<(Place, String)>);
 
-/// The first document of a text that is no manifest itself, such as a file in a ConfigMap; `None` where it is no YAML.
+/// The first document of a text that is no manifest itself, such as a file in a ConfigMap; `None`
+/// where it is no YAML.
 #[must_use]
 pub fn embedded(text: &str) -> Option<Value> {
     documents(text, &Arc::default()).into_iter().next().map(|document| document.json)
@@ -56,7 +57,8 @@ pub(in crate::manifest) fn read(text: &str, file: &Arc<PathBuf>) -> Result<Read,
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(in crate::manifest) enum Dialect {
     Kubernetes,
-    /// `yes` is a word, and a key wins over `<<` wherever it stands. A value tagged `!reset` or `!override` is put below that key.
+    /// `yes` is a word, and a key wins over `<<` wherever it stands. A value tagged `!reset` or
+    /// `!override` is put below that key.
     Compose,
 }
 
@@ -94,9 +96,9 @@ pub(in crate::manifest) fn read_as(
             };
             Err(YamlError {
                 place: mark.place(file),
-                words:
-                    "this is a no-break space (U+00A0), which YAML takes for a letter: use a space"
-                        .into(),
+                words: "this is a no-break space (U+00A0), which YAML takes for a letter: use a \
+                        space"
+                    .into(),
             })
         }
         _ => read,
@@ -105,7 +107,8 @@ pub(in crate::manifest) fn read_as(
 
 fn compose(dialect: Dialect, text: &str, file: &Arc<PathBuf>) -> Result<Read, YamlError> {
     let text = text.strip_prefix('\u{feff}').unwrap_or(text);
-    // Tabs are white space in JSON but may not indent YAML; inside JSON's strings they are not allowed anyway.
+    // Tabs are white space in JSON but may not indent YAML; inside JSON's strings they are not
+    // allowed anyway.
     let untabbed = (text.trim_start().starts_with('{') && text.contains('\t'))
         .then(|| text.replace('\t', " "));
     let text = untabbed.as_deref().unwrap_or(text);
@@ -178,7 +181,8 @@ fn compose_with(
     Ok((documents, composer.remarks))
 }
 
-const UNKNOWN_ANCHOR: &str = "a value that begins with `*` refers to an anchor, and there is none of that name: quote it if it is meant as text";
+const UNKNOWN_ANCHOR: &str = "a value that begins with `*` refers to an anchor, and there is none \
+                              of that name: quote it if it is meant as text";
 
 struct Frame<'t> {
     mark: Mark,
@@ -326,7 +330,8 @@ impl<'t> Composer<'t> {
         }
     }
 
-    /// A block scalar's event stands on its content; its `|` or `>` ends the first line above that is not blank.
+    /// A block scalar's event stands on its content; its `|` or `>` ends the first line above that
+    /// is not blank.
     fn header_of(&self, span: &Span) -> Mark {
         let mark = Mark::of(&span.start);
         let before =
@@ -423,7 +428,8 @@ impl<'t> Composer<'t> {
         Ok(())
     }
 
-    /// Resolves `<<` and keys given twice in the order of the text: as kubectl's parser has it, what comes later overwrites what stands before it.
+    /// Resolves `<<` and keys given twice in the order of the text: as kubectl's parser has it,
+    /// what comes later overwrites what stands before it.
     fn merge(&mut self, mut entries: Vec<Entry<'t>>) -> Result<Vec<Entry<'t>>, YamlError> {
         if self.dialect == Dialect::Compose {
             entries.sort_by_key(|(key, _)| !key.merge);
@@ -554,7 +560,10 @@ impl<'t> Composer<'t> {
             let meant = resolved.as_ref().map_or_else(String::new, ToString::to_string);
             self.remarks.push((
                 mark.place(self.file),
-                format!("`{text}` is read as {meant}, since Kubernetes follows YAML 1.1: quote it if the word is meant"),
+                format!(
+                    "`{text}` is read as {meant}, since Kubernetes follows YAML 1.1: quote it if \
+                     the word is meant"
+                ),
             ));
         }
         resolved.ok_or_else(|| self.fails(mark, format!("`{text}` has no value in JSON")))

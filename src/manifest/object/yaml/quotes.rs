@@ -1,4 +1,5 @@
-//! Quoted values whose later lines are indented less than YAML demands. The parser of kubectl and Compose accepts them, and ours does not.
+//! Quoted values whose later lines are indented less than YAML demands. The parser of kubectl and
+//! Compose accepts them, and ours does not.
 
 use granit_parser::{ErrorKind, Event, Marker, Parser, ScanError, Scanner, StrInput};
 use std::collections::BTreeMap;
@@ -15,7 +16,8 @@ impl Blanked {
     pub(in crate::manifest::object) fn of(text: &str) -> Option<Self> {
         let mut blanked = Self { text: String::with_capacity(text.len()), values: BTreeMap::new() };
         let mut rest = text;
-        // The scanner starts again behind each value, which keeps the time linear. The next line sets its indentation.
+        // The scanner starts again behind each value, which keeps the time linear. The next line
+        // sets its indentation.
         while let Some((start, end, value)) = first_value(rest) {
             blanked.values.insert(blanked.text.len() + start, value);
             blanked.text.push_str(&rest[..=start]);

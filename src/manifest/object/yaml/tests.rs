@@ -162,9 +162,8 @@ fn a_tab_in_the_indentation_is_named_with_its_line() {
 
 #[test]
 fn quotes_and_brackets_need_no_indentation_as_in_kubectl() {
-    let document = one(
-        "m:\n  a: 'x''\ny\n\n z' # it's\n  b: \"p\\\"\nq\"\n  c: [\n1,\n\"u\nv\"\n]\n  d: |\n    'e\n  f: 1\n",
-    );
+    let document = one("m:\n  a: 'x''\ny\n\n z' # it's\n  b: \"p\\\"\nq\"\n  c: \
+                        [\n1,\n\"u\nv\"\n]\n  d: |\n    'e\n  f: 1\n");
     assert_eq!(
         document.json["m"],
         json!({"a": "x' y\nz", "b": "p\" q", "c": [1, "u v"], "d": "'e\n", "f": 1})
@@ -226,7 +225,8 @@ fn any_value() -> impl Strategy<Value = Value> {
 }
 
 const QUOTED_LINES: &[&str] = &["", "y", "k: v", "- z", "# c", "]", "''", "\\\\", "\u{e9} ", "|"];
-const INTACT: &str = "a: &x\n- {b: 'c', \"d\": [1, ~]}\n- e: |2-\n    f\n  g: !!str 7\n---\n<<: *x\n? h\n: >\n i\n# j\n...\n";
+const INTACT: &str = "a: &x\n- {b: 'c', \"d\": [1, ~]}\n- e: |2-\n    f\n  g: !!str 7\n---\n<<: \
+                      *x\n? h\n: >\n i\n# j\n...\n";
 const PIECES: &[&str] = &[
     "\t", "\n", " ", "- ", ": ", "{", "}", "[", "]", "*x", "&x ", "\"", "'", "|", "<<: ", "!!int ",
     "---\n", "%", "\r", "\u{feff}",

@@ -1,4 +1,5 @@
-//! Which objects of a set Redis needs: the workloads that run it or speak to it, what they refer to, and what selects them.
+//! Which objects of a set Redis needs: the workloads that run it or speak to it, what they refer
+//! to, and what selects them.
 
 mod namespace;
 mod system;
@@ -47,7 +48,8 @@ impl ManifestSet {
         }
     }
 
-    /// The claims that no workload mounts, by their places in the set: one was most likely meant to hold the data.
+    /// The claims that no workload mounts, by their places in the set: one was most likely meant to
+    /// hold the data.
     #[must_use]
     pub fn idle_claims(&self) -> BTreeMap<usize, &Object> {
         let claims = self
@@ -94,13 +96,15 @@ impl Index<'_> {
     }
 }
 
-/// Whether it is a Job with the tools of Redis, such as one that joins pods to a cluster; which pods may be known only when it runs.
+/// Whether it is a Job with the tools of Redis, such as one that joins pods to a cluster; which
+/// pods may be known only when it runs.
 fn sets_redis_up(job: &Workload<'_>) -> bool {
     job.object.kind() == "Job"
         && job.containers().any(|container| products::mentions_redis(container.image().base()))
 }
 
-/// Whether it is a Compose service that creates a Cluster through the ports of the host, and so names no service.
+/// Whether it is a Compose service that creates a Cluster through the ports of the host, and so
+/// names no service.
 fn creates_cluster_at_host(set: &Index<'_>, service: &Workload<'_>) -> bool {
     let uses_host = service
         .object
@@ -137,7 +141,8 @@ pub(crate) fn left_alone<'k>(rest: impl Iterator<Item = &'k str>) -> Option<Stri
 struct Needed<'s> {
     set: &'s Index<'s>,
     indices: BTreeSet<usize>,
-    /// Secrets, ConfigMaps and claims that no file holds: another object may make them, or their names have a typing error.
+    /// Secrets, ConfigMaps and claims that no file holds: another object may make them, or their
+    /// names have a typing error.
     missing: BTreeSet<ObjectKey>,
 }
 
@@ -172,7 +177,8 @@ impl<'s> Needed<'s> {
             .iter()
             .map(|exporter| &exporter.id)
             .chain(roles.clients.iter().map(|client| &client.id));
-        // Docker Compose starts a service by its name. Of the others only one with Redis' own tools may set it up.
+        // Docker Compose starts a service by its name. Of the others only one with Redis' own tools
+        // may set it up.
         let is_started = |id: &&ContainerId| {
             id.image.family().is_some() || !set.get(&id.workload).is_some_and(Object::is_of_compose)
         };
@@ -399,29 +405,38 @@ spec:
       containers:
       - name: redis
         image: redis:7
-        env: [{ name: PASSWORD, valueFrom: { secretKeyRef: { name: made-elsewhere, key: password } } }]
+        env: [{ name: PASSWORD, valueFrom: { secretKeyRef: { name: made-elsewhere, key: password } \
+                       } }]
         volumeMounts: [{ name: data, mountPath: /data }]
       volumes: [{ name: data, persistentVolumeClaim: { claimName: data } }]
 ---
-{ apiVersion: v1, kind: PersistentVolumeClaim, metadata: { name: data, namespace: shop }, spec: { storageClassName: fast } }
+{ apiVersion: v1, kind: PersistentVolumeClaim, metadata: { name: data, namespace: shop }, spec: { \
+                       storageClassName: fast } }
 ---
 { apiVersion: storage.k8s.io/v1, kind: StorageClass, metadata: { name: fast }, provisioner: a }
 ---
 { apiVersion: storage.k8s.io/v1, kind: StorageClass, metadata: { name: slow }, provisioner: a }
 ---
-{ apiVersion: v1, kind: Service, metadata: { name: redis, namespace: shop }, spec: { selector: { app: redis }, ports: [{ port: 6379 }] } }
+{ apiVersion: v1, kind: Service, metadata: { name: redis, namespace: shop }, spec: { selector: { \
+                       app: redis }, ports: [{ port: 6379 }] } }
 ---
-{ apiVersion: v1, kind: Service, metadata: { name: web, namespace: shop }, spec: { selector: { app: web }, ports: [{ port: 80 }] } }
+{ apiVersion: v1, kind: Service, metadata: { name: web, namespace: shop }, spec: { selector: { \
+                       app: web }, ports: [{ port: 80 }] } }
 ---
-{ apiVersion: external-secrets.io/v1, kind: ExternalSecret, metadata: { name: a, namespace: shop }, spec: { target: { name: made-elsewhere } } }
+{ apiVersion: external-secrets.io/v1, kind: ExternalSecret, metadata: { name: a, namespace: shop \
+                       }, spec: { target: { name: made-elsewhere } } }
 ---
-{ apiVersion: configuration.konghq.com/v1, kind: KongPlugin, metadata: { name: cors, namespace: shop }, plugin: cors }
+{ apiVersion: configuration.konghq.com/v1, kind: KongPlugin, metadata: { name: cors, namespace: \
+                       shop }, plugin: cors }
 ---
-{ apiVersion: batch/v1, kind: Job, metadata: { name: join, namespace: shop }, spec: { template: { spec: { containers: [{ name: a, image: redis }] } } } }
+{ apiVersion: batch/v1, kind: Job, metadata: { name: join, namespace: shop }, spec: { template: { \
+                       spec: { containers: [{ name: a, image: redis }] } } } }
 ---
-{ apiVersion: networking.k8s.io/v1, kind: NetworkPolicy, metadata: { name: all, namespace: shop }, spec: { podSelector: {} } }
+{ apiVersion: networking.k8s.io/v1, kind: NetworkPolicy, metadata: { name: all, namespace: shop }, \
+                       spec: { podSelector: {} } }
 ---
-{ apiVersion: networking.k8s.io/v1, kind: NetworkPolicy, metadata: { name: all, namespace: other }, spec: { podSelector: {} } }
+{ apiVersion: networking.k8s.io/v1, kind: NetworkPolicy, metadata: { name: all, namespace: other \
+                       }, spec: { podSelector: {} } }
 ";
 
     #[test]
@@ -440,19 +455,25 @@ spec:
             "NetworkPolicy shop/all",
         ];
         assert_eq!(kept, expected);
-        let message = "4 objects have nothing to do with Redis and were left alone: 1 KongPlugin, 1 NetworkPolicy, 1 Service, 1 StorageClass";
+        let message = "4 objects have nothing to do with Redis and were left alone: 1 KongPlugin, \
+                       1 NetworkPolicy, 1 Service, 1 StorageClass";
         assert_eq!(relevant.left_alone.as_deref(), Some(message));
     }
 
     #[test]
     fn a_service_of_a_single_pod_is_needed() {
-        let set = "{ apiVersion: apps/v1, kind: StatefulSet, metadata: { name: redis }, spec: { template: { metadata: { labels: { app: r } }, spec: { containers: [{ name: redis, image: redis }] } } } }
+        let set = "{ apiVersion: apps/v1, kind: StatefulSet, metadata: { name: redis }, spec: { \
+                   template: { metadata: { labels: { app: r } }, spec: { containers: [{ name: \
+                   redis, image: redis }] } } } }
 ---
-{ apiVersion: v1, kind: Service, metadata: { name: announce }, spec: { selector: { app: r, statefulset.kubernetes.io/pod-name: redis-0 } } }
+{ apiVersion: v1, kind: Service, metadata: { name: announce }, spec: { selector: { app: r, \
+                   statefulset.kubernetes.io/pod-name: redis-0 } } }
 ---
-{ apiVersion: v1, kind: Service, metadata: { name: bare }, spec: { selector: { statefulset.kubernetes.io/pod-name: redis-1 } } }
+{ apiVersion: v1, kind: Service, metadata: { name: bare }, spec: { selector: { \
+                   statefulset.kubernetes.io/pod-name: redis-1 } } }
 ---
-{ apiVersion: v1, kind: Service, metadata: { name: other }, spec: { selector: { app: r, statefulset.kubernetes.io/pod-name: other-0 } } }
+{ apiVersion: v1, kind: Service, metadata: { name: other }, spec: { selector: { app: r, \
+                   statefulset.kubernetes.io/pod-name: other-0 } } }
 ";
         let set = ManifestSet::parse(set, "a.yaml").expect("manifests");
         let relevant = set.relevant(&Roles::of(&set));
@@ -465,7 +486,8 @@ spec:
     #[test]
     fn what_was_meant_stays_to_be_reported() {
         let text = SET.replace("name: data, namespace: shop", "name: idle, namespace: shop")
-            + "---\n{ apiVersion: v1, kind: Secret, metadata: { name: made-elsewere, namespace: shop } }\n";
+            + "---\n{ apiVersion: v1, kind: Secret, metadata: { name: made-elsewere, namespace: \
+               shop } }\n";
         let set = ManifestSet::parse(&text, "a.yaml").expect("manifests");
         let relevant = set.relevant(&Roles::of(&set));
         let kept = |kind: &str| relevant.set.of_kind(kind).map(Object::name).collect::<Vec<_>>();

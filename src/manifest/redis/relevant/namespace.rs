@@ -1,10 +1,12 @@
-//! Narrows a set to the Redis of one namespace, so that an object that cannot be applied elsewhere does not block it.
+//! Narrows a set to the Redis of one namespace, so that an object that cannot be applied elsewhere
+//! does not block it.
 
 use crate::manifest::{ManifestSet, Roles, Workload, object::json::every_text};
 use std::collections::BTreeSet;
 
 impl ManifestSet {
-    /// What the Redis of a namespace needs. Servers of another namespace stay if either namespace names the other.
+    /// What the Redis of a namespace needs. Servers of another namespace stay if either namespace
+    /// names the other.
     pub(crate) fn relevant_to(&self, namespace: &str) -> Self {
         let mut roles = Roles::of(self);
         let mut unrelated: BTreeSet<String> =
@@ -52,9 +54,14 @@ mod tests {
 
     #[test]
     fn only_linked_namespaces_stay() {
-        let pods = [("shop", ""), ("backup", "--replicaof, redis.shop, '6379'"), ("blog", "")].map(|(namespace, args)| {
-            format!("apiVersion: v1\nkind: Pod\nmetadata: {{ name: a, namespace: {namespace} }}\nspec: {{ containers: [{{ name: a, image: redis, args: [{args}] }}] }}\n")
-        });
+        let pods = [("shop", ""), ("backup", "--replicaof, redis.shop, '6379'"), ("blog", "")].map(
+            |(namespace, args)| {
+                format!(
+                    "apiVersion: v1\nkind: Pod\nmetadata: {{ name: a, namespace: {namespace} \
+                     }}\nspec: {{ containers: [{{ name: a, image: redis, args: [{args}] }}] }}\n"
+                )
+            },
+        );
         let set = ManifestSet::parse(&pods.join("---\n"), "a.yaml").expect("manifests");
         for (namespace, expected) in
             [("shop", "shop backup"), ("backup", "shop backup"), ("blog", "blog")]

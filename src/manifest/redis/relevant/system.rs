@@ -1,4 +1,5 @@
-//! Finds the objects that the scenarios of a system do not need. They also use applications and runbooks, so more is kept than Redis needs.
+//! Finds the objects that the scenarios of a system do not need. They also use applications and
+//! runbooks, so more is kept than Redis needs.
 
 use super::Needed;
 use crate::{
@@ -19,7 +20,8 @@ const PASSIVE: [&str; 7] = [
 ];
 
 impl ManifestSet {
-    /// The objects that neither Redis, its clients nor these applications need. Empty if nothing runs Redis.
+    /// The objects that neither Redis, its clients nor these applications need. Empty if nothing
+    /// runs Redis.
     pub(crate) fn unrelated(
         &self,
         roles: &Roles,
@@ -92,7 +94,8 @@ impl ManifestSet {
     }
 }
 
-/// Whether a workload may be a client whose address of Redis is wrong, or is in a Secret outside the files.
+/// Whether a workload may be a client whose address of Redis is wrong, or is in a Secret outside
+/// the files.
 fn mentions_redis(workload: &Workload<'_>) -> bool {
     let mut texts = Vec::new();
     workload.containers().for_each(|container| every_text(container.json, &mut texts));
@@ -105,8 +108,10 @@ mod tests {
 
     fn application(name: &str, container: &str) -> String {
         format!(
-            "---\n{{ apiVersion: v1, kind: Pod, metadata: {{ name: {name}, labels: {{ app: {name} }} }}, spec: {{ containers: [{{ name: a, image: {name}, {container} }}] }} }}
----\n{{ apiVersion: v1, kind: Service, metadata: {{ name: {name} }}, spec: {{ selector: {{ app: {name} }}, ports: [{{ port: 6379 }}] }} }}\n"
+            "---\n{{ apiVersion: v1, kind: Pod, metadata: {{ name: {name}, labels: {{ app: {name} \
+             }} }}, spec: {{ containers: [{{ name: a, image: {name}, {container} }}] }} }}
+---\n{{ apiVersion: v1, kind: Service, metadata: {{ name: {name} }}, spec: {{ selector: {{ app: \
+             {name} }}, ports: [{{ port: 6379 }}] }} }}\n"
         )
     }
 

@@ -27,14 +27,16 @@ pub struct ServicePort {
 }
 
 impl ServicePort {
-    /// The one by which clients of the same namespace reach a server: one with an address of its own, if there is any.
+    /// The one by which clients of the same namespace reach a server: one with an address of its
+    /// own, if there is any.
     #[must_use]
     pub fn of_clients(services: &[Self]) -> Option<&Self> {
         services.iter().find(|service| !service.headless).or_else(|| services.first())
     }
 }
 
-/// The ports of Services through which one of a server's ports can be reached: the plain one, 0 where it has none, and that of TLS.
+/// The ports of Services through which one of a server's ports can be reached: the plain one, 0
+/// where it has none, and that of TLS.
 pub(super) fn services_of_both(
     set: &Index<'_>,
     workload: &Workload<'_>,
@@ -59,7 +61,8 @@ pub(super) fn services(
 }
 
 impl super::Server {
-    /// The Services that select one pod of its StatefulSet by its name or index, each with that pod.
+    /// The Services that select one pod of its StatefulSet by its name or index, each with that
+    /// pod.
     pub(crate) fn pod_services(&self, set: &Index<'_>) -> Vec<(String, ServicePort)> {
         let Some(workload) = set.get(&self.id.workload).and_then(Workload::of) else {
             return Vec::new();

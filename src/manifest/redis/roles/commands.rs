@@ -1,4 +1,5 @@
-//! The commands that run in a server's container and before it, for the rules. Comments and messages for the log are not among them.
+//! The commands that run in a server's container and before it, for the rules. Comments and
+//! messages for the log are not among them.
 
 use super::{
     disk::Written,
@@ -19,7 +20,8 @@ pub(crate) struct Script {
     pub(crate) start: Vec<Command>,
     pub(crate) post_start: Vec<Command>,
     pub(crate) pre_stop: Vec<Command>,
-    /// The commands of mounted scripts that the start may run in a way that the reader cannot follow.
+    /// The commands of mounted scripts that the start may run in a way that the reader cannot
+    /// follow.
     pub(crate) possible: Vec<Command>,
     launches: Vec<Launch>,
     /// The mounted files that are no scripts.
@@ -58,7 +60,8 @@ impl Script {
         commands
     }
 
-    /// The same, with all that an init container could prepare for it, and each mounted file read as a script.
+    /// The same, with all that an init container could prepare for it, and each mounted file read
+    /// as a script.
     pub(crate) fn possible_commands(set: &Index<'_>, last: &Container<'_>) -> Vec<Command> {
         let mut commands = Vec::new();
         for container in
@@ -72,7 +75,8 @@ impl Script {
         commands
     }
 
-    /// The path and content of each file that a container mounts from the manifests. It may be a program in any language.
+    /// The path and content of each file that a container mounts from the manifests. It may be a
+    /// program in any language.
     pub(crate) fn mounted_texts(
         set: &Index<'_>,
         container: &Container<'_>,
@@ -122,7 +126,8 @@ impl Script {
         self.start.iter().chain(&self.post_start).chain(&self.possible)
     }
 
-    /// The lines with these whole words in what a command is given at the start, or in a mounted file that is no script.
+    /// The lines with these whole words in what a command is given at the start, or in a mounted
+    /// file that is no script.
     pub(crate) fn lines_with(&self, phrase: &str) -> Vec<String> {
         let lines = self
             .at_start()

@@ -17,7 +17,8 @@ pub struct Setting {
     pub values: Vec<String>,
     /// Where it is written.
     pub place: Place,
-    /// A part of it is known to the running container only; it is written here as the script has it.
+    /// A part of it is known to the running container only; it is written here as the script has
+    /// it.
     pub open: bool,
     /// How many lines came before it.
     order: usize,
@@ -45,7 +46,8 @@ pub struct Config {
     /// Lines that may be anything, each with how many came before it.
     anything: Vec<(usize, Unknown)>,
     lines: usize,
-    /// The length and the start of the longest file. A script may write a short one that includes it.
+    /// The length and the start of the longest file. A script may write a short one that includes
+    /// it.
     main_file: Option<(usize, Place)>,
     include_cycle: Option<(String, Place)>,
 }
@@ -60,7 +62,8 @@ impl Config {
         self.settings.get(name).and_then(|settings| settings.last())
     }
 
-    /// All lines of a setting that may stand several times (`save`, `rename-command`, `sentinel`), in order.
+    /// All lines of a setting that may stand several times (`save`, `rename-command`, `sentinel`),
+    /// in order.
     #[must_use]
     pub fn settings(&self, name: &str) -> &[Setting] {
         self.settings.get(name).map(Vec::as_slice).unwrap_or_default()
@@ -84,7 +87,8 @@ impl Config {
         bytes(self.value(name)?)
     }
 
-    /// Points at which a snapshot is written: (seconds, changes); Redis's own three where nothing is written, none after `save ""`.
+    /// Points at which a snapshot is written: (seconds, changes); Redis's own three where nothing
+    /// is written, none after `save ""`.
     #[must_use]
     pub fn saves(&self) -> Vec<(u64, u64)> {
         let lines = self.settings("save");
@@ -176,7 +180,8 @@ impl Config {
         self.settings.entry(name).or_default().push(setting);
     }
 
-    /// Reads a text; `first` is the line above its first one. A missing include is noted; `open` gives the content of a path.
+    /// Reads a text; `first` is the line above its first one. A missing include is noted; `open`
+    /// gives the content of a path.
     pub(super) fn read(
         &mut self,
         text: &str,
@@ -210,7 +215,8 @@ impl Config {
                 );
                 continue;
             }
-            // Redis fills in no variable, so a deployment tool must. In a password the same letters may be meant as they are.
+            // Redis fills in no variable, so a deployment tool must. In a password the same letters
+            // may be meant as they are.
             let is_template = |value: &str| {
                 !argument
                     && value.contains("${")
@@ -330,7 +336,8 @@ pub fn bytes(text: &str) -> Option<u64> {
     lower[..end].parse::<u64>().ok()?.checked_mul(factor)
 }
 
-/// The words of a line, as Redis splits it: quotes group, a line that begins with `#` is a comment, and only such a line.
+/// The words of a line, as Redis splits it: quotes group, a line that begins with `#` is a comment,
+/// and only such a line.
 fn split(line: &str) -> Vec<String> {
     let line = line.trim();
     let mut words = Vec::new();
@@ -368,7 +375,8 @@ fn split(line: &str) -> Vec<String> {
     }
 }
 
-/// A command line as the lines that Redis makes of it: each `--name` begins one, and what follows belongs to it.
+/// A command line as the lines that Redis makes of it: each `--name` begins one, and what follows
+/// belongs to it.
 pub(super) fn lines_of(arguments: &[(String, Place)]) -> Vec<(String, Place)> {
     let mut lines: Vec<(String, Place)> = Vec::new();
     let mut has_value = true;
@@ -420,7 +428,8 @@ mod tests {
     #[test]
     fn the_last_line_wins_and_knows_its_place() {
         let config = config(
-            "# port 1\nport 6379\nPORT 6380\n  requirepass \"a \\\" b\"\ndir ./ # no comment here\n",
+            "# port 1\nport 6379\nPORT 6380\n  requirepass \"a \\\" b\"\ndir ./ # no comment \
+             here\n",
         );
         assert_eq!(config.value("port"), Some("6380"));
         assert_eq!(config.setting("port").unwrap().place.to_string(), "a.yaml:13");

@@ -57,7 +57,8 @@ impl Volume {
     pub fn outlives_the_pod(&self) -> bool {
         match self {
             Self::Claim { .. } | Self::Template { .. } | Self::HostPath { .. } => true,
-            // Every kind that is not made for the pod and from the cluster's own objects is kept somewhere else: nfs, csi, vsphereVolume …
+            // Every kind that is not made for the pod and from the cluster's own objects is kept
+            // somewhere else: nfs, csi, vsphereVolume …
             Self::Other { kind } => {
                 !self.is_read_only() && !matches!(kind.as_str(), "ephemeral" | "gitRepo")
             }
@@ -85,7 +86,8 @@ pub struct Data {
     pub mount: String,
     /// Where the mount stands, else where the container does.
     pub place: Place,
-    /// Mounts below the directory, each with what it is kept on: only what lies under them is kept there.
+    /// Mounts below the directory, each with what it is kept on: only what lies under them is kept
+    /// there.
     pub below: Vec<(String, Volume)>,
 }
 
@@ -182,7 +184,8 @@ impl Container<'_> {
 }
 
 impl Object {
-    /// Whether it is a `PersistentVolume` that is another directory on each node, and keeps no pod on one of them.
+    /// Whether it is a `PersistentVolume` that is another directory on each node, and keeps no pod
+    /// on one of them.
     pub(crate) fn is_unpinned_host_path(&self) -> bool {
         self.kind() == "PersistentVolume"
             && self.at("/spec/hostPath/path").is_some()
@@ -191,7 +194,8 @@ impl Object {
 }
 
 impl Data {
-    /// Whether it is on a hostPath of the pod, or on a claim that may bind one without node affinity.
+    /// Whether it is on a hostPath of the pod, or on a claim that may bind one without node
+    /// affinity.
     pub(crate) fn may_be_on_host_path(&self, set: &Index<'_>, workload: &Workload<'_>) -> bool {
         let claim = match &self.volume {
             Volume::HostPath { .. } => return true,
@@ -297,12 +301,14 @@ mod tests {
         #[case] expected: Option<&str>,
     ) {
         let yaml = "
-{apiVersion: v1, kind: PersistentVolume, metadata: {name: disk}, spec: {storageClassName: manual, hostPath: {path: /srv}}}
+{apiVersion: v1, kind: PersistentVolume, metadata: {name: disk}, spec: {storageClassName: manual, \
+                    hostPath: {path: /srv}}}
 ---
 {apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: c}, spec: {CLAIM}}
 ---
 {apiVersion: v1, kind: Pod, metadata: {name: p},
- spec: {containers: [{name: a, volumeMounts: [{name: v, mountPath: /conf}]}], volumes: [{name: v, SOURCE}]}}";
+ spec: {containers: [{name: a, volumeMounts: [{name: v, mountPath: /conf}]}], volumes: [{name: v, \
+                    SOURCE}]}}";
         let set =
             ManifestSet::parse(&yaml.replace("SOURCE", source).replace("CLAIM", claim), "a.yaml")
                 .expect("manifests");
@@ -328,11 +334,13 @@ mod tests {
         #[case] expected: bool,
     ) {
         let yaml = "
-{apiVersion: v1, kind: PersistentVolume, metadata: {name: disk}, spec: {hostPath: {path: /srv}, VOLUME}}
+{apiVersion: v1, kind: PersistentVolume, metadata: {name: disk}, spec: {hostPath: {path: /srv}, \
+                    VOLUME}}
 ---
 {apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: c}, spec: {CLAIM}}
 ---
-{apiVersion: v1, kind: Pod, metadata: {name: p}, spec: {containers: [{name: a, volumeMounts: [{name: v, mountPath: /data}]}],
+{apiVersion: v1, kind: Pod, metadata: {name: p}, spec: {containers: [{name: a, volumeMounts: \
+                    [{name: v, mountPath: /data}]}],
  volumes: [{name: v, persistentVolumeClaim: {claimName: c}}]}}";
         let set =
             ManifestSet::parse(&yaml.replace("VOLUME", volume).replace("CLAIM", claim), "a.yaml")

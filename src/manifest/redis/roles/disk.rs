@@ -22,7 +22,8 @@ pub(super) struct Disk<'d> {
 }
 
 impl Disk<'_> {
-    /// The file at a path, or all that a pattern such as `/etc/redis/*.conf` stands for, in alphabetical order.
+    /// The file at a path, or all that a pattern such as `/etc/redis/*.conf` stands for, in
+    /// alphabetical order.
     pub(super) fn open(&self, path: &str) -> Option<Parts> {
         if path.contains(['*', '?']) {
             let pattern = Glob::shell(path);

@@ -31,7 +31,8 @@ impl<'v> Variables<'v> {
         }
     }
 
-    /// A value that is not empty, with its line. One that comes from a file or from outside the manifests is unknown.
+    /// A value that is not empty, with its line. One that comes from a file or from outside the
+    /// manifests is unknown.
     fn get(&self, name: &str) -> Option<Word> {
         let named = |name: &str| {
             self.all.iter().find(|variable| variable.name.strip_prefix(self.prefix) == Some(name))
@@ -53,7 +54,8 @@ impl<'v> Variables<'v> {
     }
 }
 
-/// Applies the image's entry point to `words`, which are the container's `command` and `args`. `server` is the program that the image starts.
+/// Applies the image's entry point to `words`, which are the container's `command` and `args`.
+/// `server` is the program that the image starts.
 pub(super) fn enter(
     container: &Container<'_>,
     mut words: Vec<Word>,

@@ -13,7 +13,8 @@ use std::collections::BTreeMap;
 pub struct Variable {
     /// Its name.
     pub name: String,
-    /// Its value, `$(OTHER)` filled in; `None` where only the cluster knows it, or where what it refers to is not in the set.
+    /// Its value, `$(OTHER)` filled in; `None` where only the cluster knows it, or where what it
+    /// refers to is not in the set.
     pub value: Option<String>,
     /// The ConfigMap or Secret that holds it, with the key.
     pub source: Option<(ObjectKey, String)>,
@@ -35,12 +36,14 @@ impl std::fmt::Debug for Variable {
     }
 }
 
-/// All variables that a template gives a container, in the order in which they come to be; a later one replaces an earlier one.
+/// All variables that a template gives a container, in the order in which they come to be; a later
+/// one replaces an earlier one.
 pub(super) fn variables(set: &Index<'_>, container: &Container<'_>) -> Vec<Variable> {
     variables_within(&Guard::default(), set, container)
 }
 
-/// The same on the budget of the container's start. If that is exceeded, all values with references are unknown.
+/// The same on the budget of the container's start. If that is exceeded, all values with references
+/// are unknown.
 pub(super) fn variables_within(
     guard: &Guard,
     set: &Index<'_>,
@@ -155,7 +158,8 @@ pub(super) fn keys(object: &Object) -> Vec<String> {
 }
 
 impl Object {
-    /// The entries of a ConfigMap or Secret that are text: the decoded value and the pointer, by key.
+    /// The entries of a ConfigMap or Secret that are text: the decoded value and the pointer, by
+    /// key.
     pub(crate) fn entries(&self) -> BTreeMap<String, (String, String)> {
         keys(self)
             .into_iter()
@@ -164,7 +168,8 @@ impl Object {
     }
 }
 
-/// The text behind a key of a ConfigMap or Secret, decoded, with the pointer to it; `None` where there is none or it is no text.
+/// The text behind a key of a ConfigMap or Secret, decoded, with the pointer to it; `None` where
+/// there is none or it is no text.
 pub(super) fn data(object: &Object, key: &str) -> Option<(String, String)> {
     let is_secret = object.kind() == "Secret";
     for (field, encoded) in [("/stringData", false), ("/data", is_secret), ("/binaryData", true)] {

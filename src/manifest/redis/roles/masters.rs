@@ -17,7 +17,8 @@ impl Server {
             .chain(monitors.filter_map(|line| line.values.get(2)))
     }
 
-    /// Whether the host names one of its Services or a pod of its StatefulSet, or is its fixed address.
+    /// Whether the host names one of its Services or a pod of its StatefulSet, or is its fixed
+    /// address.
     pub(crate) fn is_behind(&self, host: &str) -> bool {
         if self.address.is_some_and(|address| address.to_string() == host) {
             return true;
@@ -34,12 +35,14 @@ impl Server {
         self.services.iter().any(|service| service.key.name == name)
     }
 
-    /// Whether what follows the first label of a host is meant for the DNS of the cluster or of Docker. `example.com` is not.
+    /// Whether what follows the first label of a host is meant for the DNS of the cluster or of
+    /// Docker. `example.com` is not.
     fn may_be_in_domain(&self, domain: &str, is_pod: bool) -> bool {
         // One argument may hold the host and the port.
         let domain = domain.split(' ').next().unwrap_or_default().trim_end_matches('.');
         let labels: Vec<&str> = domain.split('.').collect();
-        // A wrong namespace or Service in such a name is a fault of these files, and other rules report it.
+        // A wrong namespace or Service in such a name is a fault of these files, and other rules
+        // report it.
         let is_of_cluster = labels.contains(&"svc") || domain.ends_with("cluster.local");
         if domain.is_empty() || domain.contains('$') || is_of_cluster || self.is_on_network(domain)
         {
@@ -54,7 +57,8 @@ impl Server {
         }
     }
 
-    /// Docker also resolves `NAME.NETWORK`. A network without a name of its own is `PROJECT_KEY`, and the user may choose any project.
+    /// Docker also resolves `NAME.NETWORK`. A network without a name of its own is `PROJECT_KEY`,
+    /// and the user may choose any project.
     fn is_on_network(&self, network: &str) -> bool {
         self.networks.iter().any(|(key, name)| match name {
             Some(name) => name.eq_ignore_ascii_case(network),
@@ -75,10 +79,12 @@ mod tests {
     };
 
     const SET: &str = "
-{apiVersion: v1, kind: Service, metadata: {name: redis, namespace: shop}, spec: {selector: {app: a}, ports: [{port: 6379}]}}
+{apiVersion: v1, kind: Service, metadata: {name: redis, namespace: shop}, spec: {selector: {app: \
+                       a}, ports: [{port: 6379}]}}
 ---
 {apiVersion: apps/v1, kind: StatefulSet, metadata: {name: redis, namespace: shop},
- spec: {template: {metadata: {labels: {app: a}}, spec: {containers: [{name: a, image: 'redis:7'}]}}}}";
+ spec: {template: {metadata: {labels: {app: a}}, spec: {containers: [{name: a, image: \
+                       'redis:7'}]}}}}";
 
     #[rstest::rstest]
     #[case("redis", true)]

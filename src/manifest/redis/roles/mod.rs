@@ -1,4 +1,5 @@
-//! Who is who in a set: Redis, Sentinel, exporter and client, found from what objects say and never from what they are called.
+//! Who is who in a set: Redis, Sentinel, exporter and client, found from what objects say and never
+//! from what they are called.
 
 mod around;
 mod capacity;
@@ -102,7 +103,8 @@ pub struct Server {
     pub starts: Vec<Place>,
     /// The fixed address of its Compose service.
     pub(crate) address: Option<std::net::Ipv4Addr>,
-    /// The networks of its Compose service: the key in the file, and the name if that is the same in every project.
+    /// The networks of its Compose service: the key in the file, and the name if that is the same
+    /// in every project.
     pub(crate) networks: std::collections::BTreeMap<String, Option<String>>,
 }
 
@@ -111,7 +113,8 @@ pub struct Server {
 pub struct Redis {
     /// Its container, ports and configuration.
     pub server: Server,
-    /// Why its configuration may be another: a part of the start is in the image, or its script chooses.
+    /// Why its configuration may be another: a part of the start is in the image, or its script
+    /// chooses.
     pub hidden_start: Option<Unknown>,
     /// Why the data directory is not known; `None` where it is.
     pub unknown_dir: Option<Unknown>,
@@ -288,7 +291,8 @@ impl Roles {
         (roles, rest)
     }
 
-    /// Whether the other containers of its pod wait for it: an init container, or a native sidecar. Targets take out an exporter that cannot run.
+    /// Whether the other containers of its pod wait for it: an init container, or a native sidecar.
+    /// Targets take out an exporter that cannot run.
     pub(crate) fn is_awaited(&self, container: &Container<'_>) -> bool {
         let is_it = |id: &ContainerId| {
             id.pointer == container.pointer && id.workload == container.workload.object.key()

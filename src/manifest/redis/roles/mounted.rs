@@ -13,7 +13,8 @@ use std::path::PathBuf;
 pub(crate) struct File {
     pub(crate) path: String,
     pub(crate) content: String,
-    /// Where its first line stands, less one line: line n of the content is this line plus n. The column is unknown.
+    /// Where its first line stands, less one line: line n of the content is this line plus n. The
+    /// column is unknown.
     pub(crate) place: Place,
     pub(crate) from: Option<ObjectKey>,
 }
@@ -87,7 +88,8 @@ fn entries(object: &Object, source: &Value) -> Vec<(String, String)> {
     }
 }
 
-/// Where a file of the volume is seen through a mount; `None` where the mount shows another part of the volume.
+/// Where a file of the volume is seen through a mount; `None` where the mount shows another part of
+/// the volume.
 fn seen_at(mount: &str, sub_path: &str, below: &str) -> Option<String> {
     let sub_path = sub_path.trim_matches('/');
     if sub_path == below {
@@ -101,7 +103,8 @@ fn seen_at(mount: &str, sub_path: &str, below: &str) -> Option<String> {
     Some(format!("{}/{below}", mount.trim_end_matches('/')))
 }
 
-/// The volume behind a path of a container, by the longest mount above it: its name, the mount's pointer, and the path within the volume.
+/// The volume behind a path of a container, by the longest mount above it: its name, the mount's
+/// pointer, and the path within the volume.
 pub(super) fn volume_of<'s>(
     container: &Container<'s>,
     path: &str,

@@ -17,8 +17,8 @@ impl ManifestSet {
             .pointer_mut(pointer)
     }
 
-    /// Appends options to the command that starts the server: in an inline script, in a script of a ConfigMap, or else in the arguments.
-    /// `None` if the set does not have the container.
+    /// Appends options to the command that starts the server: in an inline script, in a script of a
+    /// ConfigMap, or else in the arguments. `None` if the set does not have the container.
     pub(crate) fn add_options(
         &mut self,
         id: &ContainerId,
@@ -72,7 +72,8 @@ impl ManifestSet {
     }
 }
 
-/// The script with the options at the end of each command that starts this server; `None` if none does.
+/// The script with the options at the end of each command that starts this server; `None` if none
+/// does.
 fn with_options(script: &str, runs: Runs, options: &[&str]) -> Option<String> {
     let is_plain = |word: &str| {
         !word.is_empty()

@@ -1,4 +1,5 @@
-//! Finds what a server may read from a volume whose content comes from outside the manifests. A run has only an empty volume.
+//! Finds what a server may read from a volume whose content comes from outside the manifests. A run
+//! has only an empty volume.
 
 use super::{
     Command, Config, Roles, Script, Server, Unknown, Volume,
@@ -34,7 +35,8 @@ const SYSTEM_PATHS: &[&str] = &[
 ];
 
 impl Roles {
-    /// A record for each such volume of a server or an init container of its pod. It may hold settings in any form.
+    /// A record for each such volume of a server or an init container of its pod. It may hold
+    /// settings in any form.
     pub(crate) fn assumed_empty_volumes(
         &self,
         set: &Index<'_>,
@@ -58,8 +60,9 @@ impl Roles {
                 let subject =
                     format!("that the volume {} starts empty", json::text(mount, "/name"));
                 let text = format!(
-                    "the volume {volume} of {} started empty, because its content is not in the manifests; \
-                     if it holds settings, supply by --with FILE a copy that gets them from a ConfigMap",
+                    "the volume {volume} of {} started empty, because its content is not in the \
+                     manifests; if it holds settings, supply by --with FILE a copy that gets them \
+                     from a ConfigMap",
                     server.id.workload
                 );
                 records.push(Assumption::new(Kind::Invented, Effect::Helps, subject, text));
@@ -91,7 +94,8 @@ impl Roles {
     }
 }
 
-/// Whether the mount at this path is a log folder or a system path, in the container or on the node.
+/// Whether the mount at this path is a log folder or a system path, in the container or on the
+/// node.
 fn decides_nothing(set: &Index<'_>, container: &Container<'_>, path: &str) -> bool {
     let is_of_system =
         |path: &str| SYSTEM_PATHS.iter().any(|system| Path::new(path).starts_with(system));
@@ -105,7 +109,8 @@ fn decides_nothing(set: &Index<'_>, container: &Container<'_>, path: &str) -> bo
 }
 
 impl Container<'_> {
-    /// Why a run cannot have this file, and the remedy; `None` unless it is on a volume that its owner may have filled.
+    /// Why a run cannot have this file, and the remedy; `None` unless it is on a volume that its
+    /// owner may have filled.
     pub(crate) fn outside_file(&self, set: &Index<'_>, path: &str) -> Option<String> {
         let object = self.workload.object;
         if object.is_of_compose() {
@@ -121,7 +126,8 @@ impl Container<'_> {
     }
 }
 
-/// Notes the first such file of a server that no container may write. `directory` is where the server starts.
+/// Notes the first such file of a server that no container may write. `directory` is where the
+/// server starts.
 pub(super) fn note(
     set: &Index<'_>,
     container: &Container<'_>,
@@ -137,7 +143,8 @@ pub(super) fn note(
         }
     }
 
-    // A pattern may match more files there. A file that is mounted alone is a directory in a run, so a script writes to it in vain.
+    // A pattern may match more files there. A file that is mounted alone is a directory in a run,
+    // so a script writes to it in vain.
     let read = config.files.iter().filter_map(|file| absolute(directory, &shown(file)));
     let mut doubtful =
         read.filter(|path| path.contains(['*', '?']) || is_mounted_alone(container, path));
@@ -284,7 +291,8 @@ mod tests {
     ) {
         let yaml = "
 {apiVersion: v1, kind: Pod, metadata: {name: p}, spec: {volumes: [{name: v, SOURCE}],
- initContainers: [{name: i, image: busybox, command: [sh, -c, 'INIT'], volumeMounts: [{name: v, mountPath: /v}]}],
+ initContainers: [{name: i, image: busybox, command: [sh, -c, 'INIT'], volumeMounts: [{name: v, \
+                    mountPath: /v}]}],
  containers: [{name: a, image: 'redis:7', START, volumeMounts: [{name: v, MOUNT}]}]}}";
         let yaml = yaml
             .replace("SOURCE", source)
@@ -297,7 +305,8 @@ mod tests {
         assert!(!is_outside || config.unknown("save").is_some(), "{config:?}");
     }
 
-    const COPIES: &str = "command: [sh, -c, 'cp /c/r.conf /tmp/r.conf; echo port 1 >> /tmp/r.conf; redis-server /tmp/r.conf']";
+    const COPIES: &str = "command: [sh, -c, 'cp /c/r.conf /tmp/r.conf; echo port 1 >> \
+                          /tmp/r.conf; redis-server /tmp/r.conf']";
     const APPENDS: &str = "command: [sh, -c, 'echo port 1 >> /c/r.conf; redis-server /c/r.conf']";
     const PLAIN: &str = "args: [--appendonly, 'yes']";
 

@@ -34,8 +34,9 @@ pub(super) struct Start {
     pub(super) is_configured_by_image: bool,
 }
 
-/// Whether a container's image is Redis or one of its forks: by the last part of its name, or by two of these: a word in the name of the
-/// image or the container, the port, and an option of Redis.
+/// Whether a container's image is Redis or one of its forks: by the last part of its name, or by
+/// two of these: a word in the name of the image or the container, the port, and an option of
+/// Redis.
 fn is_redis_image(container: &Container<'_>) -> bool {
     const EDITIONS: &[&str] = &[
         "redis-stack",
@@ -83,14 +84,16 @@ fn is_sentinel_image(base: &str) -> bool {
     products::is_redis_with(base, "-sentinel")
 }
 
-/// Whether the image may set variables of its own that a script asks for: that of the official ones is known, and sets none that matter.
+/// Whether the image may set variables of its own that a script asks for: that of the official ones
+/// is known, and sets none that matter.
 pub(super) fn image_sets_variables(container: &Container<'_>) -> bool {
     let image = container.image();
     !image.is_official()
         && !matches!(image.repository.as_str(), "library/busybox" | "library/alpine")
 }
 
-/// A reader that knows the variables and files of the container, and the words that the container starts.
+/// A reader that knows the variables and files of the container, and the words that the container
+/// starts.
 pub(super) fn reader<'r>(
     links: &ServiceLinks<'_>,
     container: &'r Container<'r>,
@@ -148,7 +151,8 @@ fn has_redis_port(container: &Container<'_>) -> bool {
     container.ports().iter().any(|port| [6379, 26379].contains(port))
 }
 
-/// Reads what the container starts. `environment` and `files` are those of the container, `written` is what earlier ones wrote.
+/// Reads what the container starts. `environment` and `files` are those of the container, `written`
+/// is what earlier ones wrote.
 pub(super) fn start(
     links: &ServiceLinks<'_>,
     container: &Container<'_>,
@@ -209,9 +213,10 @@ fn follows(server: &Launch) -> bool {
         .any(|(word, _)| ["--replicaof", "--slaveof"].iter().any(|option| word.starts_with(option)))
 }
 
-/// The server among all that a script names. One that stays goes before one that only helps the start, a master before a replica; where Redis and
-/// Sentinel are both there, the container's ports decide. Of equal ones the one that says most is likely, and then the last, to which a script comes when
-/// nothing is special.
+/// The server among all that a script names. One that stays goes before one that only helps the
+/// start, a master before a replica; where Redis and Sentinel are both there, the container's ports
+/// decide. Of equal ones the one that says most is likely, and then the last, to which a script
+/// comes when nothing is special.
 fn chosen(container: &Container<'_>, servers: Vec<Launch>) -> Option<Launch> {
     let ports = container.ports();
     let is_sentinel = ports.contains(&26379) && !ports.contains(&6379);

@@ -22,7 +22,8 @@ fn config(set: &Index<'_>, seen: &Seen<'_>, disk: &Disk<'_>) -> Config {
     }
     let Some(server) = &seen.start.server else { return config };
     let mut arguments = server.arguments.as_slice();
-    // The first word is a file, unless it is an option; a dash is what it is given on its standard input.
+    // The first word is a file, unless it is an option; a dash is what it is given on its standard
+    // input.
     if let Some(((file, place), rest)) =
         arguments.split_first().filter(|((first, _), _)| first == "-" || !first.starts_with('-'))
     {
@@ -52,7 +53,8 @@ fn config(set: &Index<'_>, seen: &Seen<'_>, disk: &Disk<'_>) -> Config {
 pub(super) fn redis(set: &Index<'_>, seen: &Seen<'_>, disk: &Disk<'_>) -> Redis {
     let (container, workload) = (&seen.container, &seen.container.workload);
     let config = config(set, seen, disk);
-    // A port that is not known is most likely the one that the container names; nobody believes it before it has answered.
+    // A port that is not known is most likely the one that the container names; nobody believes it
+    // before it has answered.
     let guessed = config.unknown("port").and_then(|_| container.ports().into_iter().next());
     let port = guessed.or_else(|| config.value("port")?.parse().ok()).unwrap_or(6379);
     let (working, place) = working(seen);
@@ -91,7 +93,8 @@ pub(super) fn redis(set: &Index<'_>, seen: &Seen<'_>, disk: &Disk<'_>) -> Redis 
     }
 }
 
-/// The directory in which the server is started, and where that is decided: the container's, or where its script went before.
+/// The directory in which the server is started, and where that is decided: the container's, or
+/// where its script went before.
 fn working(seen: &Seen<'_>) -> (String, Place) {
     let (container, owner) = (&seen.container, seen.container.workload.object);
     let of_image = if container.image().family() == Some(Family::Bitnami) { "/" } else { "/data" };
@@ -142,7 +145,8 @@ impl Redis {
         self.server.config.is_on("cluster-enabled", false)
     }
 
-    /// The settings that decide what it keeps and that the manifests do not show, each with the reason.
+    /// The settings that decide what it keeps and that the manifests do not show, each with the
+    /// reason.
     pub(crate) fn unknown_settings(&self) -> Vec<(&'static str, Unknown)> {
         let config = &self.server.config;
         let unknown = |name| {
@@ -168,7 +172,8 @@ impl Redis {
 
 #[doc(hidden)]
 impl ManifestSet {
-    /// The passwords that a container is given by Secrets and by variables of that name; which of them its Redis takes, only the server knows.
+    /// The passwords that a container is given by Secrets and by variables of that name; which of
+    /// them its Redis takes, only the server knows.
     #[must_use]
     pub fn passwords_of(&self, id: &ContainerId) -> Vec<Password> {
         let set = Index::of(self);
@@ -270,7 +275,8 @@ fn monitors(config: &Config) -> Vec<Monitor> {
         };
         match found.iter_mut().find(|other| other.name == monitor.name) {
             None => found.push(monitor),
-            // A script has a line for each of its branches: the one that says most is the one to judge.
+            // A script has a line for each of its branches: the one that says most is the one to
+            // judge.
             Some(other) if other.certainty() < monitor.certainty() => *other = monitor,
             Some(_) => {}
         }

@@ -28,7 +28,8 @@ impl<'s> ServiceLinks<'s> {
         found
     }
 
-    /// Which of the words in these texts are variables that Kubernetes sets for a Service of the namespace, such as `REDIS_PORT`.
+    /// Which of the words in these texts are variables that Kubernetes sets for a Service of the
+    /// namespace, such as `REDIS_PORT`.
     pub(super) fn service_variables<'t>(
         &self,
         container: &Container<'_>,
@@ -75,9 +76,11 @@ mod tests {
     use rstest::rstest;
 
     const SET: &str = "
-{ apiVersion: v1, kind: Service, metadata: { name: my-redis }, spec: { ports: [{ name: main, port: 6379 }] } }
+{ apiVersion: v1, kind: Service, metadata: { name: my-redis }, spec: { ports: [{ name: main, port: \
+                       6379 }] } }
 ---
-{ apiVersion: v1, kind: Service, metadata: { name: headless }, spec: { clusterIP: None, ports: [{ port: 6379 }] } }
+{ apiVersion: v1, kind: Service, metadata: { name: headless }, spec: { clusterIP: None, ports: [{ \
+                       port: 6379 }] } }
 ---
 { apiVersion: v1, kind: Pod, metadata: { name: p }, spec: { containers: [{ name: main }] } }
 ";

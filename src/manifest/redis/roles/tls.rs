@@ -8,7 +8,8 @@ use crate::manifest::{Container, ObjectKey, Place};
 pub struct Tls {
     /// The port on which it does.
     pub port: u16,
-    /// The Secret or ConfigMap with the certificate of the authority that the server itself trusts, and the key there; it may be in no file.
+    /// The Secret or ConfigMap with the certificate of the authority that the server itself trusts,
+    /// and the key there; it may be in no file.
     pub authority: Option<(ObjectKey, String)>,
     /// Where the port is set.
     pub place: Place,
@@ -25,7 +26,8 @@ impl Tls {
 }
 
 impl Server {
-    /// The port of its pods at which clients find it, and TLS where they must speak it: as the Service has it, else what is open.
+    /// The port of its pods at which clients find it, and TLS where they must speak it: as the
+    /// Service has it, else what is open.
     #[must_use]
     pub fn entrance(&self) -> (u16, Option<&Tls>) {
         let tls = self.tls.as_ref().filter(|_| {

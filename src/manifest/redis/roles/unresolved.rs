@@ -1,6 +1,7 @@
 //! Marks the parts of a text that only the running container knows.
 
-/// What stands for the dollar sign of something that only the running container knows; its text goes on to [`CLOSE`].
+/// What stands for the dollar sign of something that only the running container knows; its text
+/// goes on to [`CLOSE`].
 pub(super) const OPEN: char = '\u{1}';
 /// Where the text of something unknown ends.
 pub(super) const CLOSE: char = '\u{2}';

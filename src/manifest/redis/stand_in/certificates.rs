@@ -1,4 +1,5 @@
-//! Finds the certificates and keys that servers read and no file holds, if generated ones can stand in for them.
+//! Finds the certificates and keys that servers read and no file holds, if generated ones can stand
+//! in for them.
 
 use super::{references::Reference, values::words, x509};
 use crate::manifest::{
@@ -27,7 +28,8 @@ pub(crate) struct TlsFile {
     pub(crate) holder: ObjectKey,
     pub(crate) entry: String,
     part: PemPart,
-    /// The setting for a server, even if Redis uses the file as a client. Empty if only its name shows what it is.
+    /// The setting for a server, even if Redis uses the file as a client. Empty if only its name
+    /// shows what it is.
     setting: String,
 }
 
@@ -104,7 +106,8 @@ fn container_with_tls<'s>(set: &Index<'s>, server: &Server) -> Option<Container<
         .find(|container| container.pointer == server.id.pointer)
 }
 
-/// A pod that trusts a real CA or allows only RSA would refuse it, and that would look like a fault of the manifests.
+/// A pod that trusts a real CA or allows only RSA would refuse it, and that would look like a fault
+/// of the manifests.
 fn accepts_stand_in(set: &Index<'_>, server: &Server) -> bool {
     let Some(container) = container_with_tls(set, server) else { return false };
     let has_real_file =

@@ -24,7 +24,8 @@ struct Asked {
     generated: BTreeMap<String, String>,
 }
 
-/// Makes each object that is asked for and in no file; one that is in a file and lacks an entry is the team's own.
+/// Makes each object that is asked for and in no file; one that is in a file and lacks an entry is
+/// the team's own.
 pub(super) fn complete(draft: &mut Draft<'_>) {
     let references: Vec<Reference> = {
         let index = Index::of(&draft.set);
@@ -42,7 +43,11 @@ pub(super) fn complete(draft: &mut Draft<'_>) {
                 && doubted.insert((to.clone(), entry.clone()))
             {
                 let at = spots([&place]);
-                draft.remark(format!("{at} asks for {entry} of {} {}, which has none; it has {meant}: a typing error?", to.kind, to.name));
+                draft.remark(format!(
+                    "{at} asks for {entry} of {} {}, which has none; it has {meant}: a typing \
+                     error?",
+                    to.kind, to.name
+                ));
             }
             continue;
         }
@@ -95,7 +100,8 @@ pub(super) fn complete(draft: &mut Draft<'_>) {
     }
 }
 
-/// Gives each invented entry the value that the `other` version has for it, so that an upgrade invents no change. Returns their objects.
+/// Gives each invented entry the value that the `other` version has for it, so that an upgrade
+/// invents no change. Returns their objects.
 pub(crate) fn take_known_values(set: &mut ManifestSet, other: &ManifestSet) -> BTreeSet<ObjectKey> {
     let (other, mut taken) = (Index::of(other), BTreeSet::new());
     for object in set.objects.iter_mut().filter(|object| {
@@ -185,7 +191,8 @@ fn make(
             let by = format!("{} {} ({})", maker.kind(), maker.name(), spots([&maker.place]));
             (
                 format!(
-                    "{key} is in no file ({at}), and nothing here carries out {by}: made for this run{values}"
+                    "{key} is in no file ({at}), and nothing here carries out {by}: made for this \
+                     run{values}"
                 ),
                 maker.place.clone(),
             )

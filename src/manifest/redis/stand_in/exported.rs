@@ -51,7 +51,8 @@ pub(super) fn clean(draft: &mut Draft<'_>) {
                 pointers.insert(0, "/spec/volumeName".to_owned());
             }
             "Service" => {
-                // A cluster with other users, or another Service of the set, may hold the port already.
+                // A cluster with other users, or another Service of the set, may hold the port
+                // already.
                 let mut is_taken = |port: &Value| {
                     let number = port["nodePort"].as_u64().filter(|number| *number > 0);
                     number.is_some_and(|number| {
@@ -101,7 +102,8 @@ pub(super) fn clean(draft: &mut Draft<'_>) {
     draft.remark(words);
 }
 
-/// Whether a field holds more than nothing; a Service without an address (`None`) has none on purpose.
+/// Whether a field holds more than nothing; a Service without an address (`None`) has none on
+/// purpose.
 fn says_something(value: &Value) -> bool {
     match value {
         Value::Null => false,

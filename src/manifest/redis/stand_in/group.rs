@@ -1,4 +1,5 @@
-//! Containers that can write to the volumes of kind and not to a cloud's disk, which belongs to root.
+//! Containers that can write to the volumes of kind and not to a cloud's disk, which belongs to
+//! root.
 
 use super::{DISK, Draft, key, provisioners, provisioners::Storage, spots};
 use crate::manifest::{
@@ -8,7 +9,8 @@ use crate::manifest::{
 };
 use serde_json::Value;
 
-/// Remarks on each Redis that does not start as root, keeps its data on a claim and has no `fsGroup`.
+/// Remarks on each Redis that does not start as root, keeps its data on a claim and has no
+/// `fsGroup`.
 pub(super) fn check(draft: &mut Draft<'_>) {
     // Who is who is a long story; few sets have a candidate.
     if !draft
@@ -50,13 +52,16 @@ pub(super) fn check(draft: &mut Draft<'_>) {
         }
         let place = spots([&object.place_of(&at)]);
         draft.remark(format!(
-            "{} runs Redis as user {user} without fsGroup ({place}): it can write to kind's volumes and not to a cloud's disk, which belongs to root; set fsGroup: {user} in the pod's securityContext",
+            "{} runs Redis as user {user} without fsGroup ({place}): it can write to kind's \
+             volumes and not to a cloud's disk, which belongs to root; set fsGroup: {user} in the \
+             pod's securityContext",
             redis.server.id.workload
         ));
     }
 }
 
-/// The user other than root as whom a container starts in a pod without `fsGroup`, and the pointer to where that is written.
+/// The user other than root as whom a container starts in a pod without `fsGroup`, and the pointer
+/// to where that is written.
 fn user(container: &Container<'_>) -> Option<(u64, String)> {
     let (object, pod) = (container.workload.object, container.workload.pod_spec());
     if has(&object.json, &format!("{pod}/securityContext/fsGroup")) {
@@ -85,7 +90,8 @@ fn serves_all(draft: &Draft<'_>, class: &str) -> bool {
     draft.get(&key("StorageClass", "", class)).is_some_and(described)
 }
 
-/// Whether a container that runs first opens the volume to others, as charts with `volumePermissions` do.
+/// Whether a container that runs first opens the volume to others, as charts with
+/// `volumePermissions` do.
 fn gives_rights(container: &Container<'_>) -> bool {
     let words = ["/command", "/args"]
         .into_iter()

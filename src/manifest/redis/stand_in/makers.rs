@@ -1,4 +1,5 @@
-//! Objects of which an operator makes a Secret or ConfigMap: `SealedSecret`, `ExternalSecret`, `Certificate` and their like.
+//! Objects of which an operator makes a Secret or ConfigMap: `SealedSecret`, `ExternalSecret`,
+//! `Certificate` and their like.
 
 use super::key;
 use crate::manifest::{
@@ -21,7 +22,8 @@ pub(crate) struct Maker {
     pub(crate) leaves_it: bool,
 }
 
-/// Kinds with the pointer to the name of what they make; where that is not written, it bears their own name.
+/// Kinds with the pointer to the name of what they make; where that is not written, it bears their
+/// own name.
 const NAMES: &[(&str, &str)] = &[
     ("SealedSecret", "/spec/template/metadata/name"),
     ("ExternalSecret", "/spec/target/name"),

@@ -1,4 +1,5 @@
-//! Gives what lives outside a team's files a stand-in, so that their manifests start elsewhere; it knows no target and applies nothing.
+//! Gives what lives outside a team's files a stand-in, so that their manifests start elsewhere; it
+//! knows no target and applies nothing.
 
 pub(in crate::manifest) mod certificates;
 pub(in crate::manifest) mod configuration;
@@ -22,8 +23,9 @@ use std::collections::BTreeMap;
 
 /// The provisioner of kind and k3s: directories of a node, writable for everybody.
 pub const LOCAL_PATH: &str = "rancher.io/local-path";
-/// The provisioner of disks that behave as a cloud's do: file systems of their own, owned by root, to which `fsGroup` is applied. Only the
-/// local target has it. Parameters: `mode` (octal), `shared: "true"` (follows the pod to any node), `resizer: "true"` (expands).
+/// The provisioner of disks that behave as a cloud's do: file systems of their own, owned by root,
+/// to which `fsGroup` is applied. Only the local target has it. Parameters: `mode` (octal),
+/// `shared: "true"` (follows the pod to any node), `resizer: "true"` (expands).
 pub const DISK: &str = "redis-conformance.local/disk";
 
 /// What a cluster has that manifests may name.
@@ -46,9 +48,11 @@ pub struct Completed {
     pub remarks: Vec<String>,
 }
 
-/// Makes what the containers of a set ask for and no file holds, and changes what only another cluster could carry out.
+/// Makes what the containers of a set ask for and no file holds, and changes what only another
+/// cluster could carry out.
 ///
-/// What needs nothing stays as it is, and a completed set needs nothing more. References that look like typing errors are left alone.
+/// What needs nothing stays as it is, and a completed set needs nothing more. References that look
+/// like typing errors are left alone.
 #[must_use]
 pub fn complete(set: &ManifestSet, surroundings: &Surroundings<'_>) -> Completed {
     let mut draft = Draft::new(set.clone(), surroundings);
@@ -120,7 +124,8 @@ impl<'a> Draft<'a> {
         self.set.objects.push(object);
     }
 
-    /// Whether a name that no object has looks like a slip for that of another one, which is then said: the pod fails as it would elsewhere.
+    /// Whether a name that no object has looks like a slip for that of another one, which is then
+    /// said: the pod fails as it would elsewhere.
     fn is_typing_error(&mut self, kind: &str, namespace: &str, name: &str, place: &Place) -> bool {
         let Some(meant) = self
             .names(kind, namespace)

@@ -1,4 +1,5 @@
-//! Namespaces, service accounts and priority classes, which are only there to be named, and kinds that run as another one.
+//! Namespaces, service accounts and priority classes, which are only there to be named, and kinds
+//! that run as another one.
 
 use super::{Draft, spots};
 use crate::manifest::{
@@ -57,7 +58,8 @@ pub(super) fn complete(draft: &mut Draft<'_>) {
     }
     for (name, places) in runtimes {
         let remark = format!(
-            "RuntimeClass {name} ({}) needs nodes with that runtime: the usual one runs in its place",
+            "RuntimeClass {name} ({}) needs nodes with that runtime: the usual one runs in its \
+             place",
             spots(&places)
         );
         draft.remark(remark);

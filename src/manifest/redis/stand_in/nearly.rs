@@ -1,7 +1,8 @@
 //! Whether one name looks like a typing error of another.
 
-/// Whether two different names differ by one slip of the hand: a letter too many, too few or another, two letters swapped, or only by case
-/// and separators. Digits and short words distinguish things on purpose: `app-1` and `app-2`, `cache-eu` and `cache-us`.
+/// Whether two different names differ by one slip of the hand: a letter too many, too few or
+/// another, two letters swapped, or only by case and separators. Digits and short words distinguish
+/// things on purpose: `app-1` and `app-2`, `cache-eu` and `cache-us`.
 pub(in crate::manifest) fn is_nearly(one: &str, other: &str) -> bool {
     if one == other {
         return false;

@@ -1,4 +1,5 @@
-//! Conditions on nodes that no node of the cluster fulfils: a name pins to one node of it, a label that no node has is left out.
+//! Conditions on nodes that no node of the cluster fulfils: a name pins to one node of it, a label
+//! that no node has is left out.
 
 use super::{Draft, spots};
 use crate::manifest::{
@@ -80,8 +81,8 @@ pub(super) fn complete(draft: &mut Draft<'_>) {
 
 type StandIns = BTreeMap<String, (String, Vec<Place>)>;
 
-/// A node for each name that no node has. Different names get different nodes as long as there are some, so that pods which avoid one another
-/// find their places.
+/// A node for each name that no node has. Different names get different nodes as long as there are
+/// some, so that pods which avoid one another find their places.
 fn stand_ins(draft: &Draft<'_>, nodes: &[&Value]) -> StandIns {
     let mut names = StandIns::new();
     for object in &draft.set.objects {
@@ -230,7 +231,8 @@ fn label(condition: &Value) -> String {
     }
 }
 
-/// Pods that must be near others, or spread, by a label that no node has would find no place: then each node is a domain.
+/// Pods that must be near others, or spread, by a label that no node has would find no place: then
+/// each node is a domain.
 fn domains(object: &mut Object, spec: &str, all: &[Value], changed: &mut Changed) {
     let near = object.items_at(&format!("{spec}/affinity/podAffinity/{REQUIRED}"));
     let spread = object.items_at(&format!("{spec}/topologySpreadConstraints"));

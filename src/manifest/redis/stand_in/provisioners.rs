@@ -1,4 +1,5 @@
-//! What volumes of a storage class are, by the provisioner that makes them or, where no file names it, by the name that clouds give the class.
+//! What volumes of a storage class are, by the provisioner that makes them or, where no file names
+//! it, by the name that clouds give the class.
 
 /// How a volume behaves when its pod moves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -13,8 +14,9 @@ pub(super) enum Storage {
 
 use Storage::{Disk, Network, Node};
 
-/// Parts of provisioners' names and of the names of their classes. A class's name is padded with hyphens before it is searched: `-gp2-` is a
-/// whole word of it, `-nfs` the beginning of one. The first row that fits counts.
+/// Parts of provisioners' names and of the names of their classes. A class's name is padded with
+/// hyphens before it is searched: `-gp2-` is a whole word of it, `-nfs` the beginning of one. The
+/// first row that fits counts.
 const KNOWN: &[(Storage, &[&str], &[&str])] = &[
     // `managed-nfs-storage` is no managed disk.
     (Network, &["nfs"], &["-nfs"]),
@@ -81,7 +83,8 @@ pub(super) fn of_class(name: &str) -> Option<Storage> {
         .map(|(storage, ..)| *storage)
 }
 
-/// Whether the volumes of a class are disks with a file system of their own, by its provisioner or else by its name.
+/// Whether the volumes of a class are disks with a file system of their own, by its provisioner or
+/// else by its name.
 pub(crate) fn gives_disks(class: &str, provisioner: Option<&str>) -> bool {
     provisioner.map_or_else(|| of_class(class), of_provisioner) == Some(Disk)
 }

@@ -23,7 +23,8 @@ pub(crate) struct Reference {
 }
 
 impl Reference {
-    /// Those to Secrets and ConfigMaps. If a container takes the whole of one that is in no file, its entries are guessed.
+    /// Those to Secrets and ConfigMaps. If a container takes the whole of one that is in no file,
+    /// its entries are guessed.
     pub(crate) fn all_of(set: &Index<'_>, workload: &Workload<'_>) -> Vec<Self> {
         let mut found = Vec::new();
         for container in workload.containers() {
@@ -45,7 +46,8 @@ impl Reference {
         found
     }
 
-    /// The entries that are mounted by `subPath`. The kubelet mounts an empty folder for one that is missing.
+    /// The entries that are mounted by `subPath`. The kubelet mounts an empty folder for one that
+    /// is missing.
     pub(crate) fn by_sub_path(workload: &Workload<'_>) -> Vec<Self> {
         let mut found = Vec::new();
         for Mounted { whole, volume, items } in mounted(workload) {
@@ -74,7 +76,8 @@ impl Reference {
             .collect()
     }
 
-    /// Whether the files supply it, themselves or through an operator. `None` if they say nothing about the object.
+    /// Whether the files supply it, themselves or through an operator. `None` if they say nothing
+    /// about the object.
     pub(crate) fn is_met(
         &self,
         set: &Index<'_>,
@@ -237,7 +240,8 @@ impl Object {
     }
 }
 
-/// The files of a volume that its containers expect: by `subPath`, or because their words name them.
+/// The files of a volume that its containers expect: by `subPath`, or because their words name
+/// them.
 fn files(set: &Index<'_>, workload: &Workload<'_>, volume: &str) -> Vec<String> {
     let mut found = Vec::new();
     for container in workload.containers() {
@@ -255,7 +259,8 @@ fn files(set: &Index<'_>, workload: &Workload<'_>, volume: &str) -> Vec<String> 
     found
 }
 
-/// Every text that a container is given: its own fields, and the files of ConfigMaps in its volumes.
+/// Every text that a container is given: its own fields, and the files of ConfigMaps in its
+/// volumes.
 fn texts<'d>(set: &Index<'d>, container: &Container<'d>) -> Vec<&'d str> {
     let mut found = Vec::new();
     every_text(container.json, &mut found);

@@ -1,4 +1,5 @@
-//! Storage classes that no file describes or whose provisioner the cluster does not have, and claims that no file holds.
+//! Storage classes that no file describes or whose provisioner the cluster does not have, and
+//! claims that no file holds.
 
 use super::{
     DISK, Draft, LOCAL_PATH, key,
@@ -28,7 +29,8 @@ struct Asked {
     shared: bool,
 }
 
-/// Makes the claims and classes that are in no file, and gives those in a file a provisioner that the cluster has.
+/// Makes the claims and classes that are in no file, and gives those in a file a provisioner that
+/// the cluster has.
 pub(super) fn complete(draft: &mut Draft<'_>) {
     claims_in_no_file(draft);
     let own = draft
@@ -77,7 +79,10 @@ pub(super) fn complete(draft: &mut Draft<'_>) {
         let behaviour = provide(&mut class.json, storage, draft.surroundings.has_disks, own);
         let doubt = if known.is_some() { "this cluster does not have" } else { "is not known" };
         let at = spots([&class.place_of("/provisioner")]);
-        draft.remark(format!("StorageClass {name} has the provisioner {provisioner} ({at}), which {doubt}: {behaviour}"));
+        draft.remark(format!(
+            "StorageClass {name} has the provisioner {provisioner} ({at}), which {doubt}: \
+             {behaviour}"
+        ));
     }
 }
 
@@ -115,7 +120,8 @@ fn provide(class: &mut Value, storage: Storage, has_disks: bool, own: Option<&Va
         .to_owned()
 }
 
-/// The specifications of claims in an object: its own, its templates', those of volumes that live with their pod.
+/// The specifications of claims in an object: its own, its templates', those of volumes that live
+/// with their pod.
 fn specs(object: &Object) -> Vec<String> {
     if object.kind() == "PersistentVolumeClaim" {
         return vec!["/spec".to_owned()];
@@ -130,7 +136,8 @@ fn specs(object: &Object) -> Vec<String> {
     templates.chain(ephemeral).collect()
 }
 
-/// The classes that claims need, but for those whose volumes are in a file. Claims that no class of this cluster could serve are changed.
+/// The classes that claims need, but for those whose volumes are in a file. Claims that no class of
+/// this cluster could serve are changed.
 fn asked(draft: &mut Draft<'_>, own: Option<&Value>) -> BTreeMap<String, Asked> {
     // A volume that is bound to its claim already serves no other.
     let free =
@@ -190,7 +197,11 @@ fn asked(draft: &mut Draft<'_>, own: Option<&Value>) -> BTreeMap<String, Asked> 
         }
     }
     if !unmade.is_empty() {
-        draft.remark(format!("storageClassName \"\" ({}) asks for a volume that is in no file: the cluster makes one", spots(&unmade)));
+        draft.remark(format!(
+            "storageClassName \"\" ({}) asks for a volume that is in no file: the cluster makes \
+             one",
+            spots(&unmade)
+        ));
     }
     if !narrowed.is_empty() {
         let instead = if draft.surroundings.has_disks {
@@ -199,7 +210,8 @@ fn asked(draft: &mut Draft<'_>, own: Option<&Value>) -> BTreeMap<String, Asked> 
             "ReadWriteOnce stands in for it"
         };
         draft.remark(format!(
-            "accessModes ({}) ask for volumes on several nodes, which this cluster's own are not: {instead}",
+            "accessModes ({}) ask for volumes on several nodes, which this cluster's own are not: \
+             {instead}",
             spots(&narrowed)
         ));
     }
@@ -240,7 +252,8 @@ fn claims_in_no_file(draft: &mut Draft<'_>) {
         }
         let at = spots(&places);
         draft.remark(format!(
-            "PersistentVolumeClaim {namespace}/{name} is in no file ({at}): made for this run with the cluster's own class"
+            "PersistentVolumeClaim {namespace}/{name} is in no file ({at}): made for this run \
+             with the cluster's own class"
         ));
         let spec = json!({ "accessModes": ["ReadWriteOnce"], "resources": { "requests": { "storage": "1Gi" } } });
         let metadata = json!({ "name": name, "namespace": namespace });

@@ -74,9 +74,8 @@ fn a_secret_in_no_file_is_made_and_named_once() {
     let completed = on(&text, true);
     assert_eq!(
         completed.remarks,
-        [
-            "Secret default/redis-auth is in no file (r.yaml:15): made for this run with random values"
-        ]
+        ["Secret default/redis-auth is in no file (r.yaml:15): made for this run with random \
+          values"]
     );
     let password = entry(&completed, "Secret", "redis-auth", "password").expect("made");
     assert!(password.len() > 20 && password.chars().all(char::is_alphanumeric), "{password}");
@@ -130,7 +129,8 @@ fn entries_are_found_where_they_are_used(
 
 #[rstest]
 #[case::optional(
-    "env: [{name: PW, valueFrom: {secretKeyRef: {name: redis-auth, key: password, optional: true}}}]"
+    "env: [{name: PW, valueFrom: {secretKeyRef: {name: redis-auth, key: password, optional: \
+     true}}}]"
 )]
 #[case::optional_as_a_whole("envFrom: [{configMapRef: {name: settings, optional: true}}]")]
 #[case::nothing("stdin: true")]
@@ -141,40 +141,40 @@ fn what_is_not_needed_is_not_made(#[case] container: &str) {
 
 #[test]
 fn a_typing_error_is_asked_about_and_left_alone() {
-    let secret = "---\napiVersion: v1\nkind: Secret\nmetadata: {name: redis-auht}\nstringData: {pasword: x}\n";
+    let secret = "---\napiVersion: v1\nkind: Secret\nmetadata: {name: redis-auht}\nstringData: \
+                  {pasword: x}\n";
     let completed = on(&(redis("hostname: a", PASSWORD) + secret), true);
     assert_eq!(
         completed.remarks,
-        [
-            "r.yaml:14 asks for Secret redis-auth, which is in no file; redis-auht is: a typing error?"
-        ]
+        ["r.yaml:14 asks for Secret redis-auth, which is in no file; redis-auht is: a typing \
+          error?"]
     );
     let completed = on(&(redis("hostname: a", PASSWORD) + &secret.replace("auht", "auth")), true);
     assert_eq!(
         completed.remarks,
-        [
-            "r.yaml:14 asks for password of Secret redis-auth, which has none; it has pasword: a typing error?"
-        ]
+        ["r.yaml:14 asks for password of Secret redis-auth, which has none; it has pasword: a \
+          typing error?"]
     );
     assert_eq!(completed.set.objects.len(), 3);
 }
 
 #[test]
 fn a_sealed_secret_shows_what_is_in_it() {
-    let sealed = "---\napiVersion: bitnami.com/v1alpha1\nkind: SealedSecret\nmetadata: {name: redis-auth}\nspec: {encryptedData: {password: AgB, other: AgC}}\n";
+    let sealed = "---\napiVersion: bitnami.com/v1alpha1\nkind: SealedSecret\nmetadata: {name: \
+                  redis-auth}\nspec: {encryptedData: {password: AgB, other: AgC}}\n";
     let completed = on(&(redis("hostname: a", PASSWORD) + sealed), true);
     assert_eq!(
         completed.remarks,
-        [
-            "Secret default/redis-auth is in no file (r.yaml:14), and nothing here carries out SealedSecret redis-auth (r.yaml:21): made for this run with random values"
-        ]
+        ["Secret default/redis-auth is in no file (r.yaml:14), and nothing here carries out \
+          SealedSecret redis-auth (r.yaml:21): made for this run with random values"]
     );
     assert!(entry(&completed, "Secret", "redis-auth", "other").is_some());
 }
 
 fn claim(class: &str, mode: &str) -> String {
     format!(
-        "apiVersion: v1\nkind: PersistentVolumeClaim\nmetadata: {{name: data}}\nspec:\n  accessModes: [{mode}]\n  {class}\n  resources: {{requests: {{storage: 1Gi}}}}\n"
+        "apiVersion: v1\nkind: PersistentVolumeClaim\nmetadata: {{name: data}}\nspec:\n  \
+         accessModes: [{mode}]\n  {class}\n  resources: {{requests: {{storage: 1Gi}}}}\n"
     )
 }
 
@@ -213,7 +213,8 @@ fn a_class_gets_a_provisioner_that_is_there(
     #[case] words: &str,
 ) {
     let class = format!(
-        "---\napiVersion: storage.k8s.io/v1\nkind: StorageClass\nmetadata: {{name: a}}\nprovisioner: {given}\nallowVolumeExpansion: true\n"
+        "---\napiVersion: storage.k8s.io/v1\nkind: StorageClass\nmetadata: {{name: \
+         a}}\nprovisioner: {given}\nallowVolumeExpansion: true\n"
     );
     let completed = on(&(claim("storageClassName: a", "ReadWriteOnce") + &class), true);
     assert_eq!(at(&completed, "StorageClass", "a", "/provisioner"), Some(&json!(here)));
@@ -253,9 +254,8 @@ fn a_claim_in_no_file_is_made() {
     );
     assert_eq!(
         completed.remarks,
-        [
-            "PersistentVolumeClaim default/redis-data is in no file (r.yaml:9): made for this run with the cluster's own class"
-        ]
+        ["PersistentVolumeClaim default/redis-data is in no file (r.yaml:9): made for this run \
+          with the cluster's own class"]
     );
 }
 
@@ -312,7 +312,8 @@ fn a_name_pins_to_a_node_and_an_unknown_label_is_left_out() {
 fn a_required_affinity_chooses_some_node(#[case] given: &str, #[case] expected: Value) {
     let required = "requiredDuringSchedulingIgnoredDuringExecution";
     let spec = format!(
-        "affinity: {{nodeAffinity: {{{required}: {{nodeSelectorTerms: [{{matchExpressions: {given}}}]}}}}}}"
+        "affinity: {{nodeAffinity: {{{required}: {{nodeSelectorTerms: [{{matchExpressions: \
+         {given}}}]}}}}}}"
     );
     let completed = on(&redis(&spec, "stdin: true"), true);
     let at = at(
@@ -320,7 +321,8 @@ fn a_required_affinity_chooses_some_node(#[case] given: &str, #[case] expected: 
         "Deployment",
         "redis",
         &format!(
-            "/spec/template/spec/affinity/nodeAffinity/{required}/nodeSelectorTerms/0/matchExpressions"
+            "/spec/template/spec/affinity/nodeAffinity/{required}/nodeSelectorTerms/0/\
+             matchExpressions"
         ),
     );
     assert_eq!(at.cloned().unwrap_or_default(), expected);
@@ -328,7 +330,9 @@ fn a_required_affinity_chooses_some_node(#[case] given: &str, #[case] expected: 
 
 #[test]
 fn fields_of_another_cluster_are_left_out_with_one_remark() {
-    let service = "---\napiVersion: v1\nkind: Service\nmetadata: {name: a}\nspec: {clusterIP: 10.0.0.7, clusterIPs: [10.0.0.7], ports: [{port: 1}]}\n---\napiVersion: v1\nkind: Service\nmetadata: {name: b}\nspec: {clusterIP: None}\n";
+    let service = "---\napiVersion: v1\nkind: Service\nmetadata: {name: a}\nspec: {clusterIP: \
+                   10.0.0.7, clusterIPs: [10.0.0.7], ports: [{port: 1}]}\n---\napiVersion: \
+                   v1\nkind: Service\nmetadata: {name: b}\nspec: {clusterIP: None}\n";
     let completed = on(&(claim("volumeName: pvc-1", "ReadWriteOnce") + service), true);
     assert_eq!(
         completed.remarks,
@@ -406,16 +410,31 @@ fn a_share_of_a_pod_becomes_a_claim() {
 /// Whatever is put together of these needs one completion only.
 #[test]
 fn a_completed_set_needs_nothing_more() {
-    let spec = "nodeSelector: {disk: ssd, kubernetes.io/hostname: w}\n      serviceAccountName: app\n      volumes: [{name: v, secret: {secretName: files}}, {name: n, nfs: {server: a, path: /}}, {name: c, persistentVolumeClaim: {claimName: data}}]";
+    let spec = "nodeSelector: {disk: ssd, kubernetes.io/hostname: w}\n      serviceAccountName: \
+                app\n      volumes: [{name: v, secret: {secretName: files}}, {name: n, nfs: \
+                {server: a, path: /}}, {name: c, persistentVolumeClaim: {claimName: data}}]";
     let documents = [
-        redis(spec, &format!("{PASSWORD}\n        envFrom: [{{configMapRef: {{name: settings}}}}]\n        args: [$(REDIS_URL), $(X)]")),
-        redis("nodeName: w9\n      securityContext: {runAsUser: 5}", "stdin: true").replace("name: redis}", "name: other, namespace: shop}"),
+        redis(
+            spec,
+            &format!(
+                "{PASSWORD}\n        envFrom: [{{configMapRef: {{name: settings}}}}]\n        \
+                 args: [$(REDIS_URL), $(X)]"
+            ),
+        ),
+        redis("nodeName: w9\n      securityContext: {runAsUser: 5}", "stdin: true")
+            .replace("name: redis}", "name: other, namespace: shop}"),
         claim("storageClassName: gp3", "ReadWriteOnce"),
         claim("storageClassName: ''", "ReadWriteMany").replace("name: data", "name: b"),
-        claim("volumeName: gone", "ReadWriteMany").replace("name: data", "name: c, uid: u, resourceVersion: '7'"),
-        "apiVersion: storage.k8s.io/v1\nkind: StorageClass\nmetadata: {name: gp3}\nprovisioner: ebs.csi.aws.com\nparameters: {type: gp3}\n".to_owned(),
+        claim("volumeName: gone", "ReadWriteMany")
+            .replace("name: data", "name: c, uid: u, resourceVersion: '7'"),
+        "apiVersion: storage.k8s.io/v1\nkind: StorageClass\nmetadata: {name: gp3}\nprovisioner: \
+         ebs.csi.aws.com\nparameters: {type: gp3}\n"
+            .to_owned(),
         "apiVersion: v1\nkind: Secret\nmetadata: {name: redis-auht}\n".to_owned(),
-        "apiVersion: v1\nkind: PersistentVolume\nmetadata: {name: v}\nspec: {local: {path: /x}, nodeAffinity: {required: {nodeSelectorTerms: [{matchExpressions: [{key: kubernetes.io/hostname, operator: In, values: [minikube]}]}]}}}\n".to_owned(),
+        "apiVersion: v1\nkind: PersistentVolume\nmetadata: {name: v}\nspec: {local: {path: /x}, \
+         nodeAffinity: {required: {nodeSelectorTerms: [{matchExpressions: [{key: \
+         kubernetes.io/hostname, operator: In, values: [minikube]}]}]}}}\n"
+            .to_owned(),
     ];
     for chosen in 0_u32..1 << documents.len() {
         let some = documents

@@ -1,4 +1,5 @@
-//! What stands in an entry that no file holds: the address of the set's own Redis where its name asks for one, else a random word.
+//! What stands in an entry that no file holds: the address of the set's own Redis where its name
+//! asks for one, else a random word.
 
 use crate::{
     base::{

@@ -1,4 +1,5 @@
-//! Volumes that files describe and that lie elsewhere: a cloud's disk, an NFS export, a directory that a node must have.
+//! Volumes that files describe and that lie elsewhere: a cloud's disk, an NFS export, a directory
+//! that a node must have.
 
 use super::{DISK, Draft, provisioners, provisioners::Storage, spots, storage::NETWORK};
 use crate::manifest::{
@@ -39,7 +40,10 @@ pub(super) fn replace(draft: &mut Draft<'_>) {
                 );
             }
         } else if let Some(source) = outside(object) {
-            remarks.push(format!("{key} ({at}) lies outside this cluster ({source}): an empty volume stands in for it"));
+            remarks.push(format!(
+                "{key} ({at}) lies outside this cluster ({source}): an empty volume stands in for \
+                 it"
+            ));
             if draft.surroundings.has_disks {
                 let mode = if is_network(object, &source) { "0777" } else { "0755" };
                 pointer::remove(&mut object.json, &format!("/spec/{source}"));
@@ -81,7 +85,8 @@ fn is_network(volume: &Object, source: &str) -> bool {
     SHARES.contains(&source) || provisioners::of_provisioner(driver) == Some(Storage::Network)
 }
 
-/// A share that a pod mounts by itself becomes a claim: that works on each cluster, and all that name it still see the same files.
+/// A share that a pod mounts by itself becomes a claim: that works on each cluster, and all that
+/// name it still see the same files.
 fn shares(draft: &mut Draft<'_>) {
     let mut claims: Vec<(String, String, String, Place)> = Vec::new();
     for object in &mut draft.set.objects {

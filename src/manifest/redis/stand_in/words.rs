@@ -8,8 +8,8 @@ const USUAL: &[&str] = &[
     "PPID", "PWD", "RANDOM", "SECONDS", "SHELL", "TERM", "TMPDIR", "UID", "USER",
 ];
 
-/// The variables that texts use as `$NAME`, `${NAME}` or `$(NAME)` and do not set themselves. One with a default of its own (`${NAME:-0}`) is
-/// not needed.
+/// The variables that texts use as `$NAME`, `${NAME}` or `$(NAME)` and do not set themselves. One
+/// with a default of its own (`${NAME:-0}`) is not needed.
 pub(super) fn variables(texts: &[&str]) -> BTreeSet<String> {
     let mut found = BTreeSet::new();
     for text in texts {

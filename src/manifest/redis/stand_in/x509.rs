@@ -1,4 +1,5 @@
-//! Issues throw-away certificates. One CA signs all of a run, so that the pods of two versions trust each other.
+//! Issues throw-away certificates. One CA signs all of a run, so that the pods of two versions
+//! trust each other.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use ring::{
@@ -42,7 +43,8 @@ static CA_CERTIFICATE: LazyLock<String> =
 /// By their hosts. Signatures are random, and equal manifests must get equal stand-ins.
 static ISSUED: Mutex<BTreeMap<BTreeSet<String>, String>> = Mutex::new(BTreeMap::new());
 
-/// A certificate for these hosts and for loopback, followed by that of the CA. It serves servers and clients, and as a CA file.
+/// A certificate for these hosts and for loopback, followed by that of the CA. It serves servers
+/// and clients, and as a CA file.
 pub(super) fn chain(hosts: &BTreeSet<String>) -> String {
     let mut names = [der(DNS_NAME, b"localhost"), der(IP_ADDRESS, &[127, 0, 0, 1])].concat();
     names.extend(hosts.iter().flat_map(|host| der(DNS_NAME, host.as_bytes())));

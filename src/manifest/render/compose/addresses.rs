@@ -1,4 +1,5 @@
-//! The fixed addresses of a project, and the names and ports of its host. They exist only inside a run.
+//! The fixed addresses of a project, and the names and ports of its host. They exist only inside a
+//! run.
 
 use super::{Project, port::Port, service::replicas};
 use crate::{
@@ -28,7 +29,8 @@ const PEER_SETTINGS: [&str; 5] =
 /// How far the bus of a Cluster node is above its port by default.
 const BUS_OFFSET: u16 = 10_000;
 
-/// An address that is taken as the host's, because the servers use it only with ports that the project publishes.
+/// An address that is taken as the host's, because the servers use it only with ports that the
+/// project publishes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct AssumedHost {
     pub(crate) address: Ipv4Addr,
@@ -42,7 +44,8 @@ impl AssumedHost {
         let unknown =
             if self.variable.is_some() { "is unset" } else { "is the address of no service" };
         let text = format!(
-            "{name} {unknown}, and the project publishes each port that Redis uses with it; here it leads to those ports"
+            "{name} {unknown}, and the project publishes each port that Redis uses with it; here \
+             it leads to those ports"
         );
         Assumption::new(Kind::Interpreted, Effect::Helps, format!("that {name} is the host"), text)
     }
@@ -64,7 +67,8 @@ pub(crate) struct Wiring {
     pub(crate) address: Option<Ipv4Addr>,
     /// Its `extra_hosts`.
     pub(crate) hosts: BTreeMap<String, Ipv4Addr>,
-    /// Its TCP ports by those of the host. It is empty unless a service of the project uses the host.
+    /// Its TCP ports by those of the host. It is empty unless a service of the project uses the
+    /// host.
     pub(crate) published: BTreeMap<u16, u16>,
     /// The names of the host that it uses.
     pub(crate) host_names: Vec<String>,
@@ -304,7 +308,8 @@ impl Project {
         all
     }
 
-    /// The one address of the servers that no container has, if all signs say that it is the host's.
+    /// The one address of the servers that no container has, if all signs say that it is the
+    /// host's.
     fn assumed_host(&self, contacts: &[Contact<'_>]) -> Option<AssumedHost> {
         let variables = self.announced_variables();
         let is_unknown = |address: Ipv4Addr| {
@@ -412,7 +417,8 @@ impl Project {
                 services.iter().find(|(_, other)| fixed_addresses(other).contains(&address))
             {
                 let reason = format!(
-                    "{name} uses the fixed address {address}, which {other} cannot get here; to test it, use the name {other}"
+                    "{name} uses the fixed address {address}, which {other} cannot get here; to \
+                     test it, use the name {other}"
                 );
                 return Some((self.place(other, "networks", ""), reason));
             }
@@ -426,12 +432,14 @@ impl Project {
             !addresses.leads_somewhere(*address) && !self.is_of_container(*address)
         })?;
         let reason = format!(
-            "{name} uses the address {address}, which no service has; if it is that of the host, write {HOST_NAME}"
+            "{name} uses the address {address}, which no service has; if it is that of the host, \
+             write {HOST_NAME}"
         );
         Some((self.place(name, "", ""), reason))
     }
 
-    /// Whether a network of the project has the address for its containers. The first of a subnet is the host's.
+    /// Whether a network of the project has the address for its containers. The first of a subnet
+    /// is the host's.
     fn is_of_container(&self, address: Ipv4Addr) -> bool {
         let mut ranges = map(&self.model, "/networks")
             .values()

@@ -1,4 +1,5 @@
-//! Records what a service has besides its settings: code that is built, a job library, and env files or variables that are missing.
+//! Records what a service has besides its settings: code that is built, a job library, and env
+//! files or variables that are missing.
 
 use super::Project;
 use crate::{
@@ -12,7 +13,8 @@ use crate::{
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-/// The key in `Object::places` of a service's `build`. Below it is the line that names its job library.
+/// The key in `Object::places` of a service's `build`. Below it is the line that names its job
+/// library.
 const BUILD: &str = "/build";
 /// The same for an `env_file` that does not exist.
 const MISSING_ENV_FILE: &str = "/env_file";

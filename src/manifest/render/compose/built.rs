@@ -1,4 +1,5 @@
-//! The image of a service that has `build` and no `image`, and the mounts that lie over an application's code.
+//! The image of a service that has `build` and no `image`, and the mounts that lie over an
+//! application's code.
 
 use super::Project;
 use crate::{
@@ -11,7 +12,8 @@ use crate::{
 use serde_json::Value;
 use std::path::Path;
 
-/// The project and the service follow. Compose's own name, such as `redis-exporter` in a folder `redis`, could be taken for a known image.
+/// The project and the service follow. Compose's own name, such as `redis-exporter` in a folder
+/// `redis`, could be taken for a known image.
 const REFERENCE: &str = "compose-build:";
 /// The key of `images:` that stands for every built service.
 const ANY_SERVICE: &str = "built.invalid/application";
@@ -64,7 +66,8 @@ impl BuiltImage {
 
     pub(crate) fn remedy(&self) -> String {
         format!(
-            "run `docker compose build {0}`, or name a program in redis-conformance.yaml:  images: {{ {0}: ./program }}",
+            "run `docker compose build {0}`, or name a program in redis-conformance.yaml:  \
+             images: {{ {0}: ./program }}",
             self.service
         )
     }

@@ -60,14 +60,17 @@ pub(crate) enum Development {
     Named,
     /// A service has an option for developers, nothing restarts, and Redis has no volume.
     Debugged,
-    /// The project builds an application and restarts nothing, and Redis is published and not set up to keep data.
+    /// The project builds an application and restarts nothing, and Redis is published and not set
+    /// up to keep data.
     Likely,
-    /// The name of its overlay or values file. Such a cluster is still shared, so only its data does not matter.
+    /// The name of its overlay or values file. Such a cluster is still shared, so only its data
+    /// does not matter.
     Overlay,
 }
 
 impl Development {
-    /// Whether it still holds if the user states the use, or if the user or a client's setting names it.
+    /// Whether it still holds if the user states the use, or if the user or a client's setting
+    /// names it.
     pub(crate) fn outweighs(self, is_stated: bool, is_written: bool) -> bool {
         match self {
             Self::Named => true,
@@ -89,7 +92,8 @@ impl Object {
             .find_map(|(key, development)| self.places.contains_key(key).then_some(development))
     }
 
-    /// Whether its Compose project is meant to keep running: it is named for production, or restarts a service after a reboot.
+    /// Whether its Compose project is meant to keep running: it is named for production, or
+    /// restarts a service after a reboot.
     pub(crate) fn runs_unattended(&self) -> bool {
         self.places.contains_key(UNATTENDED)
     }
@@ -157,7 +161,8 @@ fn has_option_for_developers(service: &Value) -> bool {
         || words.windows(2).any(|pair| pair == ["--enable-debug-command", "yes"])
 }
 
-/// The path below the root of its repository, or else below the current folder. Folders above those say nothing: `~/dev/shop`.
+/// The path below the root of its repository, or else below the current folder. Folders above those
+/// say nothing: `~/dev/shop`.
 fn within_repository(file: &Path, root: &Root) -> PathBuf {
     let here = root.folder().unwrap_or_default();
     let path = files::normal(&here.join(file));

@@ -67,7 +67,8 @@ impl Endpoint {
 }
 
 pub(in crate::manifest) enum Lookup<'s> {
-    /// The Services of the containers at that address, and their port if a published one leads to it.
+    /// The Services of the containers at that address, and their port if a published one leads to
+    /// it.
     Containers(Vec<&'s Object>, Option<u16>),
     /// These have the name, but not for this client.
     Apart(Vec<&'s Object>, String, Source),

@@ -1,4 +1,5 @@
-//! Recognises a service that is built on a Redis image, and finds the files that go into it. It builds nothing.
+//! Recognises a service that is built on a Redis image, and finds the files that go into it. It
+//! builds nothing.
 
 use super::{
     Project,
@@ -24,7 +25,8 @@ use std::{
 
 /// An image's name is shorter, and arguments that double each other end here.
 const LONGEST_VALUE: usize = 1024;
-/// The fields of `build` that change the image, besides the paths of its context and its Dockerfile.
+/// The fields of `build` that change the image, besides the paths of its context and its
+/// Dockerfile.
 const OPTIONS: [&str; 4] = ["args", "target", "dockerfile_inline", "additional_contexts"];
 
 pub(super) struct RedisBuild {
@@ -92,7 +94,8 @@ impl RedisBuild {
     }
 }
 
-/// A hash of the [`OPTIONS`] of a `build`, whatever their form and order. An argument may be a secret.
+/// A hash of the [`OPTIONS`] of a `build`, whatever their form and order. An argument may be a
+/// secret.
 pub(super) fn digest_of_options(build: &Value) -> String {
     let mut hash = Sha256::new();
     for field in OPTIONS {

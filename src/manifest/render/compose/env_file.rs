@@ -27,7 +27,8 @@ enum Statement<'t> {
     Invalid,
 }
 
-/// Adds the variables of a file to `own`. Values see `outer` first, then `own`. Returns the first line that was skipped as invalid.
+/// Adds the variables of a file to `own`. Values see `outer` first, then `own`. Returns the first
+/// line that was skipped as invalid.
 pub(super) fn parse(
     (file, text): (&Path, &str),
     format: Format,
@@ -154,7 +155,8 @@ mod tests {
 
     #[test]
     fn an_env_file_has_quotes_comments_and_earlier_variables() {
-        let text = "\u{feff}# note\r\nexport A = 1 # one\r\nB='$A # b'\r\nC=\"${A}\\\"\" # c\r\nD=x#y\r\nE\r\n";
+        let text = "\u{feff}# note\r\nexport A = 1 # one\r\nB='$A # b'\r\nC=\"${A}\\\"\" # \
+                    c\r\nD=x#y\r\nE\r\n";
         assert_eq!(parsed(text).0, ["A=1", "B=$A # b", "C=1\"", "D=x#y"]);
     }
 

@@ -71,7 +71,8 @@ impl Environment {
         self.process.retain(|name, value| name != PROJECT_NAME || !value.is_empty());
     }
 
-    /// Adds the variables of a file to `own`. Returns whether it could be read: it may be absent or encrypted.
+    /// Adds the variables of a file to `own`. Returns whether it could be read: it may be absent or
+    /// encrypted.
     fn read(
         &mut self,
         file: &Path,
@@ -99,7 +100,8 @@ impl Environment {
         Ok(true)
     }
 
-    /// The variables of a project: those of the one that includes it, then those of its files. Files that are `named_at` a line are required.
+    /// The variables of a project: those of the one that includes it, then those of its files.
+    /// Files that are `named_at` a line are required.
     pub(super) fn of_project(
         &mut self,
         files: &[PathBuf],
@@ -139,7 +141,8 @@ impl Environment {
         Ok(sample)
     }
 
-    /// The `environment` of a service over the variables of its env files, which are named at `place`.
+    /// The `environment` of a service over the variables of its env files, which are named at
+    /// `place`.
     pub(super) fn of_service(
         &mut self,
         service: &Value,
@@ -165,7 +168,8 @@ impl Environment {
             .collect())
     }
 
-    /// The sample of a missing env file, and the passwords that the service's commands expect of it.
+    /// The sample of a missing env file, and the passwords that the service's commands expect of
+    /// it.
     fn stand_in(
         &mut self,
         file: &Path,

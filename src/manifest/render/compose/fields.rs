@@ -1,4 +1,5 @@
-//! The class of each field of a service: enforced, without effect on a verdict, or ignored with a record.
+//! The class of each field of a service: enforced, without effect on a verdict, or ignored with a
+//! record.
 
 use super::{
     Project, annotate,
@@ -23,20 +24,26 @@ use sha2::{Digest as _, Sha256};
 use std::path::Path;
 
 /// Where one of these cannot be enforced, Redis has an obstacle or a record.
-const ENFORCED: &str = "build cap_add cap_drop command configs container_name depends_on deploy entrypoint env_file environment expose extends \
-    extra_hosts group_add healthcheck hostname image links mem_limit network_mode networks ports read_only restart scale secrets \
-    stop_grace_period tmpfs user volumes volumes_from working_dir";
+const ENFORCED: &str = "build cap_add cap_drop command configs container_name depends_on deploy \
+                        entrypoint env_file environment expose extends extra_hosts group_add \
+                        healthcheck hostname image links mem_limit network_mode networks ports \
+                        read_only restart scale secrets stop_grace_period tmpfs user volumes \
+                        volumes_from working_dir";
 
 /// These change nothing of what a Redis keeps or whom it answers.
-const WITHOUT_EFFECT: &str = "annotations attach cgroup cpu_count cpu_percent cpu_period cpu_rt_period cpu_rt_runtime cpu_shares \
-    credential_spec develop device_cgroup_rules gpus init ipc isolation label_file labels logging mac_address mem_reservation models \
-    oom_score_adj platform profiles pull_policy pull_refresh_after stdin_open tty";
+const WITHOUT_EFFECT: &str = "annotations attach cgroup cpu_count cpu_percent cpu_period \
+                              cpu_rt_period cpu_rt_runtime cpu_shares credential_spec develop \
+                              device_cgroup_rules gpus init ipc isolation label_file labels \
+                              logging mac_address mem_reservation models oom_score_adj platform \
+                              profiles pull_policy pull_refresh_after stdin_open tty";
 
-/// The prefix of the annotations of ignored fields. Each has a digest of its value, so that `gate` sees a change.
+/// The prefix of the annotations of ignored fields. Each has a digest of its value, so that `gate`
+/// sees a change.
 const IGNORED: &str = "ignored.redis-conformance.io/";
 /// The prefix of the locations of such fields in a service that is no Redis or Sentinel.
 const IGNORED_IN_APPLICATION: &str = "ignored-in-application/";
-/// The key for another service that changes the data or the persistence of Redis at each `up`. A run does not repeat that.
+/// The key for another service that changes the data or the persistence of Redis at each `up`. A
+/// run does not repeat that.
 const SETUP: &str = "setup-by-client";
 /// Redis has fewer threads and child processes than this.
 const ENOUGH_PROCESSES: i64 = 32;
@@ -253,7 +260,8 @@ fn keeps_content(command: &roles::Command) -> bool {
     }
 }
 
-/// Whether a service that starts with the project flushes the Redis of this name, or sets its persistence.
+/// Whether a service that starts with the project flushes the Redis of this name, or sets its
+/// persistence.
 fn changes_what_is_kept(service: &Value, redis: &str) -> bool {
     const CHANGES: [&str; 5] = [
         "flushall",
@@ -390,7 +398,8 @@ impl Object {
             .filter_map(|row| Some((row, self.places.get(&format!("{IGNORED}{}", row.key))?)))
     }
 
-    /// The records of a Compose service that is no Redis or Sentinel. Their effects are those on the service itself.
+    /// The records of a Compose service that is no Redis or Sentinel. Their effects are those on
+    /// the service itself.
     pub(crate) fn ignored_fields_of_application(&self) -> Vec<Assumption> {
         let mut records = Vec::new();
         for row in rows_of_application().filter(|_| self.is_of_compose()) {

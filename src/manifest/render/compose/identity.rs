@@ -1,6 +1,8 @@
-//! Records the names by which commands of Docker mean a service: its project, its files, its containers and its bind mounts.
+//! Records the names by which commands of Docker mean a service: its project, its files, its
+//! containers and its bind mounts.
 //!
-//! They are kept in `Object::places`, because a copy of the project in another folder must give equal objects.
+//! They are kept in `Object::places`, because a copy of the project in another folder must give
+//! equal objects.
 
 use super::dockerfile::digest_of_options;
 use crate::manifest::{
@@ -66,7 +68,8 @@ pub(super) fn record(
 }
 
 impl ManifestSet {
-    /// The folders of this machine in which the user's own Redis keeps its data. A scenario has a volume in their place.
+    /// The folders of this machine in which the user's own Redis keeps its data. A scenario has a
+    /// volume in their place.
     pub(crate) fn bound_data_folders(&self) -> Vec<PathBuf> {
         let mut folders = Vec::new();
         for redis in Roles::of(self).redis {

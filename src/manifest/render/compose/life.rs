@@ -1,4 +1,5 @@
-//! What Docker does with the container of a service, and no field of a pod can say. A target that is its own kubelet carries it out.
+//! What Docker does with the container of a service, and no field of a pod can say. A target that
+//! is its own kubelet carries it out.
 
 use super::{
     Project, Restart, VOLUME,
@@ -20,7 +21,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::collections::BTreeMap;
 
-/// The start of the key in `Object::places` that has the [`Life`] as JSON. Variants that differ only in it stay equal objects.
+/// The start of the key in `Object::places` that has the [`Life`] as JSON. Variants that differ
+/// only in it stay equal objects.
 const LIFE: &str = "/compose-life/";
 /// Has the [`Life`] as JSON where the places of an object are lost: in a file, a hash or a pod.
 pub(crate) const LIFE_ANNOTATION: &str = "redis-conformance.io/compose-life";
@@ -33,7 +35,8 @@ pub(crate) struct Life {
     pub(crate) depends_on: BTreeMap<String, Dependency>,
     /// Folders that are empty at each start.
     pub(crate) tmpfs: Vec<String>,
-    /// The mount points of bound folders that are missing on the host. Docker creates those for root.
+    /// The mount points of bound folders that are missing on the host. Docker creates those for
+    /// root.
     pub(crate) root_folders: Vec<String>,
     /// The mount points of named volumes whose data `down --volumes` leaves alone.
     pub(crate) external_volumes: Vec<String>,
@@ -101,7 +104,8 @@ impl Project {
 
     fn restart_of(&self, name: &str, server: Option<&Server>) -> Restart {
         let service = &self.model["services"][name];
-        // A server that daemonizes exits with 0 at its start. It is retried like any other that fails there.
+        // A server that daemonizes exits with 0 at its start. It is retried like any other that
+        // fails there.
         if self.starts_after_reboot(name, service)
             || server.is_some_and(|server| server.config.is_on("daemonize", false))
         {
@@ -175,11 +179,13 @@ impl Object {
         self.annotation(VOLUME)?.strip_prefix("volume ")?.split(',').next()
     }
 
-    /// The records for a service on a cluster, whose kubelet gives a container new files at each start.
+    /// The records for a service on a cluster, whose kubelet gives a container new files at each
+    /// start.
     pub(crate) fn files_lost_on_cluster(&self, on_pass: Effect) -> [Assumption; 2] {
         let files = format!("the files of {}", self.subject());
         let text = format!(
-            "on a cluster a restart keeps only the volumes, and Docker also keeps {files}; use the target local or docker"
+            "on a cluster a restart keeps only the volumes, and Docker also keeps {files}; use \
+             the target local or docker"
         );
         let of_pass = Assumption::new(Kind::LostFiles, on_pass, &files, &text);
         [of_pass, Assumption::hindering(Kind::LostFiles, files, text).about(Topic::MissingFile)]

@@ -3,7 +3,8 @@
 use serde_json::{Map, Value};
 use std::collections::HashMap;
 
-/// Takes the tags `!reset` and `!override` out of a document. Returns a tree of its keys, with `true` at each field that had one.
+/// Takes the tags `!reset` and `!override` out of a document. Returns a tree of its keys, with
+/// `true` at each field that had one.
 pub(super) fn take_tags(value: &mut Value) -> Value {
     if let Some(inner) = value.get_mut("!override") {
         *value = inner.take();

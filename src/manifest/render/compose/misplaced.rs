@@ -62,7 +62,8 @@ impl Project {
         }
     }
 
-    /// A named volume is, unless something shows another purpose. A folder of the host must also look like a data directory.
+    /// A named volume is, unless something shows another purpose. A folder of the host must also
+    /// look like a data directory.
     fn is_meant_for_data(&self, name: &str, mount: &Value, redis: &Redis) -> bool {
         let (service, source, target) =
             (&self.model["services"][name], text(mount, "/source"), text(mount, "/target"));
@@ -95,7 +96,8 @@ impl Project {
 }
 
 impl Object {
-    /// Where a Compose service mounts the volume for its data, if Redis writes elsewhere: the path in the container, and the line.
+    /// Where a Compose service mounts the volume for its data, if Redis writes elsewhere: the path
+    /// in the container, and the line.
     pub(crate) fn misplaced_volume(&self) -> Option<(&str, Place)> {
         let (at, mount) =
             self.items_at(MOUNTS).find(|(_, mount)| mount["name"] == MISPLACED_VOLUME)?;

@@ -1,4 +1,5 @@
-//! Docker Compose files as manifest sets: each service becomes a Deployment, and a Service under its name. It runs no container.
+//! Docker Compose files as manifest sets: each service becomes a Deployment, and a Service under
+//! its name. It runs no container.
 
 mod addresses;
 mod application;
@@ -94,19 +95,22 @@ pub(crate) use storage::{
 pub(crate) use volume_names::with_claim_names_of;
 pub(crate) use words::in_compose_words;
 
-/// The label by which Docker Compose marks what belongs to a service; its value is the service's name.
+/// The label by which Docker Compose marks what belongs to a service; its value is the service's
+/// name.
 pub(crate) const SERVICE: &str = "com.docker.compose.service";
 /// The annotation of a ConfigMap that holds a bound file or folder, with its path in the project.
 pub(crate) const BOUND_PATH: &str = "redis-conformance.io/bound-path";
 
-/// The annotation of a service that cannot run here, with the reason. Its place is under the same key.
+/// The annotation of a service that cannot run here, with the reason. Its place is under the same
+/// key.
 const OBSTACLE: &str = "redis-conformance.io/obstacle";
 /// The annotation with the settings that unset variables decide: `maxmemory=LIMIT,timeout=IDLE`.
 const UNSET_SETTINGS: &str = "redis-conformance.io/unset-settings";
 /// The annotation with the unset variables of a service, other than passwords.
 const UNSET_VARIABLES: &str = "redis-conformance.io/unset-variables";
 
-/// The key in `Object::places` of a Redis that Docker does not start after a reboot. No field of the Deployment stands for it.
+/// The key in `Object::places` of a Redis that Docker does not start after a reboot. No field of
+/// the Deployment stands for it.
 const NO_RESTART: &str = "/restart";
 /// The same for a Redis whose port other machines reach.
 const OPEN_PORT: &str = "/open-port";
@@ -126,7 +130,8 @@ struct Project {
     written: Written,
     /// Where relative paths begin.
     folder: PathBuf,
-    /// A variable or a file gives the `name` of the model. Otherwise it is a guess: a checkout's folder may have any name.
+    /// A variable or a file gives the `name` of the model. Otherwise it is a guess: a checkout's
+    /// folder may have any name.
     is_named: bool,
     /// The env files that fill in the Compose files, whether they exist or not.
     env_files: Vec<PathBuf>,
@@ -137,8 +142,8 @@ struct Project {
     unread: Vec<Unread>,
 }
 
-/// The set of a project's files, and the services that may be a Redis and cannot run; `None` if the files have no services. A service without
-/// an image gets the one that `images` has for its port.
+/// The set of a project's files, and the services that may be a Redis and cannot run; `None` if the
+/// files have no services. A service without an image gets the one that `images` has for its port.
 pub(crate) fn load(
     files: &[PathBuf],
     images: &BTreeMap<u16, String>,
@@ -176,7 +181,8 @@ pub(crate) fn load(
 
 /// The annotation of a claim that says which volume or folder of the host it is.
 pub(crate) const VOLUME: &str = "redis-conformance.io/compose-volume";
-/// The annotation of a Redis that is built from a Dockerfile, with a hash of what goes into the image.
+/// The annotation of a Redis that is built from a Dockerfile, with a hash of what goes into the
+/// image.
 pub(crate) const BUILD: &str = "redis-conformance.io/compose-build";
 
 fn annotate(object: &mut Object, key: &str, value: String) {
@@ -219,7 +225,9 @@ impl Project {
             self.model["services"].get(other).is_none() && needs["required"] != false
         };
         if let Some(place) = self.written.files.iter().find_map(|file| file.repeated_key.clone()) {
-            let words = "this key is defined twice, which Docker Compose refuses: merge the two, or remove one".to_owned();
+            let words = "this key is defined twice, which Docker Compose refuses: merge the two, \
+                         or remove one"
+                .to_owned();
             return Err(ManifestError::NotYaml { place, words });
         }
         let (place, words) = if let Some((other, _)) =
@@ -228,7 +236,8 @@ impl Project {
             (
                 self.place(name, "depends_on", other),
                 format!(
-                    "{name} depends on {other}, and there is no such service: add it or correct the name"
+                    "{name} depends on {other}, and there is no such service: add it or correct \
+                     the name"
                 ),
             )
         } else if let Some(field) = map(service, "").keys().find(|field| !fields::is_field(field)) {
@@ -242,7 +251,8 @@ impl Project {
             (
                 self.place(name, "volumes", &volume),
                 format!(
-                    "{name} mounts the volume {volume}, which is not declared: add it to the top-level `volumes`"
+                    "{name} mounts the volume {volume}, which is not declared: add it to the \
+                     top-level `volumes`"
                 ),
             )
         } else {
@@ -449,13 +459,15 @@ impl Project {
         }
     }
 
-    /// A config file that is bound from a path without a file. A verdict would be about settings that the user never chose.
+    /// A config file that is bound from a path without a file. A verdict would be about settings
+    /// that the user never chose.
     fn missing_config(&self, name: &str, server: &Server) -> Option<(Place, String)> {
         server.config.missing.iter().find_map(|(target, _)| {
             let path = self.path(&storage::bound_to(&self.model["services"][name], target)?);
             let shown = path.strip_prefix(&self.folder).unwrap_or(&path).display();
             let reason = format!(
-                "its config file {shown} is missing, so Docker would mount a folder at {target}; create the file, or correct the path"
+                "its config file {shown} is missing, so Docker would mount a folder at {target}; \
+                 create the file, or correct the path"
             );
             (self.trust.admits_path(&path) && !path.under(self.trust.root()).is_file())
                 .then(|| (self.place(name, "volumes", target), reason))
@@ -504,7 +516,8 @@ impl Project {
             || condition != "none" && self.is_for_swarm(&self.place(name, "", "").file)
     }
 
-    /// Whether the file's name, or a field that only Swarm uses, shows that `docker stack deploy` runs it. Swarm restarts services by default.
+    /// Whether the file's name, or a field that only Swarm uses, shows that `docker stack deploy`
+    /// runs it. Swarm restarts services by default.
     fn is_for_swarm(&self, file: &Path) -> bool {
         let name = file.file_stem().unwrap_or_default().to_string_lossy();
         let fields = ["placement", "update_config", "rollback_config", "endpoint_mode"];
@@ -581,7 +594,8 @@ impl Project {
             }
             if !is_in_data {
                 let words = format!(
-                    "{name} keeps its data in {dir}, in the container itself: `up --force-recreate` loses it as well"
+                    "{name} keeps its data in {dir}, in the container itself: `up \
+                     --force-recreate` loses it as well"
                 );
                 set.remarks.push((place("command", ""), words));
             }
@@ -589,7 +603,8 @@ impl Project {
         storage::give_owner_of_image(object, redis);
         for (open, entry) in self.open_ports(&name, port) {
             let words = format!(
-                "port {port} of {name} is open to every machine that reaches this host: write `127.0.0.1:{0}:{port}`, or remove it if only services of this file use it",
+                "port {port} of {name} is open to every machine that reaches this host: write \
+                 `127.0.0.1:{0}:{port}`, or remove it if only services of this file use it",
                 open.published
             );
             set.remarks.push((entry.clone(), words));
@@ -597,14 +612,16 @@ impl Project {
         }
         if text(&self.model["services"][self.network_owner(&name)], "/network_mode") == "host" {
             let words = format!(
-                "port {port} of {name} is open to every machine that reaches this host, unless Redis has `bind 127.0.0.1`"
+                "port {port} of {name} is open to every machine that reaches this host, unless \
+                 Redis has `bind 127.0.0.1`"
             );
             set.remarks.push((place("network_mode", ""), words));
         }
         if !self.starts_after_reboot(&name, service) {
             object.places.insert(NO_RESTART.to_owned(), place("restart", ""));
             let words = format!(
-                "after a reboot of the host {name} stays down until `docker compose up`: set `restart: unless-stopped`"
+                "after a reboot of the host {name} stays down until `docker compose up`: set \
+                 `restart: unless-stopped`"
             );
             set.remarks.push((place("restart", ""), words));
         }
@@ -624,7 +641,8 @@ impl Object {
         self.places.get(NO_RESTART).cloned()
     }
 
-    /// The ports of a Redis, a Sentinel or a proxy for them that a Compose file publishes to other machines.
+    /// The ports of a Redis, a Sentinel or a proxy for them that a Compose file publishes to other
+    /// machines.
     pub(crate) fn open_listeners(&self) -> impl Iterator<Item = (u16, &Place)> {
         self.places.iter().filter_map(|(mark, place)| {
             Some((mark.strip_prefix(OPEN_LISTENER)?.parse().ok()?, place))
@@ -642,7 +660,8 @@ impl Object {
             && self.places.insert(OPEN_PORT.to_owned(), self.place.clone()).is_none()
     }
 
-    /// The edits that give a service of a Compose file a volume at this path: its misplaced one, or a new named one.
+    /// The edits that give a service of a Compose file a volume at this path: its misplaced one, or
+    /// a new named one.
     pub(crate) fn named_volume(&self, path: &str, root: &Root) -> Option<Vec<Edit>> {
         if self.misplaced_volume().is_some() {
             return self.move_misplaced_volume(path, root).map(|edit| vec![edit]);

@@ -1,4 +1,5 @@
-//! Docker allows names that Kubernetes does not. Objects get a substitute, and reports the name as it is written.
+//! Docker allows names that Kubernetes does not. Objects get a substitute, and reports the name as
+//! it is written.
 
 use super::variables::strings_mut;
 use crate::manifest::{ManifestSet, Object, object::json::every_text};
@@ -65,7 +66,8 @@ fn replace_words<'t>(text: &'t str, new: impl Fn(&str, &'t str) -> Option<&'t st
     result
 }
 
-/// The words with a dash in the commands, variables and files of all services, in lower case. Substitutes and container names have one.
+/// The words with a dash in the commands, variables and files of all services, in lower case.
+/// Substitutes and container names have one.
 pub(super) fn mentioned(objects: &[Object]) -> HashSet<String> {
     let mut texts = Vec::new();
     objects
@@ -128,7 +130,8 @@ impl Names {
         })
     }
 
-    /// Replaces the name of each pod by that of its service, unless that is one of the `scaled` ones.
+    /// Replaces the name of each pod by that of its service, unless that is one of the `scaled`
+    /// ones.
     pub(crate) fn without_pods(&self, text: &str, scaled: &[String]) -> String {
         replace_words(text, |_, word| {
             let service = deployment_of(word)
@@ -195,7 +198,8 @@ mod tests {
     #[test]
     fn a_pod_is_called_by_its_service_unless_that_has_several() {
         let names = Names([("redis-1".into(), "redis_1".into())].into());
-        let text = "redis-1-v5fpmg6fdf-4cq84 crashes: copy-rdh644dfdh-j6hw4 took over, says watch-j4bvxkpjvd-ldgbc. See my-second-redis.";
+        let text = "redis-1-v5fpmg6fdf-4cq84 crashes: copy-rdh644dfdh-j6hw4 took over, says \
+                    watch-j4bvxkpjvd-ldgbc. See my-second-redis.";
         assert_eq!(
             names.without_pods(text, &["copy".into()]),
             "redis_1 crashes: copy-rdh644dfdh-j6hw4 took over, says watch. See my-second-redis."

@@ -1,4 +1,5 @@
-//! Connects the services of a project: a Service for each host name, and a record of the networks on which Docker resolves it.
+//! Connects the services of a project: a Service for each host name, and a record of the networks
+//! on which Docker resolves it.
 
 use super::{
     Project, SERVICE,
@@ -17,7 +18,8 @@ use crate::manifest::{
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, HashMap, HashSet};
 
-/// The key in `Object::places` of a service whose loopback interface is that of other containers or of the host.
+/// The key in `Object::places` of a service whose loopback interface is that of other containers or
+/// of the host.
 const SHARED_LOOPBACK: &str = "/network_mode";
 /// The same for a service that another one waits for with `condition: service_healthy`.
 const AWAITED: &str = "/depends_on";
@@ -32,7 +34,8 @@ fn texts<'v>(value: &'v Value, pointer: &str) -> impl Iterator<Item = &'v str> +
 }
 
 impl Project {
-    /// Adds the Services. No substitute is a word of the project, so a host that Docker does not resolve has no Service either.
+    /// Adds the Services. No substitute is a word of the project, so a host that Docker does not
+    /// resolve has no Service either.
     pub(super) fn connect(&self, objects: &mut Vec<Object>) {
         let (services, mut taken) = (map(&self.model, "/services"), mentioned(objects));
         let all: Vec<_> = services
@@ -70,7 +73,8 @@ impl Project {
         rename_hosts(objects, &substitutes);
     }
 
-    /// The names of a service on all its networks. Of those that Compose generates, only the mentioned ones matter.
+    /// The names of a service on all its networks. Of those that Compose generates, only the
+    /// mentioned ones matter.
     fn host_names(&self, name: &str, service: &Value, mentioned: &HashSet<String>) -> Vec<String> {
         let numbers = (1..=replicas(service).min(MOST_CONTAINERS))
             .filter(|_| service["container_name"].is_null());
@@ -145,7 +149,8 @@ impl Project {
         }
     }
 
-    /// The networks of a service by their keys, each with its name if that is the same in every project.
+    /// The networks of a service by their keys, each with its name if that is the same in every
+    /// project.
     pub(super) fn network_names(&self, service: &Value) -> BTreeMap<String, Option<String>> {
         let mut names = BTreeMap::new();
         for key in network_keys(service) {

@@ -111,7 +111,8 @@ impl ServiceNames {
     }
 }
 
-/// Whether a file has only services of another one and publishes no port, so that it is of no use alone.
+/// Whether a file has only services of another one and publishes no port, so that it is of no use
+/// alone.
 pub(in crate::manifest) fn only_changes(file: &Path, base: &Path, root: &Root) -> bool {
     let [Ok(own), Ok(base)] = [file, base].map(|path| File::read(path, root)) else { return false };
     let of_base: BTreeSet<&String> = base.services().map(|(name, _)| name).collect();
@@ -136,7 +137,8 @@ pub(in crate::manifest) fn chosen_by_env(file: &Path, trust: &Trust) -> Option<V
         .then_some(chosen)
 }
 
-/// Whether a service has a Redis image that the Compose files need not name: by a variable, or by its Dockerfile.
+/// Whether a service has a Redis image that the Compose files need not name: by a variable, or by
+/// its Dockerfile.
 pub(in crate::manifest) fn has_redis_image(paths: &[PathBuf], trust: &Trust) -> bool {
     let Some(Ok(Resolved { project, .. })) =
         paths.first().map(|first| resolve(paths, &first.with_file_name(""), trust))
@@ -163,7 +165,8 @@ pub(in crate::manifest) fn mounted_folders(file: &Path, trust: &Trust) -> Vec<Pa
     paths.filter(|path| !files::normal(file).starts_with(path)).collect()
 }
 
-/// The Compose files that a project includes or extends, and all other files that its Redis is made from.
+/// The Compose files that a project includes or extends, and all other files that its Redis is made
+/// from.
 pub(in crate::manifest) fn sources(paths: &[PathBuf], trust: &Trust) -> BTreeSet<PathBuf> {
     let folder = paths.first().map(|first| first.with_file_name("")).unwrap_or_default();
     let mut all: BTreeSet<PathBuf> = paths.iter().cloned().collect();

@@ -1,6 +1,8 @@
-//! Makes one model of a project's files, as `docker compose config` does. What a checkout lacks gets a stand-in.
+//! Makes one model of a project's files, as `docker compose config` does. What a checkout lacks
+//! gets a stand-in.
 //!
-//! Each document goes through Compose's steps in Compose's order: variables, long forms, `include`, `extends`, merging.
+//! Each document goes through Compose's steps in Compose's order: variables, long forms, `include`,
+//! `extends`, merging.
 
 use super::{
     Project, Remarks, canonical,
@@ -84,7 +86,8 @@ pub(super) fn resolve(
     folder: &Path,
     trust: &Trust,
 ) -> Result<Resolved, ManifestError> {
-    // The first reading finds the unset variables, because a stand-in depends on every use of its variable.
+    // The first reading finds the unset variables, because a stand-in depends on every use of its
+    // variable.
     let mut resolver = Resolver::new(trust).read(paths, folder)?;
     let (mut unset, mut remarks, mut files) =
         (std::mem::take(&mut resolver.project.unset), Remarks::new(), BTreeSet::new());
@@ -196,7 +199,8 @@ impl Resolver {
         }
     }
 
-    /// The project's name: from the variable, else from the last document with a `name`, else from the folder.
+    /// The project's name: from the variable, else from the last document with a `name`, else from
+    /// the folder.
     fn name(&mut self, naming: Option<&Object>) -> Result<String, ManifestError> {
         let mut field = json!({ "name": naming.map(|document| &document.json["name"]) });
         self.filler(&self.variables).fill(&mut field);
@@ -276,7 +280,8 @@ impl Resolver {
         )
     }
 
-    /// A document with its variables filled in, its fields in their long forms, and its paths relative to the top project.
+    /// A document with its variables filled in, its fields in their long forms, and its paths
+    /// relative to the top project.
     fn document(
         &self,
         source: &Object,
@@ -310,7 +315,8 @@ impl Resolver {
                 .and_then(|url| url.rsplit(['/', '@']).next())
                 .unwrap_or_default();
             return Ok(Err(format!(
-                "the remote file {name} is not downloaded: give the output of `docker compose config` instead"
+                "the remote file {name} is not downloaded: give the output of `docker compose \
+                 config` instead"
             )));
         }
         let file = self.project.path(reference);
@@ -390,7 +396,8 @@ impl Resolver {
         Ok(variables)
     }
 
-    /// A service of a document over those that it extends. The chain begins with the service `heir`, at `place`.
+    /// A service of a document over those that it extends. The chain begins with the service
+    /// `heir`, at `place`.
     fn extended(
         &mut self,
         name: &str,
@@ -467,7 +474,8 @@ impl Resolver {
         Ok(Rc::clone(bases.by_file.entry(file).or_insert(merged.into())))
     }
 
-    /// The env files of all services see the variables of the top project, also those of included services.
+    /// The env files of all services see the variables of the top project, also those of included
+    /// services.
     fn read_env_files(&mut self) -> Result<(), ManifestError> {
         let Project { model, written, folder, .. } = &mut self.project;
         for (name, service) in
@@ -495,7 +503,8 @@ impl Resolver {
 }
 
 impl Document {
-    /// Lays the resources of an included project under the document's own, and under those of earlier includes.
+    /// Lays the resources of an included project under the document's own, and under those of
+    /// earlier includes.
     fn import(&mut self, mut included: Value) {
         for kind in ["services", "volumes", "networks", "configs", "secrets", unset::USAGES] {
             for (name, lower) in entries_mut(&mut included, kind) {

@@ -37,7 +37,8 @@ impl Project {
         let place =
             self.place(name, if service["build"].is_null() { "image" } else { "build" }, "");
         let reason = format!(
-            "its Sentinels were left out, because only the image of {name} shows how it starts: name the server in `command`"
+            "its Sentinels were left out, because only the image of {name} shows how it starts: \
+             name the server in `command`"
         );
         for member in monitored.into_iter().flatten() {
             let workload = &roles.redis[member].server.id.workload;

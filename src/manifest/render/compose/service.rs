@@ -137,7 +137,11 @@ impl<'p> Pod<'p> {
             self.remark(
                 field,
                 "",
-                format!("Docker Compose drops `{field}` of {} from `{operator}` on: quote it, or use `sh -c`", self.name),
+                format!(
+                    "Docker Compose drops `{field}` of {} from `{operator}` on: quote it, or use \
+                     `sh -c`",
+                    self.name
+                ),
             );
         }
         let words: Vec<String> = words.iter().map(|word| literal(word)).collect();
@@ -189,7 +193,8 @@ impl<'p> Pod<'p> {
         }
     }
 
-    /// The health check is asked each second, so that nobody waits for the first answer, and takes as long to give up.
+    /// The health check is asked each second, so that nobody waits for the first answer, and takes
+    /// as long to give up.
     fn health(&mut self) {
         let check = &self.service["healthcheck"];
         let words = match list(check, "/test")
@@ -242,7 +247,8 @@ fn seconds(time: &Value) -> Option<i64> {
     Some(time.as_secs() + i64::from(time.subsec_nanos() > 0))
 }
 
-/// The field that limits the memory of a service, with the size as Kubernetes writes it, if it is one. Zero and -1 are no limit.
+/// The field that limits the memory of a service, with the size as Kubernetes writes it, if it is
+/// one. Zero and -1 are no limit.
 pub(super) fn memory_limit(service: &Value) -> Option<(&'static str, Option<String>)> {
     ["deploy/resources/limits/memory", "mem_limit"].into_iter().find_map(|field| {
         let size = scalar(service.pointer(&format!("/{field}"))?).to_uppercase();

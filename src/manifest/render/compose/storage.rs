@@ -1,4 +1,5 @@
-//! What a service finds in its file system: named volumes and folders for data as claims, anonymous volumes, and files with their content.
+//! What a service finds in its file system: named volumes and folders for data as claims, anonymous
+//! volumes, and files with their content.
 
 use super::{
     STAND_IN_PASSWORD,
@@ -27,13 +28,15 @@ use std::{
 
 pub(super) const MOUNTS: &str = "/spec/template/spec/containers/0/volumeMounts";
 
-/// The name of the volume that stands for a container's own files, which a restart keeps and a new container lacks.
+/// The name of the volume that stands for a container's own files, which a restart keeps and a new
+/// container lacks.
 pub(crate) const CONTAINER_LAYER: &str = "container-layer";
 /// The name of an anonymous volume that the image declares.
 const OF_IMAGE: &str = "volume-of-image";
 /// The init container that gives a new volume its owner.
 const NEW_VOLUME: &str = "new-volume";
-/// The start of a key in `Object::places`. The path of a bound file follows, of which the container gets a copy.
+/// The start of a key in `Object::places`. The path of a bound file follows, of which the container
+/// gets a copy.
 const COPIED: &str = "/copied-file/";
 /// Files of the host that only set the time zone.
 const TIME_ZONE: [&str; 3] = ["/etc/localtime", "/etc/timezone", "/usr/share/zoneinfo"];
@@ -111,13 +114,15 @@ pub(super) fn named_volumes(service: &Value) -> impl Iterator<Item = String> {
     })
 }
 
-/// Mounts a volume at a data directory that the file does not mount: one that the image declares, or the container's own files.
+/// Mounts a volume at a data directory that the file does not mount: one that the image declares,
+/// or the container's own files.
 pub(super) fn implicit(deployment: &mut Object, target: &str, is_declared: bool, place: &Place) {
     let name = if is_declared { OF_IMAGE } else { CONTAINER_LAYER };
     put(deployment, json!({ "name": name, "emptyDir": {} }), json!({ "mountPath": target }), place);
 }
 
-/// The set with the volumes that pulled images declare, by image, instead of those that their tags suggest.
+/// The set with the volumes that pulled images declare, by image, instead of those that their tags
+/// suggest.
 pub(crate) fn with_image_volumes(
     set: &ManifestSet,
     declared: &BTreeMap<String, Vec<PathBuf>>,
@@ -163,7 +168,8 @@ pub(crate) fn has_owner_of_image(service: &Object) -> bool {
             .any(|init| init["name"] == NEW_VOLUME)
 }
 
-/// Whether this container of a pod or a pod template is one of ours, which prepares a volume. Docker needs no tool of the image for that.
+/// Whether this container of a pod or a pod template is one of ours, which prepares a volume.
+/// Docker needs no tool of the image for that.
 pub(crate) fn prepares_volume(pod: &Value, container: &Value) -> bool {
     let name = text(container, "/name");
     let is_init = list(pod, "/spec/initContainers").contains(container);
@@ -245,14 +251,16 @@ fn claim(name: &str, place: &Place) -> Object {
     Object::made(claim, place.clone())
 }
 
-/// Where Redis writes into a mounted folder that has other files too, replaces that mount by a claim with copies of them. Gives the claim.
+/// Where Redis writes into a mounted folder that has other files too, replaces that mount by a
+/// claim with copies of them. Gives the claim.
 pub(super) fn claim_for_mixed_folder(set: &mut ManifestSet, redis: &Redis) -> Option<Object> {
     let below = Path::new(&redis.data.dir).strip_prefix(&redis.data.mount_path).ok()?;
     let last = format!("mkdir -p {}", shlex::try_quote(&format!("/to/{}", below.display())).ok()?);
     claim_with_copies(set, &redis.server, &redis.data.mount, last, &redis.data.place)
 }
 
-/// The same for the folder of a Sentinel's config file, which it rewrites. Sentinels that share the file are not tested.
+/// The same for the folder of a Sentinel's config file, which it rewrites. Sentinels that share the
+/// file are not tested.
 pub(super) fn claim_for_sentinel_folder(
     set: &mut ManifestSet,
     sentinel: &Sentinel,
@@ -274,7 +282,8 @@ pub(super) fn claim_for_sentinel_folder(
         || all.iter().filter(|other| source(other) == source(sentinel)).count() > 1
     {
         let reason = format!(
-            "several Sentinels rewrite the bound file {file}, and here each would get a copy; give each a file of its own"
+            "several Sentinels rewrite the bound file {file}, and here each would get a copy; \
+             give each a file of its own"
         );
         deployment.set_obstacle(place, reason);
     }
@@ -318,7 +327,8 @@ fn claim_with_copies(
     Some(claim(&format!("folder-{name}"), place))
 }
 
-/// The set with a claim for each anonymous volume: `docker compose up` passes those on to the container that it creates again.
+/// The set with a claim for each anonymous volume: `docker compose up` passes those on to the
+/// container that it creates again.
 pub(crate) fn keep_anonymous_volumes(set: &ManifestSet) -> ManifestSet {
     let mut set = set.clone();
     for redis in Roles::of(&set).redis {
@@ -515,9 +525,10 @@ impl Pod<'_> {
         let (files, mode) = match content(path, self.project.trust.root()) {
             Ok(read) => read,
             Err(error) => {
-                return self
-                    .remarks
-                    .push((place.clone(), format!("{} does not get {target}: {error}", self.name)));
+                return self.remarks.push((
+                    place.clone(),
+                    format!("{} does not get {target}: {error}", self.name),
+                ));
             }
         };
         let single = files.first().filter(|(file, _)| file == path).map(|(file, _)| key(file));
@@ -597,7 +608,8 @@ impl Pod<'_> {
 }
 
 impl Object {
-    /// The paths of the bound files that each new container of a service gets as the project has them.
+    /// The paths of the bound files that each new container of a service gets as the project has
+    /// them.
     pub(crate) fn copied_files(&self) -> impl Iterator<Item = &str> {
         self.places.keys().filter_map(|key| key.strip_prefix(COPIED))
     }

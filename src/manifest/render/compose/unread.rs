@@ -20,7 +20,8 @@ pub(super) struct Unread {
 }
 
 impl Project {
-    /// Takes those services out of the model. What may be a Redis is untested; the rest gets a remark.
+    /// Takes those services out of the model. What may be a Redis is untested; the rest gets a
+    /// remark.
     pub(super) fn set_aside_unread(&mut self, remarks: &mut Remarks) -> Vec<Untested> {
         let servers = map(&self.model, "/services")
             .iter()
@@ -90,14 +91,16 @@ impl Project {
         } else if targets().any(|target| target.contains(':')) {
             (
                 "volumes",
-                "has a name of one letter, which Docker Compose takes for a drive: use a longer name",
+                "has a name of one letter, which Docker Compose takes for a drive: use a longer \
+                 name",
             )
         } else if targets().any(|target| !target.starts_with('/'))
             || self.unset_in(name).any(|(_, usage)| is_in_target(usage))
         {
             (
                 "volumes",
-                "has a target that is unknown or relative: write an absolute path, and set its variables",
+                "has a target that is unknown or relative: write an absolute path, and set its \
+                 variables",
             )
         } else {
             return None;

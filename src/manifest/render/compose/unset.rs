@@ -1,4 +1,5 @@
-//! Stand-ins for the variables that a checkout does not set. None of them decides what a Redis keeps.
+//! Stand-ins for the variables that a checkout does not set. None of them decides what a Redis
+//! keeps.
 
 use super::{
     Project,
@@ -109,7 +110,8 @@ pub(super) fn stand_in(name: &str, usages: &[Usage], example: Option<&String>) -
     usages.iter().find_map(|usage| usage.stand_in(name)).unwrap_or_default().to_owned()
 }
 
-/// The key below which a service or a document keeps the uses of unset variables, by field. They follow it through `extends` and merging.
+/// The key below which a service or a document keeps the uses of unset variables, by field. They
+/// follow it through `extends` and merging.
 pub(super) const USAGES: &str = "!unset";
 
 /// Fills in the variables of documents. The guard keeps a refusal, which the caller must check.
@@ -134,7 +136,8 @@ impl Filler<'_> {
         fields.insert(USAGES.into(), usages);
     }
 
-    /// Returns the name of each unset variable with the text before it, and the whole value if it got no stand-in.
+    /// Returns the name of each unset variable with the text before it, and the whole value if it
+    /// got no stand-in.
     fn fill_field(&self, field: &str, value: &mut Value) -> Vec<Value> {
         let (mut usages, mut previous) = (Vec::new(), String::new());
         strings_mut(value, &mut |text| {
@@ -162,7 +165,8 @@ impl Filler<'_> {
         usages
     }
 
-    /// Gives values to the variables, configs and secrets that only name a variable. The fields must be in their long forms.
+    /// Gives values to the variables, configs and secrets that only name a variable. The fields
+    /// must be in their long forms.
     pub(super) fn pass_on(&self, document: &mut Value) {
         let value_of = |name: &str| {
             lookup(&self.variables, name)
@@ -215,7 +219,8 @@ pub(super) fn incomplete(model: &Value) -> BTreeMap<String, Vec<String>> {
         .collect()
 }
 
-/// Takes the uses of unset variables out of a model. Returns those that may concern a Redis, by variable.
+/// Takes the uses of unset variables out of a model. Returns those that may concern a Redis, by
+/// variable.
 pub(super) fn take_usages(model: &mut Value) -> BTreeMap<String, Vec<Usage>> {
     let mut all = BTreeMap::<String, Vec<Usage>>::new();
     let mut take = |service: &str, owner: &mut Value| {

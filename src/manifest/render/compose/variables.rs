@@ -11,7 +11,8 @@ pub(super) fn lookup<'v>(layers: &[&'v Variables], name: &str) -> Option<&'v Str
     layers.iter().find_map(|layer| layer.get(name))
 }
 
-/// Fills in the variables of a text. `unset` gets the name of one that has neither a value nor a default, and the text before it.
+/// Fills in the variables of a text. `unset` gets the name of one that has neither a value nor a
+/// default, and the text before it.
 pub(super) fn interpolate(
     text: &str,
     variables: &[&Variables],

@@ -1,4 +1,5 @@
-//! The names that Docker gives to the volumes of a project, and those of the claims that stand for them.
+//! The names that Docker gives to the volumes of a project, and those of the claims that stand for
+//! them.
 
 use super::{Project, VOLUME};
 use crate::manifest::{
@@ -40,7 +41,8 @@ impl Project {
     }
 }
 
-/// The old set, in which each claim has the name that its volume has in the new one. The names differ if only one version names its project.
+/// The old set, in which each claim has the name that its volume has in the new one. The names
+/// differ if only one version names its project.
 pub(crate) fn with_claim_names_of(new: &ManifestSet, mut old: ManifestSet) -> ManifestSet {
     let by_volume: HashMap<&str, &str> = new
         .objects

@@ -45,7 +45,8 @@ impl File {
 #[derive(Default)]
 pub(super) struct Written {
     pub(super) files: Vec<Arc<File>>,
-    /// For a pointer such as `/services/redis`, each document and pointer that defines it. A later one overrides an earlier one.
+    /// For a pointer such as `/services/redis`, each document and pointer that defines it. A later
+    /// one overrides an earlier one.
     definitions: HashMap<String, Vec<(Arc<Object>, String)>>,
 }
 
@@ -69,7 +70,8 @@ impl Written {
             .extend(documents.map(|document| (Arc::clone(document), base.clone())));
     }
 
-    /// Where a field stands, or its entry with that key or text. If no file has the field, where its parent stands.
+    /// Where a field stands, or its entry with that key or text. If no file has the field, where
+    /// its parent stands.
     pub(super) fn place(&self, at: &str, holding: &str) -> Place {
         let (resource, field) =
             at.split_at(at.match_indices('/').nth(2).map_or(at.len(), |(end, _)| end));
@@ -118,7 +120,8 @@ impl Written {
     }
 }
 
-/// The last entry of a list that has exactly this name or path, else the first that contains it. Of a map, the entry with this key.
+/// The last entry of a list that has exactly this name or path, else the first that contains it. Of
+/// a map, the entry with this key.
 fn place_of_entry(document: &Object, at: &str, holding: &str) -> Option<Place> {
     let is_exact = |entry: &Value| {
         let mut texts = Vec::new();

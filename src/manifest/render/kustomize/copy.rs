@@ -29,7 +29,8 @@ pub(super) fn reads_outside(kustomization: &Kustomization) -> bool {
     })
 }
 
-/// Copies the files below `root`, under their absolute paths and with their charts rendered. Returns the copy of `target`.
+/// Copies the files below `root`, under their absolute paths and with their charts rendered.
+/// Returns the copy of `target`.
 pub(super) fn write(
     root: &Path,
     target: &Path,
@@ -116,7 +117,8 @@ impl Mirror<'_> {
         fs::write(self.path(original), content)
     }
 
-    /// Moves the files that a kustomization names outside its folder into it. Kustomize keeps its restriction, so it reads nothing else.
+    /// Moves the files that a kustomization names outside its folder into it. Kustomize keeps its
+    /// restriction, so it reads nothing else.
     fn take_in(&self, value: &mut Value, folder: &Path, trust: &Trust) -> io::Result<()> {
         match value {
             Value::Array(items) => {

@@ -1,4 +1,5 @@
-//! Lets kustomize render a kustomization, and keeps its words when it refuses; it interprets nothing.
+//! Lets kustomize render a kustomization, and keeps its words when it refuses; it interprets
+//! nothing.
 
 mod copy;
 pub(super) mod secrets;
@@ -76,7 +77,8 @@ impl Build {
         for words in &output.warnings {
             set.remark(Place::of_file(files::normal(&file)), words.clone());
         }
-        // The places in kustomize's output say nothing to the user: the kustomization stands for them until the origin is found.
+        // The places in kustomize's output say nothing to the user: the kustomization stands for
+        // them until the origin is found.
         set.read_in(&output.text, &file).map_err(|error| match error {
             ManifestError::NotYaml { words, .. } | ManifestError::NotAnObject { words, .. } => {
                 ManifestError::Kustomize { path: file.clone(), words }
@@ -102,8 +104,9 @@ impl Build {
     }
 }
 
-/// Renders a folder, through a throw-away kustomization outside the user's tree that asks for each object's origin. Origins are relative to the
-/// folder that comes with the output. `charts` has the objects of each kustomization's `helmCharts`, by its absolute folder.
+/// Renders a folder, through a throw-away kustomization outside the user's tree that asks for each
+/// object's origin. Origins are relative to the folder that comes with the output. `charts` has the
+/// objects of each kustomization's `helmCharts`, by its absolute folder.
 pub(in crate::manifest) async fn render(
     build: &Build,
     charts: &BTreeMap<PathBuf, ManifestSet>,
@@ -287,7 +290,8 @@ impl Drop for Wrapper {
     }
 }
 
-/// The `kubectl` on the PATH, if there is one; not this program, which stands in for it within runbooks.
+/// The `kubectl` on the PATH, if there is one; not this program, which stands in for it within
+/// runbooks.
 #[must_use]
 pub fn kubectl() -> Option<PathBuf> {
     let real = |path: &PathBuf| path.canonicalize().ok();
@@ -295,7 +299,8 @@ pub fn kubectl() -> Option<PathBuf> {
     which::which_all("kubectl").into_iter().flatten().find(|path| real(path) != ourselves)
 }
 
-/// The program that renders kustomizations here; `None` where neither `kubectl` nor `kustomize` is on the PATH.
+/// The program that renders kustomizations here; `None` where neither `kubectl` nor `kustomize` is
+/// on the PATH.
 #[must_use]
 pub fn renderer() -> Option<PathBuf> {
     Program::find().map(|program| program.path)

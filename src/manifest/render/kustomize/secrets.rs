@@ -1,4 +1,5 @@
-//! Builds a kustomization without the files of secrets that git ignores. What they would define is then in no file, and gets the usual stand-in.
+//! Builds a kustomization without the files of secrets that git ignores. What they would define is
+//! then in no file, and gets the usual stand-in.
 
 use crate::manifest::{
     Object, Place,
@@ -81,7 +82,8 @@ pub(super) fn take_out(kustomization: &mut Kustomization) {
     }
 }
 
-/// Whether a generator made it without all of its files. A key that it lacks would look like a mistake.
+/// Whether a generator made it without all of its files. A key that it lacks would look like a
+/// mistake.
 pub(super) fn is_incomplete(object: &Object) -> bool {
     pointer::get(&object.json["metadata"], &format!("/{INCOMPLETE}")).is_some()
 }

@@ -1,7 +1,7 @@
 //! Reads a kustomization that only lists releases and other objects without pods.
 //!
-//! A GitOps repository has hundreds of them, and starting
-//! kustomize for each takes most of a run. In any doubt kustomize builds it, and reports the mistakes.
+//! A GitOps repository has hundreds of them, and starting kustomize for each takes most of a run.
+//! In any doubt kustomize builds it, and reports the mistakes.
 
 mod generators;
 mod metadata;
@@ -151,7 +151,8 @@ fn of_file(file: &Path, root: &Root) -> Option<Vec<Object>> {
             && !object.name().is_empty()
             && object.at("/metadata/annotations").is_none_or(are_texts)
     };
-    // A remark is about YAML that kustomize reads in another way: `yes`, or a key that is given twice.
+    // A remark is about YAML that kustomize reads in another way: `yes`, or a key that is given
+    // twice.
     (set.remarks.is_empty() && set.objects.iter().all(is_copied)).then_some(set.objects)
 }
 
@@ -182,14 +183,18 @@ mod tests {
     use rstest::rstest;
     use std::{fs, process::Command};
 
-    const RELEASE: &str = "{apiVersion: helm.toolkit.fluxcd.io/v2, kind: HelmRelease, metadata: {name: &a shop}, spec: {values: {a: *a, b: null}}}";
+    const RELEASE: &str = "{apiVersion: helm.toolkit.fluxcd.io/v2, kind: HelmRelease, metadata: \
+                           {name: &a shop}, spec: {values: {a: *a, b: null}}}";
     const OTHERS: [&str; 14] = [
         "{apiVersion: v1, kind: Namespace, metadata: {name: unused}}",
         "{apiVersion: v1, kind: ConfigMap, metadata: {name: a, namespace: own}, data: {a: 'yes'}}",
-        "{apiVersion: v1, kind: Secret, metadata: {name: a, annotations: {a: b}}, stringData: {a: '1'}}",
-        "{apiVersion: cert-manager.io/v1, kind: ClusterIssuer, metadata: {name: a}, spec: {namespace: own}}",
+        "{apiVersion: v1, kind: Secret, metadata: {name: a, annotations: {a: b}}, stringData: {a: \
+         '1'}}",
+        "{apiVersion: cert-manager.io/v1, kind: ClusterIssuer, metadata: {name: a}, spec: \
+         {namespace: own}}",
         "{apiVersion: gateway.networking.k8s.io/v1, kind: HTTPRoute, metadata: {name: a}}",
-        "{apiVersion: argoproj.io/v1alpha1, kind: Application, metadata: {name: a}, spec: {destination: {namespace: own}}}",
+        "{apiVersion: argoproj.io/v1alpha1, kind: Application, metadata: {name: a}, spec: \
+         {destination: {namespace: own}}}",
         "{apiVersion: autoscaling/v2, kind: HorizontalPodAutoscaler, metadata: {name: a}}",
         "{apiVersion: policy/v1, kind: PodDisruptionBudget, metadata: {name: a}}",
         "{apiVersion: resource.k8s.io/v1, kind: ResourceClaimTemplate, metadata: {name: a}}",
@@ -200,9 +205,10 @@ mod tests {
         "{apiVersion: storage.k8s.io/v1, kind: StorageClass, metadata: {name: a}}",
     ];
 
-    const GENERATOR: &str =
-        "configMapGenerator: [{name: made, files: [a.yaml, b=./text], options: {labels: {a: 'true'}, disableNameSuffixHash: false}}]
-generatorOptions: {disableNameSuffixHash: true, labels: {a: b, c: d}, annotations: {a.example/b: '1'}}";
+    const GENERATOR: &str = "configMapGenerator: [{name: made, files: [a.yaml, b=./text], \
+                             options: {labels: {a: 'true'}, disableNameSuffixHash: false}}]
+generatorOptions: {disableNameSuffixHash: true, labels: {a: b, c: d}, annotations: {a.example/b: \
+                             '1'}}";
     const METADATA: [&str; 2] =
         ["labels: [{pairs: {a: '2', b/c: d}}]", "commonAnnotations: {a: 'no', c: '1'}"];
 

@@ -1,4 +1,5 @@
-//! Applies the patches that merge fields into the `spec` of custom resources. GitOps repositories set defaults for all releases with them.
+//! Applies the patches that merge fields into the `spec` of custom resources. GitOps repositories
+//! set defaults for all releases with them.
 
 use crate::manifest::{
     Object, is_built_in,
@@ -39,7 +40,8 @@ pub(super) fn apply(kustomization: &Kustomization, objects: &mut [Object]) -> Op
     Some(())
 }
 
-/// Whether a text is one document without directives, merge keys, or words such as `yes` that kustomize reads in another way.
+/// Whether a text is one document without directives, merge keys, or words such as `yes` that
+/// kustomize reads in another way.
 fn is_plain_yaml(text: &str) -> bool {
     !["$patch", "$retainKeys", "$setElementOrder", "<<:"].iter().any(|word| text.contains(word))
         && yaml::read(text, &Arc::default())

@@ -53,7 +53,8 @@ impl Loader {
         })
     }
 
-    /// The declarations of a set. A folder with a source of variables is built first, because an overlay may change that source.
+    /// The declarations of a set. A folder with a source of variables is built first, because an
+    /// overlay may change that source.
     pub(super) async fn declarations(
         &mut self,
         objects: &[Object],
@@ -73,7 +74,8 @@ impl Loader {
             let own = if files.is_empty() { BTreeSet::new() } else { folder.files() };
             if !own.is_disjoint(&files) {
                 read.extend(own);
-                // If it does not build, Flux applies none of it, and the source counts as it is written.
+                // If it does not build, Flux applies none of it, and the source counts as it is
+                // written.
                 supplied.extend(
                     self.nested(self.guard.clone()).objects_of(folder).await.into_iter().flatten(),
                 );
@@ -143,7 +145,8 @@ impl Loader {
         Ok(installed)
     }
 
-    /// Takes the declarations of folders out of `open`, and those that such a folder holds: they count as its tool has changed them.
+    /// Takes the declarations of folders out of `open`, and those that such a folder holds: they
+    /// count as its tool has changed them.
     async fn follow_folders(
         &mut self,
         open: &mut Vec<&Declared>,
@@ -225,7 +228,8 @@ impl Loader {
             self.releases.skipped.push(folder.clone());
             return Ok(None);
         }
-        // A release may apply a folder that leads to it. If it changes the objects, they are read once more.
+        // A release may apply a folder that leads to it. If it changes the objects, they are read
+        // once more.
         let followed = match self.guard.follow(self.options.root().real(&folder.path)) {
             Err(Refused::Cycle) if folder.changes_objects() => self.guard.follow(folder.identity()),
             followed => followed,
@@ -236,7 +240,8 @@ impl Loader {
         }
     }
 
-    /// Adds what a nested loader has read, or gives the reason against it. Only an exceeded limit ends all loading.
+    /// Adds what a nested loader has read, or gives the reason against it. Only an exceeded limit
+    /// ends all loading.
     fn take(
         &mut self,
         loaded: Loaded,
@@ -252,7 +257,8 @@ impl Loader {
         }
     }
 
-    /// Follows what the charts after the first `known` ones declare, such as the Applications of an app of apps.
+    /// Follows what the charts after the first `known` ones declare, such as the Applications of an
+    /// app of apps.
     pub(super) fn follow_charts<'s>(
         &'s mut self,
         known: usize,
@@ -282,7 +288,8 @@ impl Loader {
         })
     }
 
-    /// Reads the folders that name no Redis but may have a network policy, or an object that a Redis of the set refers to.
+    /// Reads the folders that name no Redis but may have a network policy, or an object that a
+    /// Redis of the set refers to.
     pub(super) async fn follow_skipped(&mut self, set: &mut ManifestSet) {
         if self.releases.skipped.is_empty() || set.workloads().next().is_none() {
             return;
@@ -315,7 +322,8 @@ impl Loader {
     }
 }
 
-/// Takes out the declarations of folders that lie in no folder of another one; of a cycle, the first. `None` if there are none.
+/// Takes out the declarations of folders that lie in no folder of another one; of a cycle, the
+/// first. `None` if there are none.
 fn outermost<'d>(open: &mut Vec<&'d Declared>) -> Option<Vec<(&'d Declared, &'d Folder)>> {
     let first = open.iter().position(|declared| declared.folder().is_some())?;
     let folders: BTreeSet<&Path> =
@@ -336,7 +344,8 @@ fn outermost<'d>(open: &mut Vec<&'d Declared>) -> Option<Vec<(&'d Declared, &'d 
     wave.into_iter().map(|declared| Some((declared, declared.folder()?))).collect()
 }
 
-/// The kind and name of each ConfigMap, Secret and claim that Redis needs, and of its namespaces that the set lacks; `None` without a Redis.
+/// The kind and name of each ConfigMap, Secret and claim that Redis needs, and of its namespaces
+/// that the set lacks; `None` without a Redis.
 fn needed_by_redis(set: &ManifestSet) -> Option<BTreeSet<(String, String)>> {
     let objects = set
         .objects

@@ -34,7 +34,8 @@ use std::{
 };
 
 impl ManifestSet {
-    /// The set with its places in another folder than the one it was loaded from: of a copy, as the user knows its files.
+    /// The set with its places in another folder than the one it was loaded from: of a copy, as the
+    /// user knows its files.
     #[doc(hidden)]
     #[must_use]
     pub fn told_below(mut self, copy: &Path, original: &Path) -> Self {
@@ -50,15 +51,16 @@ impl ManifestSet {
         self
     }
 
-    /// Loads what `kubectl apply` would send for this path: a file, a folder with its sub-folders, or a kustomization or a chart, which kustomize
-    /// and helm themselves render.
+    /// Loads what `kubectl apply` would send for this path: a file, a folder with its sub-folders,
+    /// or a kustomization or a chart, which kustomize and helm themselves render.
     ///
-    /// A folder that is no kustomization but holds one is that kustomization together with the files outside it. A Docker Compose file, or a folder
-    /// with one and no object of Kubernetes, gives an object for each service, as its containers need it.
-    /// It needs a Tokio runtime.
+    /// A folder that is no kustomization but holds one is that kustomization together with the
+    /// files outside it. A Docker Compose file, or a folder with one and no object of Kubernetes,
+    /// gives an object for each service, as its containers need it. It needs a Tokio runtime.
     ///
     /// # Errors
-    /// [`ManifestError`], naming what, where and the remedy; [`ManifestError::is_a_finding`] distinguishes the set's mistakes from the caller's.
+    /// [`ManifestError`], naming what, where and the remedy; [`ManifestError::is_a_finding`]
+    /// distinguishes the set's mistakes from the caller's.
     pub async fn load(path: &Path) -> Result<Self, ManifestError> {
         Self::load_with(path, &LoadOptions::of_library()).await
     }
@@ -124,7 +126,8 @@ impl ManifestSet {
         loader.finish(path, set).await
     }
 
-    /// Loads Compose files as `-f A -f B` does. `why` says what was skipped, if they have no services.
+    /// Loads Compose files as `-f A -f B` does. `why` says what was skipped, if they have no
+    /// services.
     pub(in crate::manifest) fn of_compose(
         files: &[PathBuf],
         why: String,
@@ -197,7 +200,8 @@ impl Loader {
         }
     }
 
-    /// The objects of a plan, before they get their default namespace. `folder` is the declaration that leads here.
+    /// The objects of a plan, before they get their default namespace. `folder` is the declaration
+    /// that leads here.
     async fn read(
         &mut self,
         path: &Path,
@@ -284,7 +288,8 @@ impl Loader {
         Ok((built, plain))
     }
 
-    /// The objects of a chart that no file declares. One that cannot be rendered does not stand in the way of other manifests.
+    /// The objects of a chart that no file declares. One that cannot be rendered does not stand in
+    /// the way of other manifests.
     async fn chart(&mut self, chart: &Path) -> Result<ManifestSet, ManifestError> {
         let release = Release::of_folder(chart, &self.options.charts);
         let words = match self.releases.install(&release, &self.options).await {
@@ -387,7 +392,8 @@ impl Loader {
             {
                 let (place, name) = (lacking[0].place.clone(), &lacking[0].name);
                 let words = format!(
-                    "it needs {name}, which git ignores, and does not build without it: {words}; create that file first"
+                    "it needs {name}, which git ignores, and does not build without it: {words}; \
+                     create that file first"
                 );
                 return Err(ManifestError::Release { place, words });
             }
@@ -409,7 +415,8 @@ impl Loader {
         if let Some((place, name)) = of_redis.filter(|_| Roles::of(&set).servers().next().is_none())
         {
             let words = format!(
-                "it needs {name}, which git ignores and which may hold its Redis; create that file first"
+                "it needs {name}, which git ignores and which may hold its Redis; create that \
+                 file first"
             );
             return Err(ManifestError::Release { place, words });
         }

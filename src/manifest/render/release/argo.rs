@@ -97,7 +97,10 @@ fn folder(
         (&source["kustomize"], Overlay::of(application, &format!("{at}/kustomize"), &fields));
     if !overlay.is_empty() {
         let own = Kustomization::read(&path, trust.root()).map_err(|error| error.to_string())?;
-        let own = own.ok_or("its field kustomize needs a valid kustomization.yaml in its path; add one, or remove the field")?;
+        let own = own.ok_or(
+            "its field kustomize needs a valid kustomization.yaml in its path; add one, or remove \
+             the field",
+        )?;
         overlay
             .entries_mut("images")
             .into_iter()
@@ -132,7 +135,8 @@ fn folder(
     Ok(folder)
 }
 
-/// The entry that `kustomize edit set image` writes for `[old=]name[:tag][@digest]`. A `*` keeps what the kustomization has.
+/// The entry that `kustomize edit set image` writes for `[old=]name[:tag][@digest]`. A `*` keeps
+/// what the kustomization has.
 fn image(argument: &str, own: &Kustomization) -> Value {
     let (old, new) = argument.split_once('=').unwrap_or(("", argument));
     let (new, digest) = new.split_once('@').unwrap_or((new, ""));
@@ -149,7 +153,8 @@ fn image(argument: &str, own: &Kustomization) -> Value {
     fields.into_iter().filter(|(_, value)| !value.is_empty()).collect()
 }
 
-/// Whether a source names the root of another repository. `path: .` exists in every tree, so it must hold what the source renders.
+/// Whether a source names the root of another repository. `path: .` exists in every tree, so it
+/// must hold what the source renders.
 pub(super) fn means_another_root(source: &Value, folder: &Path, root: &Root) -> bool {
     let is_root =
         source["path"].as_str().is_some_and(|path| path.trim_matches(['.', '/']).is_empty());

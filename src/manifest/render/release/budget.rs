@@ -1,4 +1,5 @@
-//! Limits the time that advice takes. Waiting for a processor does not count, so a busy machine gives the same advice.
+//! Limits the time that advice takes. Waiting for a processor does not count, so a busy machine
+//! gives the same advice.
 
 use nix::sys::{
     resource::{UsageWho, getrusage},

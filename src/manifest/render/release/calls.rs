@@ -1,4 +1,5 @@
-//! Rewrites the calls of `now`, `randInt` and `lookup` in a Go template. No flag of `helm template` sets what they return.
+//! Rewrites the calls of `now`, `randInt` and `lookup` in a Go template. No flag of `helm template`
+//! sets what they return.
 
 /// What takes the place of each call.
 pub(super) struct Calls<'c> {

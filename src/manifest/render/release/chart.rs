@@ -1,4 +1,5 @@
-//! A chart with its dependencies: its files for reading, and a folder for Helm that leaves the user's untouched.
+//! A chart with its dependencies: its files for reading, and a folder for Helm that leaves the
+//! user's untouched.
 
 use super::{Remote, Source, revision::Revision, values};
 use crate::{
@@ -144,7 +145,8 @@ fn read_folder(chart: &Path, guard: &Guard, root: &Root) -> io::Result<Files> {
 }
 
 impl Chart {
-    /// Reads a chart and its dependencies in the tree. Empty charts stand for the others until [`Self::pull_dependencies`].
+    /// Reads a chart and its dependencies in the tree. Empty charts stand for the others until
+    /// [`Self::pull_dependencies`].
     pub(super) async fn load(source: &Source, options: &LoadOptions) -> Result<Self, String> {
         let chart = Self::load_boxed(source, &Guard::default(), options).await?;
         chart.check_aliases(&Guard::default()).map_err(|error| error.to_string())?;
@@ -362,7 +364,8 @@ impl Chart {
             .find_map(|(subchart, chart)| chart.file(below.strip_prefix(subchart).ok()?))
     }
 
-    /// A template by the name that reports have for it: each pointer below which its values are, with its text.
+    /// A template by the name that reports have for it: each pointer below which its values are,
+    /// with its text.
     pub(super) fn template_at(&self, shown: &Path) -> Vec<(String, String)> {
         let own = shown.strip_prefix(&self.shown).ok().and_then(|name| self.files.get(name));
         let below = self.named_subcharts().flat_map(|(name, chart)| {
@@ -388,7 +391,8 @@ impl Chart {
         own.chain(self.subcharts.iter().flat_map(Self::templates)).collect()
     }
 
-    /// Its `values.schema.json` and those of its subcharts, each with the pointer below which it applies.
+    /// Its `values.schema.json` and those of its subcharts, each with the pointer below which it
+    /// applies.
     pub(super) fn schemas(&self) -> Vec<(String, Value)> {
         let own = self
             .files
@@ -472,7 +476,8 @@ impl Chart {
         self.files.values().any(has_one) || self.subcharts.iter().any(|chart| chart.mentions(words))
     }
 
-    /// The path for Helm. A chart that must differ from its folder or archive is laid out in `scratch`.
+    /// The path for Helm. A chart that must differ from its folder or archive is laid out in
+    /// `scratch`.
     pub(super) fn lay_out(&self, scratch: &Path, revision: Revision<'_>) -> io::Result<PathBuf> {
         let template = revision.template();
         if let Some(own) =

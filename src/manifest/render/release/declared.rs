@@ -93,7 +93,8 @@ pub(crate) struct Listed {
     pub(crate) suggests_redis: bool,
 }
 
-/// The releases among these objects and in these helmfiles. `leads_to_redis` reads the folder of a release that cannot be rendered.
+/// The releases among these objects and in these helmfiles. `leads_to_redis` reads the folder of a
+/// release that cannot be rendered.
 pub(in crate::manifest) fn declarations(
     above: &[Object],
     objects: &[Object],
@@ -153,7 +154,8 @@ impl Declared {
         let fields = ["/chart/spec/chart", "/chartRef/name", "/chart", "/path", "/name"]
             .map(|field| format!("{at}{field}"));
         let chart = fields.iter().find(|field| object.str_at(field).is_some());
-        // A chart in a Helm repository has a name, which is no path. Argo CD uses `chart` only for those.
+        // A chart in a Helm repository has a name, which is no path. Argo CD uses `chart` only for
+        // those.
         let is_name = json::text(&part, "/chart/spec/sourceRef/kind") == "HelmRepository"
             || json::has(&part, "/chart")
                 && ["/repoURL", "/repo"].iter().any(|field| json::has(&part, field));
@@ -211,7 +213,8 @@ impl Declared {
         }
     }
 
-    /// The files and folders that its chart and values are made from. A folder of manifests is a set of its own.
+    /// The files and folders that its chart and values are made from. A folder of manifests is a
+    /// set of its own.
     pub(in crate::manifest) fn sources(&self) -> BTreeSet<PathBuf> {
         let paths =
             if matches!(self.installs, Ok(Installs::Chart(_))) { self.paths() } else { Vec::new() };
@@ -282,7 +285,8 @@ impl Declared {
         }
     }
 
-    /// A hash of the declaration, its values, and the objects of its set that act on what it installs.
+    /// A hash of the declaration, its values, and the objects of its set that act on what it
+    /// installs.
     pub(in crate::manifest) fn fingerprint(&self, set: &[Object]) -> String {
         let mut text = self.written.clone();
         let mut hash = Sha256::new();

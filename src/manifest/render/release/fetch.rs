@@ -38,7 +38,8 @@ pub(super) async fn helm(arguments: &[OsString], trust: &Trust) -> Result<String
 }
 
 impl Remote {
-    /// The archive of the chart. Only a range of versions, or none, makes a request for a cached chart.
+    /// The archive of the chart. Only a range of versions, or none, makes a request for a cached
+    /// chart.
     pub(super) async fn fetch(
         &self,
         LoadOptions { charts: options, trust }: &LoadOptions,
@@ -80,13 +81,19 @@ impl Remote {
         let scratch = fs::create_dir_all(&cache)
             .and_then(|()| tempfile::tempdir_in(&cache))
             .map_err(unwritable)?;
-        hosts::ask_with_helm(repository, self.pull(repository, scratch.path(), trust)).await.map_err(|failure| match failure {
-            Failure::OutOfReach(reason) => format!("Helm cannot pull {chart}: {reason}"),
-            Failure::Refused(words) => {
-                let words = Redactor::default().quoted(&words.replace(repository, &without_login(repository)));
-                format!("Helm cannot pull {chart}: {words}; check the address, the version and your login")
-            }
-        })?;
+        hosts::ask_with_helm(repository, self.pull(repository, scratch.path(), trust))
+            .await
+            .map_err(|failure| match failure {
+                Failure::OutOfReach(reason) => format!("Helm cannot pull {chart}: {reason}"),
+                Failure::Refused(words) => {
+                    let words = Redactor::default()
+                        .quoted(&words.replace(repository, &without_login(repository)));
+                    format!(
+                        "Helm cannot pull {chart}: {words}; check the address, the version and \
+                         your login"
+                    )
+                }
+            })?;
         let mut entries =
             fs::read_dir(scratch.path()).map_err(unwritable)?.flatten().map(|entry| entry.path());
         let pulled = entries

@@ -40,7 +40,8 @@ pub(super) fn read(release: &Object, set: &[Object], options: &LoadOptions) -> D
     declared
 }
 
-/// `sets` are searched for what it refers to, before the repository. `None` for a part of one, as in a patch.
+/// `sets` are searched for what it refers to, before the repository. `None` for a part of one, as
+/// in a patch.
 pub(super) fn read_kustomization(
     own: &Object,
     sets: &[&[Object]],
@@ -112,7 +113,8 @@ fn folder(
     find: &mut impl FnMut(&Value) -> Result<Option<Object>, String>,
 ) -> Result<Folder, String> {
     let (spec, mut variables) = (&own.json["spec"], Variables::default());
-    // Each of several clusters may have a source of this name. They are then taken to follow a branch.
+    // Each of several clusters may have a source of this name. They are then taken to follow a
+    // branch.
     if spec["sourceRef"]["kind"] == "GitRepository"
         && let Ok(Some(git)) = find(&spec["sourceRef"])
     {
@@ -216,7 +218,8 @@ impl Reader<'_> {
             });
         } else if reference["kind"] != "GitRepository" {
             return Err(format!(
-                "its chart has no HelmRepository, OCIRepository or GitRepository as its source; {RENDER_IT}"
+                "its chart has no HelmRepository, OCIRepository or GitRepository as its source; \
+                 {RENDER_IT}"
             ));
         }
         self.find(reference)?.iter().try_for_each(check_revision)?;
@@ -291,7 +294,8 @@ impl Reader<'_> {
     }
 }
 
-/// The value for a `targetPath` in the syntax of `--set`, and whether it is a text whatever it looks like.
+/// The value for a `targetPath` in the syntax of `--set`, and whether it is a text whatever it
+/// looks like.
 fn target_value(content: &str, is_literal: bool) -> (String, bool) {
     const QUOTES: [char; 2] = ['"', '\''];
     if is_literal {

@@ -1,4 +1,5 @@
-//! A folder that Flux or Argo CD applies: which of its files count, and what the declaration changes.
+//! A folder that Flux or Argo CD applies: which of its files count, and what the declaration
+//! changes.
 
 use super::{render::default_namespace, source_ignore::SourceIgnore, variables::Variables};
 use crate::{
@@ -80,7 +81,8 @@ impl Folder {
         }
     }
 
-    /// Without a kustomization, Flux takes the YAML files at any depth, and a subfolder that has one as a whole. It renders no chart.
+    /// Without a kustomization, Flux takes the YAML files at any depth, and a subfolder that has
+    /// one as a whole. It renders no chart.
     pub(in crate::manifest) fn plan(&self) -> Result<Plan, ManifestError> {
         let root = self.trust.root();
         let path = Path::new(".").join(&self.path);
@@ -127,8 +129,9 @@ impl Folder {
             && exclude != Some(true)
     }
 
-    /// The kustomization that its tool builds: the folder's own or one that lists the plan, with the overlay. `None` without an overlay, or
-    /// if the folder's own is no YAML, which kustomize then reports.
+    /// The kustomization that its tool builds: the folder's own or one that lists the plan, with
+    /// the overlay. `None` without an overlay, or if the folder's own is no YAML, which kustomize
+    /// then reports.
     pub(in crate::manifest) fn edited(
         &self,
         plan: &Plan,

@@ -1,4 +1,5 @@
-//! Keeps the secrets among the values of `--set` out of every output. A key may have any name: only the chart shows what its value is.
+//! Keeps the secrets among the values of `--set` out of every output. A key may have any name: only
+//! the chart shows what its value is.
 
 use super::values::Set;
 use crate::{
@@ -21,7 +22,8 @@ impl GivenSecrets {
         }
     }
 
-    /// An argument of `--set` without its secrets. Until a chart is rendered, any value except a switch may be one.
+    /// An argument of `--set` without its secrets. Until a chart is rendered, any value except a
+    /// switch may be one.
     pub(crate) fn redacted(&self, argument: &str) -> String {
         Set::of_argument(argument)
             .iter()

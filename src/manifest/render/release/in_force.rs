@@ -38,7 +38,8 @@ impl Releases {
         self.installed.is_empty()
     }
 
-    /// The values behind an applied object. Kustomize may have added to its name, but its place is still in the template.
+    /// The values behind an applied object. Kustomize may have added to its name, but its place is
+    /// still in the template.
     pub(crate) fn values_for(&self, applied: &Object) -> Option<InForce<'_>> {
         let is_origin = |object: &Object| {
             let is_renamed =
@@ -138,7 +139,8 @@ impl InForce<'_> {
         written.or_else(|| Some(self.destination(changes)?.0.place))
     }
 
-    /// Whether the value has text from a Flux variable or an encoded Secret. A copy would freeze that text, or publish it.
+    /// Whether the value has text from a Flux variable or an encoded Secret. A copy would freeze
+    /// that text, or publish it.
     pub(crate) fn is_indirect(&self, at: &str) -> bool {
         let Some(Entry { value, place, .. }) = self.entries.get(at).filter(|entry| entry.is_own)
         else {
@@ -227,8 +229,9 @@ impl InForce<'_> {
         Some(edits)
     }
 
-    /// The document that takes the changes, and the pointer to its values: the user's last that has one of them, or the user's last, or
-    /// the declaration of the release, or the defaults of the user's own chart.
+    /// The document that takes the changes, and the pointer to its values: the user's last that has
+    /// one of them, or the user's last, or the declaration of the release, or the defaults of the
+    /// user's own chart.
     fn destination(&self, changes: &[Change]) -> Option<(Object, String)> {
         let (prepared, is_editable) = (&self.installed.prepared, |document: &&Object| {
             document.place.file.under(self.root()).is_file()
@@ -266,7 +269,8 @@ fn declaration(place: &Place, root: &Root) -> Option<(Object, String)> {
     })
 }
 
-/// Merges each change beside the deepest key that is written on its way, because patches spread a document over files.
+/// Merges each change beside the deepest key that is written on its way, because patches spread a
+/// document over files.
 fn merged(document: &Object, below: &str, changes: &[Change]) -> Vec<Edit> {
     let is_top = |at: &str| pointer::parent(at) == Some("");
     let is_anchor = |(at, place): &(&String, &Place)| {

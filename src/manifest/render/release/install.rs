@@ -1,4 +1,5 @@
-//! Renders the releases of a set, and remembers which objects each gave and which could not be rendered.
+//! Renders the releases of a set, and remembers which objects each gave and which could not be
+//! rendered.
 
 use super::{
     ChartOptions, Declared, Folder, Installs, Listed, Owned, Release, render::Prepared,
@@ -36,7 +37,8 @@ pub(crate) struct Releases {
     /// Also those that are not selected.
     pub(crate) declared: BTreeSet<Listed>,
     pub(crate) owned: Vec<Owned>,
-    /// The values and files that got a stand-in, each with the place that needs it. Their names stay when folders move.
+    /// The values and files that got a stand-in, each with the place that needs it. Their names
+    /// stay when folders move.
     pub(crate) stand_ins: BTreeMap<String, Place>,
     /// The charts and values files of the tree that declared releases use.
     pub(crate) used: BTreeSet<PathBuf>,
@@ -74,7 +76,8 @@ impl Installed {
             prepared.left_out.first().filter(|_| prepared.may_run_redis() && !has_server(&set))
         {
             return Err(format!(
-                "{} is missing and git ignores it, and it may turn Redis on; create that file first",
+                "{} is missing and git ignores it, and it may turn Redis on; create that file \
+                 first",
                 file.display()
             ));
         }
@@ -109,7 +112,8 @@ impl Releases {
         self.unresolved.unset.iter().map(|(name, place)| (name.as_str(), place))
     }
 
-    /// Keeps a rendered release, and names its stand-ins once. Returns why it stays untested although its Redis is judged.
+    /// Keeps a rendered release, and names its stand-ins once. Returns why it stays untested
+    /// although its Redis is judged.
     fn add(
         &mut self,
         installed: Installed,
@@ -120,13 +124,23 @@ impl Releases {
         let place = installed.place.clone().unwrap_or_else(|| prepared.chart.place());
         let (required, switched_off) =
             (prepared.stand_ins.keys(), prepared.chart.pending().join(", "));
-        // A declaration has all the values that its tool will use. A chart without any shows little of how it is deployed.
+        // A declaration has all the values that its tool will use. A chart without any shows little
+        // of how it is deployed.
         let is_complete =
             installed.place.is_some() && !release.may_get_more && prepared.left_out.is_empty();
-        let doubt = (!required.is_empty() && (is_complete || prepared.has_no_values())).then(|| {
-            let remedy = if is_complete { "add it to the values of the release" } else { "give the values that you deploy with --values" };
-            format!("Helm refuses the chart {chart} without {}, so it was only judged with a stand-in; {remedy}", required.join(", "))
-        });
+        let doubt =
+            (!required.is_empty() && (is_complete || prepared.has_no_values())).then(|| {
+                let remedy = if is_complete {
+                    "add it to the values of the release"
+                } else {
+                    "give the values that you deploy with --values"
+                };
+                format!(
+                    "Helm refuses the chart {chart} without {}, so it was only judged with a \
+                     stand-in; {remedy}",
+                    required.join(", ")
+                )
+            });
         let passwords =
             release.set.iter().filter(|set| set.place.is_none()).map(|set| set.pair().0.to_owned());
         let keys: Vec<String> = passwords.chain(required).collect();
@@ -141,7 +155,10 @@ impl Releases {
             ));
         }
         if !switched_off.is_empty() {
-            remarks.push(format!("an empty chart is the stand-in for each dependency that is switched off: {switched_off}"));
+            remarks.push(format!(
+                "an empty chart is the stand-in for each dependency that is switched off: \
+                 {switched_off}"
+            ));
         }
         for file in &prepared.left_out {
             remarks.push(format!("{} {}", file.display(), ignore::LEFT_OUT));
@@ -217,8 +234,8 @@ impl Releases {
         self.installed.len()
     }
 
-    /// The objects of each chart after the first `known` ones that has a wanted object. Those of a pulled chart are placed on its
-    /// declaration, from where their paths are resolved.
+    /// The objects of each chart after the first `known` ones that has a wanted object. Those of a
+    /// pulled chart are placed on its declaration, from where their paths are resolved.
     pub(in crate::manifest) fn rendered_after(
         &self,
         known: usize,
@@ -340,7 +357,8 @@ impl Releases {
         self.leave_out(declared, beside, &format!("{reason}{remedy}"), set);
     }
 
-    /// Records a release that cannot be rendered: as untested if it may have a Redis, otherwise as a remark.
+    /// Records a release that cannot be rendered: as untested if it may have a Redis, otherwise as
+    /// a remark.
     pub(in crate::manifest) fn leave_out(
         &mut self,
         declared: &Declared,
@@ -386,7 +404,8 @@ impl Releases {
         self.untested.iter().any(|one| one.reason.contains(CLASH))
     }
 
-    /// Refuses a release whose Redis would replace another one, as with two environments in one folder.
+    /// Refuses a release whose Redis would replace another one, as with two environments in one
+    /// folder.
     pub(in crate::manifest) fn without_clash(
         set: ManifestSet,
         earlier: &ManifestSet,

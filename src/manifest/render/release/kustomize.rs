@@ -1,4 +1,5 @@
-//! Reads the `helmCharts` of a kustomization. Kustomize itself would pull them into the user's folder.
+//! Reads the `helmCharts` of a kustomization. Kustomize itself would pull them into the user's
+//! folder.
 
 use super::{
     Declared, Installs, Release, Remote, Source,

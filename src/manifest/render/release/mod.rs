@@ -1,4 +1,5 @@
-//! Helm releases: what the command line, Flux, Argo CD, helmfile and kustomize declare, and the objects that Helm makes of it.
+//! Helm releases: what the command line, Flux, Argo CD, helmfile and kustomize declare, and the
+//! objects that Helm makes of it.
 
 mod argo;
 mod budget;
@@ -84,7 +85,8 @@ pub(crate) struct ChartOptions {
 }
 
 impl ChartOptions {
-    /// Makes the passwords in the files of `--values` known to a redactor. A file that cannot be read gave no chart a value.
+    /// Makes the passwords in the files of `--values` known to a redactor. A file that cannot be
+    /// read gave no chart a value.
     pub(crate) fn teach_secrets(&self, redactor: &Redactor, root: &Root) {
         let values: Vec<_> = self
             .values
@@ -153,7 +155,8 @@ impl Remote {
     }
 }
 
-/// Whether Helm would fetch a chart for a name that is no path. `repo/chart` is one if it has a version or Helm knows the repository.
+/// Whether Helm would fetch a chart for a name that is no path. `repo/chart` is one if it has a
+/// version or Helm knows the repository.
 pub(crate) fn is_chart_reference(name: &str, has_version: bool, root: &Root) -> bool {
     let is_in_repository = |(repository, chart): (&str, &str)| {
         !chart.contains('/')
@@ -173,7 +176,8 @@ pub(in crate::manifest) fn is_values_file(file: &Path, root: &Root) -> bool {
         || chart_of_values(file, root).is_some()
 }
 
-/// The chart for which a file has the values of one environment, such as `values-prod.yaml` or `envs/prod.yaml`.
+/// The chart for which a file has the values of one environment, such as `values-prod.yaml` or
+/// `envs/prod.yaml`.
 pub(in crate::manifest) fn chart_of_values<'f>(file: &'f Path, root: &Root) -> Option<&'f Path> {
     let (folder, stem) = (
         file.parent().filter(|_| files::is_manifest_name(file))?,
@@ -230,7 +234,8 @@ impl Release {
         Self::of(Source::Local(chart.to_owned())).paths(root).collect()
     }
 
-    /// The release that a path names by itself: a remote chart, an archive, or a chart with the values of one environment.
+    /// The release that a path names by itself: a remote chart, an archive, or a chart with the
+    /// values of one environment.
     pub(in crate::manifest) fn named(
         path: &Path,
         options: &ChartOptions,
@@ -270,7 +275,8 @@ impl Release {
         chart.into_iter().chain(values).map(|path| files::normal(&path))
     }
 
-    /// Whether a chart that is not in the tree shows that it runs no Redis: it installs an operator, or its values turn each Redis off.
+    /// Whether a chart that is not in the tree shows that it runs no Redis: it installs an
+    /// operator, or its values turn each Redis off.
     fn runs_no_redis(&self, declared_as: &str, options: &ChartOptions, root: &Root) -> bool {
         let Source::Remote(Remote { name, .. }) = &self.source else { return false };
         let mut all = json!({});

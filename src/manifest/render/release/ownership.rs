@@ -128,7 +128,8 @@ impl Owner {
         let spec = &declaration.json["spec"];
         let cascades = match kind {
             "HelmRelease" | "Kustomization" if spec["suspend"] == true => false,
-            // helmfile uninstalls it for `installed: false`. Otherwise Helm refuses its objects to another release.
+            // helmfile uninstalls it for `installed: false`. Otherwise Helm refuses its objects to
+            // another release.
             "HelmRelease" | "release" => true,
             "Kustomization" => match spec["deletionPolicy"].as_str() {
                 None | Some("MirrorPrune") => spec["prune"] == true,
@@ -185,8 +186,9 @@ impl Owner {
             && may_be_equal(&self.key.namespace, &other.key.namespace)
     }
 
-    /// Why it deletes an object of its own. `now` is the release after the change, `is_dropped` says that it no longer has the
-    /// object, and `of_declaration` why the release above it deletes the declaration.
+    /// Why it deletes an object of its own. `now` is the release after the change, `is_dropped`
+    /// says that it no longer has the object, and `of_declaration` why the release above it deletes
+    /// the declaration.
     pub(crate) fn deletes(
         &self,
         object: &Object,
@@ -296,7 +298,8 @@ impl Owned {
 }
 
 impl Object {
-    /// Why it is deleted when it leaves manifests that no file declares. Helm applies a chart; of other objects, a mark shows the tool.
+    /// Why it is deleted when it leaves manifests that no file declares. Helm applies a chart; of
+    /// other objects, a mark shows the tool.
     pub(crate) fn removal_without_owner(&self) -> Option<Removal> {
         let by = |tool: Deployer, who: &str| {
             tool.carries_out(
@@ -366,7 +369,8 @@ mod tests {
     /// A declaration with these fields, of the chart that the field `chart` names.
     fn owner(kind: &str, fields: &str) -> Owner {
         let declaration = object(&format!(
-            "{{metadata: {{namespace: a, finalizers: [resources-finalizer.argocd.argoproj.io]}}, spec: {{{fields}}}}}"
+            "{{metadata: {{namespace: a, finalizers: [resources-finalizer.argocd.argoproj.io]}}, \
+             spec: {{{fields}}}}}"
         ));
         let chart =
             Source::Remote(Remote::at(declaration.str_at("/spec/chart").unwrap_or("kv"), ""));

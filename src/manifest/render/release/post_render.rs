@@ -14,7 +14,8 @@ use crate::{
 use serde_json::json;
 use std::{collections::BTreeMap, path::Path};
 
-/// The objects must not have their default namespace yet. Hooks stay as they are, and keep their order.
+/// The objects must not have their default namespace yet. Hooks stay as they are, and keep their
+/// order.
 pub(super) async fn apply(
     overlays: &[Overlay],
     set: &mut ManifestSet,

@@ -1,4 +1,5 @@
-//! Renders a release with other values, so that the result differs from its installation only by their effect.
+//! Renders a release with other values, so that the result differs from its installation only by
+//! their effect.
 
 use super::{
     in_force::InForce,
@@ -8,12 +9,14 @@ use crate::manifest::{Difference, ManifestSet, Object};
 use tokio::sync::MutexGuard;
 
 impl<'r> InForce<'r> {
-    /// What earlier searches have found. Scenarios that want the same answer wait for the one that searches.
+    /// What earlier searches have found. Scenarios that want the same answer wait for the one that
+    /// searches.
     pub(crate) async fn searches(&self) -> MutexGuard<'r, Searches> {
         self.installed.searches.lock().await
     }
 
-    /// The objects with these values; `None` if Helm refuses them, as by the chart's schema, or if the time is up.
+    /// The objects with these values; `None` if Helm refuses them, as by the chart's schema, or if
+    /// the time is up.
     pub(crate) async fn render(
         &self,
         changes: &[Change],

@@ -20,7 +20,8 @@ struct Field {
     texts: [String; 2],
 }
 
-/// Replaces what differs from a second rendering. Each `generation` has other values. Certificates and keys stay.
+/// Replaces what differs from a second rendering. Each `generation` has other values. Certificates
+/// and keys stay.
 pub(super) fn stabilise(objects: &mut [Object], again: &[Object], generation: u8) {
     let fields: Vec<Field> = objects
         .iter()

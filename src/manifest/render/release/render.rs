@@ -52,7 +52,9 @@ const RANDOM: [&str; 3] = ["rand", "uuidv4", "shuffle"];
 const OF_REVISION: [&str; 6] = ["IsUpgrade", "IsInstall", "Revision", "-upgrade", "lookup", "now"];
 
 /// The remark on a values file with several documents.
-pub(crate) const SECOND_DOCUMENT: &str = "Helm 3 ignores the values from here on, so it would deploy something else than was tested; merge the documents of this file into one";
+pub(crate) const SECOND_DOCUMENT: &str = "Helm 3 ignores the values from here on, so it would \
+                                          deploy something else than was tested; merge the \
+                                          documents of this file into one";
 
 impl Prepared {
     pub(super) async fn of(release: &Release, options: &LoadOptions) -> Result<Self, String> {
@@ -145,7 +147,8 @@ impl Prepared {
         Ok(set)
     }
 
-    /// Gives a stand-in to one value after the other, until Helm renders the chart. `first` is its error without any.
+    /// Gives a stand-in to one value after the other, until Helm renders the chart. `first` is its
+    /// error without any.
     async fn find_stand_ins(&mut self, first: String) -> Result<String, String> {
         let mut search = Search::new(
             &self.chart,
@@ -186,7 +189,8 @@ impl Prepared {
         self.chart.with_defaults(&merged(&self.values, &self.set)) == json!({})
     }
 
-    /// The objects of an upgrade over the `live` ones; `None` if the chart cannot tell it from an installation.
+    /// The objects of an upgrade over the `live` ones; `None` if the chart cannot tell it from an
+    /// installation.
     pub(super) async fn upgrade(&self, live: &[&Object]) -> Result<Option<ManifestSet>, String> {
         if !self.mentions(&RANDOM) && !self.mentions(&OF_REVISION) {
             return Ok(None);

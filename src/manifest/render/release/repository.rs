@@ -27,7 +27,8 @@ const KINDS: [&str; 6] =
     ["HelmRepository", "OCIRepository", "GitRepository", "HelmChart", "ConfigMap", "Secret"];
 const SUBSTITUTE_FROM: &str = "/spec/postBuild/substituteFrom";
 
-/// The objects of these kinds or with that field in each repository, by the current folder, its top and whether it is confined. Their places are relative.
+/// The objects of these kinds or with that field in each repository, by the current folder, its top
+/// and whether it is confined. Their places are relative.
 type Index = BTreeMap<(PathBuf, PathBuf, bool), Arc<Vec<Object>>>;
 static INDEX: Mutex<Index> = Mutex::new(BTreeMap::new());
 
@@ -54,14 +55,16 @@ pub(super) fn path(from: &Path, name: &str, root: &Root) -> Option<PathBuf> {
         .find(|path| Path::new(".").join(path).under(root).exists())
 }
 
-/// Refuses a git revision that this working tree is unlikely to be: a tag with a version, or a commit.
+/// Refuses a git revision that this working tree is unlikely to be: a tag with a version, or a
+/// commit.
 pub(super) fn check_revision(revision: &str) -> Result<(), String> {
     let is_commit = revision.len() >= 7 && revision.bytes().all(|byte| byte.is_ascii_hexdigit());
     if is_commit
         || revision.as_bytes().windows(3).any(|text| text[0].is_ascii_digit() && text[1] == b'.')
     {
         return Err(format!(
-            "it is pinned to the revision {revision}, which may differ from this tree; check that out and test it there"
+            "it is pinned to the revision {revision}, which may differ from this tree; check that \
+             out and test it there"
         ));
     }
     Ok(())
@@ -150,7 +153,8 @@ fn files_at(path: &Path, root: &Root) -> Vec<PathBuf> {
     tree.map_or_else(|_| vec![path.to_owned()], |tree| tree.files)
 }
 
-/// The object that `from` refers to: in `--with`, in one of the sets, or else the nearest one in the repository.
+/// The object that `from` refers to: in `--with`, in one of the sets, or else the nearest one in
+/// the repository.
 ///
 /// # Errors
 /// Several that differ are equally near.
@@ -197,7 +201,8 @@ pub(super) fn object(
     nearest(&index_around(&from.place.file, &options.trust))
 }
 
-/// The files of the repository that define an object from which any Flux Kustomization takes variables.
+/// The files of the repository that define an object from which any Flux Kustomization takes
+/// variables.
 pub(in crate::manifest) fn files_with_variables(from: &Path, trust: &Trust) -> BTreeSet<PathBuf> {
     let index = index_around(from, trust);
     let references = index.iter().flat_map(|object| list(&object.json, SUBSTITUTE_FROM));

@@ -1,4 +1,5 @@
-//! What the templates of a chart see of one revision of their release: its number, its time and the objects in the cluster.
+//! What the templates of a chart see of one revision of their release: its number, its time and the
+//! objects in the cluster.
 
 use super::calls::Calls;
 use crate::manifest::{
@@ -9,7 +10,8 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 use serde_json::{Value, json};
 use std::{collections::BTreeMap, path::PathBuf};
 
-/// Fixed, so that equal charts give equal objects. They differ in the day and in every smaller unit.
+/// Fixed, so that equal charts give equal objects. They differ in the day and in every smaller
+/// unit.
 const INSTALLED_AT: &str = "(toDate `2006-01-02T15:04:05Z07:00` `2025-01-01T00:00:00Z`)";
 const UPGRADED_AT: &str = "(toDate `2006-01-02T15:04:05Z07:00` `2025-01-02T01:01:01Z`)";
 
@@ -59,7 +61,8 @@ impl Revision<'_> {
         };
         let answers: String = answers(live).into_iter().map(entry).collect();
         let text = [
-            "{{ $_ := set .Release `Revision` 2 }}{{ define `redis-conformance.lookup` }}{{ get (dict",
+            "{{ $_ := set .Release `Revision` 2 }}{{ define `redis-conformance.lookup` }}{{ get \
+             (dict",
             &answers,
             ") (join `/` . | b64enc) | b64dec | default `{}` }}{{ end }}",
         ];
@@ -68,7 +71,8 @@ impl Revision<'_> {
     }
 }
 
-/// What `lookup` returns, by its arguments. Without a name it returns a list, without a namespace that of all namespaces.
+/// What `lookup` returns, by its arguments. Without a name it returns a list, without a namespace
+/// that of all namespaces.
 fn answers(live: &[&Object]) -> BTreeMap<String, Value> {
     let (mut answers, mut lists) = (BTreeMap::new(), BTreeMap::<_, Vec<Value>>::new());
     for object in live {

@@ -1,4 +1,5 @@
-//! Reads `.sourceignore`, by which Flux leaves files out of a source. Its patterns are those of `.gitignore`.
+//! Reads `.sourceignore`, by which Flux leaves files out of a source. Its patterns are those of
+//! `.gitignore`.
 
 use super::repository::folders_above;
 use crate::{

@@ -8,7 +8,8 @@ use crate::manifest::{
 use std::collections::HashSet;
 
 impl Releases {
-    /// `set` as an upgrade over `old` applies it; `None` if that is `set`. Only releases with an object that `matters` are rendered.
+    /// `set` as an upgrade over `old` applies it; `None` if that is `set`. Only releases with an
+    /// object that `matters` are rendered.
     pub(crate) async fn upgraded(
         &self,
         set: &ManifestSet,
@@ -63,7 +64,8 @@ fn settled(objects: Vec<Object>) -> ManifestSet {
     set
 }
 
-/// Applies what an upgrade renders differently. A field that a patch or `--with` has replaced stays.
+/// Applies what an upgrade renders differently. A field that a patch or `--with` has replaced
+/// stays.
 fn merge(set: &mut ManifestSet, installed: &ManifestSet, upgraded: &ManifestSet) {
     for field in installed.differences(upgraded) {
         let Some(index) = set.objects.iter().position(|object| object.key() == field.key) else {

@@ -244,7 +244,8 @@ pub(super) fn check(values: &Object, is_switch: impl Fn(&str) -> bool) -> Result
             && (key.to_lowercase().ends_with("enabled") || is_switch(&at))
         {
             return Err(format!(
-                "the value {key} at {place} is a variable with no known value; supply its source by --with FILE, or substitute it in a copy"
+                "the value {key} at {place} is a variable with no known value; supply its source \
+                 by --with FILE, or substitute it in a copy"
             ));
         }
     }

@@ -1,6 +1,7 @@
 //! A target that writes each call, its answer and its time into the evidence; steps log nothing.
 //!
-//! Waits look many times a second: a look that saw the same as the one before is counted, not written again.
+//! Waits look many times a second: a look that saw the same as the one before is counted, not
+//! written again.
 
 use super::Evidence;
 use crate::{

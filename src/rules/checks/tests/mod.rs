@@ -13,7 +13,8 @@ use crate::{
 };
 use serde_json::{Value, json};
 
-/// A healthy Redis with the changes of an example. `sentinel.conf` makes it three pods with Sentinels, and `more` lists further objects.
+/// A healthy Redis with the changes of an example. `sentinel.conf` makes it three pods with
+/// Sentinels, and `more` lists further objects.
 fn set(example: &str) -> ManifestSet {
     let example = embedded(example).unwrap_or_else(|| panic!("no YAML: {example}"));
     let with = |mut base: Value, part: &str| {
@@ -233,7 +234,8 @@ fn the_announced_name_reaches_redis_and_the_sentinels_use_it(
     #[case] args: &str,
     #[case] script: &str,
 ) {
-    let sentinel = "sentinel resolve-hostnames yes\n  sentinel announce-hostnames no\n  sentinel monitor m redis-0.redis 6379 2";
+    let sentinel = "sentinel resolve-hostnames yes\n  sentinel announce-hostnames no\n  sentinel \
+                    monitor m redis-0.redis 6379 2";
     let yaml = set(&format!("sentinel.conf: |\n  {sentinel}\ncontainer: {{args: {args}}}"))
         .to_yaml()
         .expect("YAML");
@@ -261,8 +263,14 @@ fn the_announced_name_reaches_redis_and_the_sentinels_use_it(
 #[case::an_empty_master("empty-master-wipes-replicas", &["appendonly yes\n    dir", "volumeClaimTemplates"])]
 #[case::a_cluster_with_a_password("cluster-stale-addresses", &["export REDISCLI_AUTH=\"$PASSWORD\"", "\" $ip:\" || redis-cli -p 6379 cluster meet $ip"])]
 fn a_repair_has_all_its_parts(#[case] id: &str, #[case] parts: &[&str]) {
-    let container = "{args: [/conf/redis.conf, --requirepass, $(PASSWORD)], env: [{name: PASSWORD, value: example}]}";
-    let yaml = set(&format!("redis.conf: |\n  appendonly no\n  dir /var\ncontainer: {container}\nspec: {{serviceName: redis}}\nvolume: {{emptyDir: {{}}, persistentVolumeClaim: null}}")).to_yaml().expect("YAML");
+    let container = "{args: [/conf/redis.conf, --requirepass, $(PASSWORD)], env: [{name: \
+                     PASSWORD, value: example}]}";
+    let yaml = set(&format!(
+        "redis.conf: |\n  appendonly no\n  dir /var\ncontainer: {container}\nspec: {{serviceName: \
+         redis}}\nvolume: {{emptyDir: {{}}, persistentVolumeClaim: null}}"
+    ))
+    .to_yaml()
+    .expect("YAML");
     let before = ManifestSet::parse(&yaml, "example.yaml").expect("a set");
     let mut finding = findings(&before).remove(0);
     finding.id = id.into();
@@ -275,7 +283,8 @@ fn a_repair_has_all_its_parts(#[case] id: &str, #[case] parts: &[&str]) {
 #[case::its_address("10.0.0.1", "")]
 #[case::another_pod("redis-10.redis", "replicaof redis-10.redis 6379\n")]
 fn a_repaired_script_follows_every_master_but_itself(#[case] master: &str, #[case] config: &str) {
-    let script = "M=$(ask get-master-addr-by-name m)\necho \"replicaof $M 6379\" >> redis.conf\nexit\nredis-server redis.conf\n";
+    let script = "M=$(ask get-master-addr-by-name m)\necho \"replicaof $M 6379\" >> \
+                  redis.conf\nexit\nredis-server redis.conf\n";
     let yaml = set(&format!("container: {{args: [sh, -c, {script:?}]}}")).to_yaml().expect("YAML");
     let before = ManifestSet::parse(&yaml, "example.yaml").expect("a set");
     let mut finding =
@@ -286,7 +295,8 @@ fn a_repaired_script_follows_every_master_but_itself(#[case] master: &str, #[cas
     let script =
         after.objects[0].str_at("/spec/template/spec/containers/0/args/2").expect("a script");
     let pod = format!(
-        "ask() {{ echo {master}; }}; hostname() {{ [ $# = 0 ] && echo redis-1 || echo 10.0.0.1; }}; touch redis.conf"
+        "ask() {{ echo {master}; }}; hostname() {{ [ $# = 0 ] && echo redis-1 || echo 10.0.0.1; \
+         }}; touch redis.conf"
     );
     let folder = tempfile::tempdir().expect("a folder");
     let status = std::process::Command::new("sh")
@@ -310,7 +320,8 @@ fn a_promoted_replica_restarts_as_master_only_with_its_data(
     let container =
         format!("{{args: [--replicaof, redis-0.redis, '6379', --appendonly, '{append_only}']}}");
     let example = format!(
-        "sentinel.conf: sentinel monitor m 10.0.0.1 6379 2\nspec: {{serviceName: redis}}\ncontainer: {container}"
+        "sentinel.conf: sentinel monitor m 10.0.0.1 6379 2\nspec: {{serviceName: \
+         redis}}\ncontainer: {container}"
     );
     let yaml = set(&example).to_yaml().expect("YAML");
     let before = ManifestSet::parse(&yaml, "example.yaml").expect("a set");
@@ -336,7 +347,8 @@ fn a_sentinel_gets_its_id_where_its_script_writes_the_config(
     #[case] expected: &str,
 ) {
     let script = format!(
-        "{above}echo \"sentinel monitor m 10.0.0.1 6379 2\" {redirect} /tmp/s.conf\nexec redis-sentinel /tmp/s.conf\n"
+        "{above}echo \"sentinel monitor m 10.0.0.1 6379 2\" {redirect} /tmp/s.conf\nexec \
+         redis-sentinel /tmp/s.conf\n"
     );
     let yaml = set(&format!("sentinel.conf: ''\nsentinel: {{command: [sh, -c, {script:?}]}}"))
         .to_yaml()
@@ -357,11 +369,14 @@ fn a_repaired_replica_leaves_the_name_of_its_master_only_for_another_that_answer
     #[case] named: &str,
     #[case] role: &str,
 ) {
-    let example = "sentinel.conf: |\n  sentinel resolve-hostnames yes\n  sentinel monitor m first-0.first 6379 2\n\
-        spec: {serviceName: redis}\ncontainer: {args: [--replicaof, first-0.first, '6379']}";
-    let first = "{apiVersion: v1, kind: Service, metadata: {name: first}, spec: {clusterIP: None, selector: {app: first}, ports: [{port: 6379}]}}\n---\n\
-        {apiVersion: apps/v1, kind: StatefulSet, metadata: {name: first}, spec: {serviceName: first, replicas: 1, \
-        template: {metadata: {labels: {app: first}}, spec: {containers: [{name: redis, image: 'redis:7'}]}}}}";
+    let example = "sentinel.conf: |\n  sentinel resolve-hostnames yes\n  sentinel monitor m \
+                   first-0.first 6379 2\nspec: {serviceName: redis}\ncontainer: {args: \
+                   [--replicaof, first-0.first, '6379']}";
+    let first = "{apiVersion: v1, kind: Service, metadata: {name: first}, spec: {clusterIP: None, \
+                 selector: {app: first}, ports: [{port: 6379}]}}\n---\n{apiVersion: apps/v1, \
+                 kind: StatefulSet, metadata: {name: first}, spec: {serviceName: first, replicas: \
+                 1, template: {metadata: {labels: {app: first}}, spec: {containers: [{name: \
+                 redis, image: 'redis:7'}]}}}}";
     let first = ManifestSet::parse(first, "first.yaml").expect("a set");
     let yaml = [set(example), first].map(|set| set.to_yaml().expect("YAML")).join("---\n");
     let before = ManifestSet::parse(&yaml, "example.yaml").expect("a set");
@@ -374,8 +389,9 @@ fn a_repaired_replica_leaves_the_name_of_its_master_only_for_another_that_answer
     let script =
         after.objects[0].str_at("/spec/template/spec/containers/0/command/2").expect("a script");
     let pod = format!(
-        "hostname() {{ echo 10.0.0.2; }}; getent() {{ echo 10.0.0.11 $2; }}\n\
-        timeout() {{ case $* in *'sentinel master'*) echo last-ok-ping-reply; echo 0; echo config-epoch; echo 1 ;; *get-master*) echo {named} ;; *10.0.0.9*) false ;; esac; }}\n"
+        "hostname() {{ echo 10.0.0.2; }}; getent() {{ echo 10.0.0.11 $2; }}\ntimeout() {{ case $* \
+         in *'sentinel master'*) echo last-ok-ping-reply; echo 0; echo config-epoch; echo 1 ;; \
+         *get-master*) echo {named} ;; *10.0.0.9*) false ;; esac; }}\n"
     );
     let output = std::process::Command::new("sh")
         .args(["-c", &(pod + &script.replace("exec docker-entrypoint.sh", "echo"))])
@@ -387,8 +403,9 @@ fn a_repaired_replica_leaves_the_name_of_its_master_only_for_another_that_answer
     );
 }
 
-/// The script runs in `redis-1`, which the Sentinels name; that of `redis-0` knows no failover. `state` changes what they answer.
-/// A wait has one round without answers, and ends with `redis-2` as master.
+/// The script runs in `redis-1`, which the Sentinels name; that of `redis-0` knows no failover.
+/// `state` changes what they answer. A wait has one round without answers, and ends with `redis-2`
+/// as master.
 #[rstest::rstest]
 #[case::the_latest_failover("no", "elected=redis-2.redis", "redis-2.redis 6379")]
 #[case::its_successor("no", "", "redis-2.redis 6379")]
@@ -403,7 +420,8 @@ fn the_start_script_follows(#[case] append_only: &str, #[case] state: &str, #[ca
     let container =
         format!("{{args: [--replicaof, redis-0.redis, '6379', --appendonly, '{append_only}']}}");
     let example = format!(
-        "sentinel.conf: sentinel monitor m 10.0.0.1 6379 2\nspec: {{serviceName: redis}}\ncontainer: {container}"
+        "sentinel.conf: sentinel monitor m 10.0.0.1 6379 2\nspec: {{serviceName: \
+         redis}}\ncontainer: {container}"
     );
     let yaml = set(&example).to_yaml().expect("YAML");
     let before = ManifestSet::parse(&yaml, "example.yaml").expect("a set");
@@ -416,14 +434,17 @@ fn the_start_script_follows(#[case] append_only: &str, #[case] state: &str, #[ca
     let script =
         after.objects[0].str_at("/spec/template/spec/containers/0/command/2").expect("a script");
     let pod = format!(
-        "HOSTNAME=redis-1 elected=redis-1.redis flags=slave link=1000 priority=100 silent=0 {state}
+        "HOSTNAME=redis-1 elected=redis-1.redis flags=slave link=1000 priority=100 silent=0 \
+         {state}
         hostname() {{ echo 10.0.0.2; }}; sleep() {{ elected=redis-2.redis; }}
         timeout() {{ [ $attempt != 2 ] && case $* in
-          *redis-0*'sentinel master'*) echo last-ok-ping-reply; echo 0; echo config-epoch; echo 0 ;;
+          *redis-0*'sentinel master'*) echo last-ok-ping-reply; echo 0; echo config-epoch; echo 0 \
+         ;;
           *redis-0*get-master*) echo redis-0.redis ;;
           *'sentinel master'*) echo last-ok-ping-reply; echo $silent; echo config-epoch; echo 1 ;;
           *get-master*) echo $elected ;;
-          *replicas*) printf '%s\\n' name a flags $flags master-link-down-time $link slave-priority $priority slave-repl-offset 1 ;;
+          *replicas*) printf '%s\\n' name a flags $flags master-link-down-time $link \
+         slave-priority $priority slave-repl-offset 1 ;;
           *gone*) false ;;
         esac; }}\n"
     );
@@ -494,22 +515,26 @@ fn only_a_question_at_the_start_rules_out_a_second_master(
 const EMPTY_DIR: &str = "volume: {emptyDir: {}, persistentVolumeClaim: null}";
 const SNAPSHOTS: &str = "redis.conf: appendonly no";
 const SENTINELS: &str = "sentinel.conf: sentinel monitor m 10.0.0.1 6379 2";
-const HOST_VOLUME: &str = "more: [{apiVersion: v1, kind: PersistentVolume, metadata: {name: disk}, spec: {storageClassName: standard, \
-    capacity: {storage: 1Gi}, accessModes: [ReadWriteOnce], hostPath: {path: /kv}}}]";
+const HOST_VOLUME: &str = "more: [{apiVersion: v1, kind: PersistentVolume, metadata: {name: \
+                           disk}, spec: {storageClassName: standard, capacity: {storage: 1Gi}, \
+                           accessModes: [ReadWriteOnce], hostPath: {path: /kv}}}]";
 const BARE: &str = "container: {args: null, volumeMounts: null}\npod: {volumes: null}";
 
 #[rstest::rstest]
 #[case(
     "{}",
-    "keeps all at a container restart, a kill and a rollout (append-only file on claim data); no client in these files names"
+    "keeps all at a container restart, a kill and a rollout (append-only file on claim data); no \
+     client in these files names"
 )]
 #[case(
     SNAPSHOTS,
-    "keeps all at a container restart and a rollout, its last snapshot at a kill (snapshots on claim data)"
+    "keeps all at a container restart and a rollout, its last snapshot at a kill (snapshots on \
+     claim data)"
 )]
 #[case(
     EMPTY_DIR,
-    "keeps all at a container restart and a kill, nothing at a rollout (append-only file on an emptyDir)"
+    "keeps all at a container restart and a kill, nothing at a rollout (append-only file on an \
+     emptyDir)"
 )]
 #[case(BARE, "keeps nothing at a container restart, a kill and a rollout (no volume)")]
 #[case(
@@ -522,7 +547,8 @@ const BARE: &str = "container: {args: null, volumeMounts: null}\npod: {volumes: 
 )]
 #[case(
     "kind: Deployment",
-    "keeps all at a container restart and a kill (append-only file on claim data), unknown at a rollout (see pods-"
+    "keeps all at a container restart and a kill (append-only file on claim data), unknown at a \
+     rollout (see pods-"
 )]
 #[case(
     "volume: {hostPath: {path: /kv}, persistentVolumeClaim: null}",
@@ -530,7 +556,8 @@ const BARE: &str = "container: {args: null, volumeMounts: null}\npod: {volumes: 
 )]
 #[case(
     HOST_VOLUME,
-    "(append-only file on a hostPath behind claim data), unknown at a rollout (it may move to another node)"
+    "(append-only file on a hostPath behind claim data), unknown at a rollout (it may move to \
+     another node)"
 )]
 #[case("redis.conf: include /other.conf", "what it keeps is unknown (the files do not show")]
 #[case("redis.conf: apendfsync always", "what it keeps is unknown (see misspelt-setting)")]
@@ -574,13 +601,15 @@ const LOGIN: &str =
 
 fn with_volume(volume: &str) -> String {
     format!(
-        "pod: {{volumes: [{{name: conf, configMap: {{name: conf}}}}, {{name: data, emptyDir: {{}}}}, {{name: more, {volume}}}]}}"
+        "pod: {{volumes: [{{name: conf, configMap: {{name: conf}}}}, {{name: data, emptyDir: \
+         {{}}}}, {{name: more, {volume}}}]}}"
     )
 }
 
 fn with_probe(command: &str) -> String {
     format!(
-        "container: {{args: [--requirepass, $(WORD)], {VARIABLE}, readinessProbe: {{exec: {{command: {command}}}}}}}"
+        "container: {{args: [--requirepass, $(WORD)], {VARIABLE}, readinessProbe: {{exec: \
+         {{command: {command}}}}}}}"
     )
 }
 
@@ -623,7 +652,8 @@ fn with_probe(command: &str) -> String {
 )]
 #[case::an_unused_claim(
     "reference-missing",
-    "volume: {persistentVolumeClaim: {claimName: kv}}\nmore: [{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: redis-pvc}}]",
+    "volume: {persistentVolumeClaim: {claimName: kv}}\nmore: [{apiVersion: v1, kind: \
+     PersistentVolumeClaim, metadata: {name: redis-pvc}}]",
     "warning: did you mean redis-pvc?"
 )]
 #[case::a_claim_from_outside(

@@ -1,4 +1,5 @@
-//! Rules decide from the commands of a script. Messages, comments, names and digests change nothing.
+//! Rules decide from the commands of a script. Messages, comments, names and digests change
+//! nothing.
 
 use super::{findings, set};
 use crate::{
@@ -10,9 +11,12 @@ use rstest::rstest;
 use serde_json::{Value, json};
 
 /// Words that rules look for in commands.
-const BAIT: &str = "bootstrap trap exec redis-server; rm -rf /data/* dump.rdb; chown chmod lost+found sed masterauth auth-pass myid \
-    appendonly yes resolve-hostnames replica-announce-ip sentinel announce-ip name sentinel monitor other get-master-addr-by-name hostname \
-    docker-entrypoint.sh --include a.conf REDIS_PASSWORD REDIS_PORT= password a@b MISCONF LOADING PONG AUTH redis-cli -e ping save";
+const BAIT: &str = "bootstrap trap exec redis-server; rm -rf /data/* dump.rdb; chown chmod \
+                    lost+found sed masterauth auth-pass myid appendonly yes resolve-hostnames \
+                    replica-announce-ip sentinel announce-ip name sentinel monitor other \
+                    get-master-addr-by-name hostname docker-entrypoint.sh --include a.conf \
+                    REDIS_PASSWORD REDIS_PORT= password a@b MISCONF LOADING PONG AUTH redis-cli \
+                    -e ping save";
 
 /// The findings, and what the line of `check` says about the data.
 fn verdict(set: &ManifestSet) -> (Vec<String>, Vec<[Kept; 3]>) {
@@ -171,7 +175,8 @@ fn only_the_removal_of_a_data_file_is_one(#[case] command: &str, #[case] expecte
 #[case("echo chown; restore /mnt", "unknown")]
 fn an_init_container_has_its_own_paths(#[case] script: &str, #[case] expected: &str) {
     let init = format!(
-        "{{name: a, image: busybox, command: [sh, -c, {script:?}], volumeMounts: [{{name: data, mountPath: /mnt}}]}}"
+        "{{name: a, image: busybox, command: [sh, -c, {script:?}], volumeMounts: [{{name: data, \
+         mountPath: /mnt}}]}}"
     );
     assert_eq!(
         outcome("data-file-removed", &format!("pod: {{initContainers: [{init}]}}")),

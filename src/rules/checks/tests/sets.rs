@@ -1,4 +1,5 @@
-//! Predictions about sets with Sentinels, clusters and their monitoring, each beside what only looks alike.
+//! Predictions about sets with Sentinels, clusters and their monitoring, each beside what only
+//! looks alike.
 
 use super::{SENTINELS, findings, repaired, set};
 use crate::manifest::{ManifestSet, Roles};
@@ -45,7 +46,8 @@ fn the_first_master_needs_a_login_too(#[case] branches: &str, #[case] expected: 
 #[test]
 fn the_login_is_added_where_the_password_is_written() {
     let example = with_roles("if [ $HOSTNAME != redis-0 ]; then LOGIN; FOLLOW; fi");
-    let unread = "pod: {initContainers: [{name: load, image: 'redis:7', command: [sh, -c, 'echo requirepass other > /tmp/loader']}]}";
+    let unread = "pod: {initContainers: [{name: load, image: 'redis:7', command: [sh, -c, 'echo \
+                  requirepass other > /tmp/loader']}]}";
     let yaml = set(&format!("{example}\n{unread}")).to_yaml().expect("YAML");
     let before = ManifestSet::parse(&yaml, "example.yaml").expect("a set");
     let finding = findings(&before)
@@ -72,7 +74,8 @@ fn a_computed_line_does_not_hide_a_name_that_sentinel_refuses(
 ) {
     let script = format!("cat /conf/sentinel.conf > /tmp/s; {command}; exec redis-sentinel /tmp/s");
     let example = format!(
-        "sentinel.conf: |\n  sentinel monitor m redis 6379 2\nsentinel: {{command: [sh, -c, {script:?}]}}"
+        "sentinel.conf: |\n  sentinel monitor m redis 6379 2\nsentinel: {{command: [sh, -c, \
+         {script:?}]}}"
     );
     assert_eq!(is_found("sentinel-cannot-resolve", &example), expected);
 }
@@ -95,9 +98,10 @@ fn an_exporter_exits_on_a_bare_password_file(
     #[case] expected: bool,
 ) {
     let example = format!(
-        "sidecar: {{name: stats, image: 'oliver006/redis_exporter:{tag}', volumeMounts: [{{name: login, mountPath: /login}}], {fields}}}\n\
-        pod: {{volumes: [{{name: login, secret: {{secretName: login}}}}]}}\n\
-        more: [{{apiVersion: v1, kind: Secret, metadata: {{name: login}}, stringData: {{word: '{content}'}}}}]"
+        "sidecar: {{name: stats, image: 'oliver006/redis_exporter:{tag}', volumeMounts: [{{name: \
+         login, mountPath: /login}}], {fields}}}\npod: {{volumes: [{{name: login, secret: \
+         {{secretName: login}}}}]}}\nmore: [{{apiVersion: v1, kind: Secret, metadata: {{name: \
+         login}}, stringData: {{word: '{content}'}}}}]"
     );
     assert_eq!(is_found("container-does-not-start", &example), expected);
 }
@@ -179,7 +183,8 @@ fn sentinels_without_a_namespace_may_be_applied_beside_their_service() {
     false
 )]
 #[case::a_password_elsewhere(
-    "datasources:\n- url: redis://redis:6379\n- url: db:5432\n  secureJsonData:\n    password: $WORD",
+    "datasources:\n- url: redis://redis:6379\n- url: db:5432\n  secureJsonData:\n    password: \
+     $WORD",
     true,
     true
 )]

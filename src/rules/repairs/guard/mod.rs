@@ -1,4 +1,5 @@
-//! Judges a repair by the rendered objects before and after it: nothing is weakened, and nothing else changes.
+//! Judges a repair by the rendered objects before and after it: nothing is weakened, and nothing
+//! else changes.
 
 #[cfg(test)]
 mod tests;
@@ -41,7 +42,8 @@ pub(crate) struct Passed {
     pub(crate) workloads: BTreeSet<String>,
     /// How it can harm data that a run does not have.
     pub(crate) risks: Vec<String>,
-    /// How it changes the data that Redis starts with. A rollout may miss that: the old manifests may not even start.
+    /// How it changes the data that Redis starts with. A rollout may miss that: the old manifests
+    /// may not even start.
     pub(crate) other_data: Vec<String>,
     /// What to do once before its rollout.
     pub(crate) preparations: Vec<String>,
@@ -159,7 +161,8 @@ pub(super) fn understands(correction: &Correction) -> bool {
     }
 }
 
-/// Judges a change of the very setting or field that a step names, which may belong to any workload.
+/// Judges a change of the very setting or field that a step names, which may belong to any
+/// workload.
 pub(super) fn judge_correction(
     before: &ManifestSet,
     after: &ManifestSet,
@@ -295,7 +298,8 @@ impl Side<'_> {
         })
     }
 
-    /// The servers of the subject, or behind it, with those that replicate or watch them. All, if the subject is none of these.
+    /// The servers of the subject, or behind it, with those that replicate or watch them. All, if
+    /// the subject is none of these.
     fn deployment_of(&self, subject: &str) -> Vec<&Server> {
         let is_subject = |server: &&Server| {
             server.id.workload.to_string() == subject
@@ -307,7 +311,8 @@ impl Side<'_> {
         let is_near =
             |server: &&Server| server.id.workload.namespace == first.id.workload.namespace;
         let follows = |server: &Server| self.redis(server).is_none_or(|redis| redis.replicates);
-        // A script may choose the master, so a follower that names no Redis of the set may belong to any.
+        // A script may choose the master, so a follower that names no Redis of the set may belong
+        // to any.
         let may_follow = |follower: &Server, master: &Server| {
             follows(follower)
                 && (follower.names_as_master(master)
@@ -341,7 +346,8 @@ impl Side<'_> {
         })
     }
 
-    /// All that decides what a container does. Of its mounted files only those count that it reads as a server, if it is one.
+    /// All that decides what a container does. Of its mounted files only those count that it reads
+    /// as a server, if it is one.
     fn input(&self, container: &Container<'_>) -> String {
         let server = self.roles.servers().find(|server| {
             server.id.workload == container.workload.object.key()
@@ -350,7 +356,8 @@ impl Side<'_> {
         let settings = server.map(|server| {
             server.config.names().map(|name| (name, values(server, name))).collect::<Vec<_>>()
         });
-        // A sidecar often mounts the whole ConfigMap of its Redis. Any other container mounts a file to read it.
+        // A sidecar often mounts the whole ConfigMap of its Redis. Any other container mounts a
+        // file to read it.
         let is_sidecar = self
             .roles
             .servers()
@@ -380,7 +387,8 @@ impl Side<'_> {
             .find(|container| container.pointer == server.id.pointer)
     }
 
-    /// Whether the server starts through its image's entry point, which gives up root and loads modules.
+    /// Whether the server starts through its image's entry point, which gives up root and loads
+    /// modules.
     fn uses_entry_point(&self, server: &Server) -> bool {
         self.container(server).is_some_and(|container| {
             container.json["command"].is_null()
@@ -447,9 +455,9 @@ fn strategy_patch((old, new): (&Object, &Object)) -> Option<String> {
     };
     (!recreates(old) && recreates(new)).then(|| {
         format!(
-            "The Deployment needs the strategy `Recreate`. Server-side apply, as in Flux, refuses that while the live one has its default \
-            `rollingUpdate`. Run once: \
-            kubectl patch deployment {}{namespace} --type json -p {patch}",
+            "The Deployment needs the strategy `Recreate`. Server-side apply, as in Flux, refuses \
+             that while the live one has its default `rollingUpdate`. Run once: kubectl patch \
+             deployment {}{namespace} --type json -p {patch}",
             old.name()
         )
     })

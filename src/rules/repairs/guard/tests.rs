@@ -18,7 +18,8 @@ spec:
       containers:
       - name: redis
         image: redis:8
-        args: [--requirepass, example, --appendonly, 'yes', --maxmemory, 64mb, --tls-port, '6380', --port, '0', --loglevel, notice]
+        args: [--requirepass, example, --appendonly, 'yes', --maxmemory, 64mb, --tls-port, '6380', \
+                   --port, '0', --loglevel, notice]
         volumeMounts: [{name: data, mountPath: /data}]
       - {name: backup, image: busybox, volumeMounts: [{name: data, mountPath: /data}]}
       volumes: [{name: data, persistentVolumeClaim: {claimName: data}}]
@@ -27,16 +28,20 @@ apiVersion: v1
 kind: Pod
 metadata: {name: other, annotations: {checksum/config: old}}
 spec:
-  containers: [{name: redis, image: redis, args: [/conf/redis.conf], volumeMounts: [{name: conf, mountPath: /conf}]}]
+  containers: [{name: redis, image: redis, args: [/conf/redis.conf], volumeMounts: [{name: conf, \
+                   mountPath: /conf}]}]
   volumes: [{name: conf, configMap: {name: conf}}]
 ---
 {apiVersion: v1, kind: ConfigMap, metadata: {name: conf}, data: {redis.conf: maxmemory 1gb}}
 ---
-{apiVersion: networking.k8s.io/v1, kind: NetworkPolicy, metadata: {name: closed}, spec: {podSelector: {}}}
+{apiVersion: networking.k8s.io/v1, kind: NetworkPolicy, metadata: {name: closed}, spec: \
+                   {podSelector: {}}}
 ---
-{apiVersion: v1, kind: Service, metadata: {name: redis}, spec: {selector: {app: redis}, ports: [{port: 6380}]}}
+{apiVersion: v1, kind: Service, metadata: {name: redis}, spec: {selector: {app: redis}, ports: \
+                   [{port: 6380}]}}
 ---
-{apiVersion: v1, kind: Pod, metadata: {name: replica}, spec: {containers: [{name: redis, image: redis, args: [--replicaof, redis, '6380']}]}}
+{apiVersion: v1, kind: Pod, metadata: {name: replica}, spec: {containers: [{name: redis, image: \
+                   redis, args: [--replicaof, redis, '6380']}]}}
 ---
 {apiVersion: v1, kind: ConfigMap, metadata: {name: web}, data: {web.conf: old}}
 ---
@@ -48,7 +53,8 @@ spec:
   volumes: [{name: conf, configMap: {name: web}}]
 ";
 
-/// The index of an object, a pointer in which `REDIS` is the container under repair, and its new value.
+/// The index of an object, a pointer in which `REDIS` is the container under repair, and its new
+/// value.
 type Change = (usize, &'static str, Value);
 
 fn harmless() -> Vec<Change> {
@@ -145,7 +151,8 @@ fn converting_the_snapshot_is_a_risk_whatever_a_sidecar_copies(
 
 #[test]
 fn no_pod_behind_a_service_for_writes_becomes_a_replica() {
-    let script = "case $HOSTNAME in *-0) ;; *) role='--replicaof redis-0.redis 6380' ;; esac\nexec docker-entrypoint.sh \"$@\" $role";
+    let script = "case $HOSTNAME in *-0) ;; *) role='--replicaof redis-0.redis 6380' ;; \
+                  esac\nexec docker-entrypoint.sh \"$@\" $role";
     let follow: Change = (0, "REDIS/command", json!(["sh", "-c", script, "sh"]));
     let dropped = judged([follow.clone()]).expect_err("it is dropped");
     assert!(
@@ -174,13 +181,15 @@ fn the_patch_names_the_namespace() {
 fn sentinels_are_repaired_unless_they_watch_a_cluster(#[values("yes", "no")] cluster: &str) {
     let workload = |name: &str, arguments: &str| {
         let pod = format!(
-            "{{metadata: {{labels: {{app: {name}}}}}, spec: {{containers: [{{name: a, image: redis, args: [{arguments}]}}]}}}}"
+            "{{metadata: {{labels: {{app: {name}}}}}, spec: {{containers: [{{name: a, image: \
+             redis, args: [{arguments}]}}]}}}}"
         );
         let spec = format!(
             "{{serviceName: {name}, selector: {{matchLabels: {{app: {name}}}}}, template: {pod}}}"
         );
         format!(
-            "---\n{{apiVersion: apps/v1, kind: StatefulSet, metadata: {{name: {name}}}, spec: {spec}}}\n"
+            "---\n{{apiVersion: apps/v1, kind: StatefulSet, metadata: {{name: {name}}}, spec: \
+             {spec}}}\n"
         )
     };
     let yaml = workload("redis", &format!("--cluster-enabled, '{cluster}'"))
@@ -242,7 +251,10 @@ fn another_directory_has_other_data(#[case] at: &'static str, #[case] value: &st
 #[test]
 fn a_file_that_is_no_longer_removed_is_other_data() {
     let [before, after] = ["rm /data/dump.rdb", "true"].map(|script| {
-        let init = format!("initContainers: [{{name: tidy, image: busybox, command: [sh, -c, '{script}']}}]\n      containers:");
+        let init = format!(
+            "initContainers: [{{name: tidy, image: busybox, command: [sh, -c, \
+                 '{script}']}}]\n      containers:"
+        );
         ManifestSet::parse(&SET.replacen("containers:", &init, 1), "a.yaml").expect("a set")
     });
     assert!(
@@ -259,7 +271,8 @@ fn a_file_that_is_no_longer_removed_is_other_data() {
 #[case("livenessProbe: {exec: {command: [cat, /conf/redis.conf]}}", true)]
 fn a_sidecar_reads_the_files_that_its_start_names(#[case] field: &str, #[case] passes: bool) {
     let sidecar = format!(
-        "containers: [{{name: side, image: busybox, {field}, volumeMounts: [{{name: conf, mountPath: /conf}}]}}, "
+        "containers: [{{name: side, image: busybox, {field}, volumeMounts: [{{name: conf, \
+         mountPath: /conf}}]}}, "
     );
     let before =
         ManifestSet::parse(&SET.replacen("containers: [", &sidecar, 1), "a.yaml").expect("a set");

@@ -1,4 +1,5 @@
-//! Finds the values with which a chart renders the repair of a finding. Reports print them, and `fix` writes them.
+//! Finds the values with which a chart renders the repair of a finding. Reports print them, and
+//! `fix` writes them.
 
 #[cfg(test)]
 mod tests;
@@ -77,7 +78,10 @@ fn print(
     if redactor.source(&yaml) == yaml {
         fix.values = Some(yaml);
     } else {
-        fix.text.push_str(&format!(" Do that in the value `{key}` and keep its other lines. It holds a password, so it is not shown."));
+        fix.text.push_str(&format!(
+            " Do that in the value `{key}` and keep its other lines. It holds a password, so it \
+             is not shown."
+        ));
     }
     finding.values_key = Some(key);
     values.place(&changes)
@@ -297,9 +301,17 @@ impl Search<'_> {
             let saves = !redis.server.config.saves().is_empty()
                 && self.finding.id != grace_period_too_short::RULE.id;
             if !redis.data.volume.outlives_the_pod() {
-                risks.push("The upgrade replaces the pod, and no volume keeps its data. Copy the data first.".into());
+                risks.push(
+                    "The upgrade replaces the pod, and no volume keeps its data. Copy the data \
+                     first."
+                        .into(),
+                );
             } else if !saves && !appends(&after) {
-                risks.push("The upgrade restarts Redis, which may not save. Stop the writes and run `SAVE` first.".into());
+                risks.push(
+                    "The upgrade restarts Redis, which may not save. Stop the writes and run \
+                     `SAVE` first."
+                        .into(),
+                );
             }
         }
         if self
@@ -309,7 +321,11 @@ impl Search<'_> {
             .iter()
             .all(|field| ["ConfigMap", "Secret"].contains(&field.key.kind.as_str()))
         {
-            preparations.push("Restart the pods after the upgrade: the chart does not restart them for a new config file.".into());
+            preparations.push(
+                "Restart the pods after the upgrade: the chart does not restart them for a new \
+                 config file."
+                    .into(),
+            );
         }
         for want in self.wanted.wants.iter().filter(|want| !after.has(want)) {
             let Want::Field(field) = want else { continue };
@@ -317,7 +333,10 @@ impl Search<'_> {
                 pointer::dotted(&Value::Null, &field.pointer),
                 field.after.clone().unwrap_or_default(),
             );
-            preparations.push(format!("On a claim Redis also needs `{name}: {value}`. No value sets that, so patch the chart's output."));
+            preparations.push(format!(
+                "On a claim Redis also needs `{name}: {value}`. No value sets that, so patch the \
+                 chart's output."
+            ));
         }
         Proven { changes, risks, preparations }
     }

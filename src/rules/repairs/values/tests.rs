@@ -50,7 +50,8 @@ const FLAGS: Part =
     ("#ARGS", "{{- range .Values.flags }}\n        - {{ quote . }}\n        {{- end }}");
 const PRESET: Part = (
     "#ARGS",
-    "- --maxmemory 1gb\n        resources: {{ .Values.resources | default (fromYaml `limits: {cpu: 1, memory: 1Gi}`) | toJson }}",
+    "- --maxmemory 1gb\n        resources: {{ .Values.resources | default (fromYaml `limits: \
+     {cpu: 1, memory: 1Gi}`) | toJson }}",
 );
 const CLAIM: Part = (
     "persistentVolumeClaim: {claimName: data}",
@@ -88,7 +89,8 @@ fn chart((from, to): Part, defaults: &str, more: &[(&str, &str)]) -> TempDir {
     folder
 }
 
-/// The advice for a finding; `None` if there is no such finding. With `writes`, the file gets the repair.
+/// The advice for a finding; `None` if there is no such finding. With `writes`, the file gets the
+/// repair.
 async fn advice(folder: &TempDir, file: &str, id: &str, writes: bool) -> Option<Fix> {
     let (file, redactor) = (folder.path().join(file), Redactor::default());
     let (set, releases) = Box::pin(ManifestSet::load_with_releases(
@@ -238,7 +240,8 @@ async fn the_value_is_found_among_two_thousand() {
     assert_eq!(fix.values.as_deref().and_then(embedded), embedded("flags: [--appendonly, 'yes']"));
 }
 
-const REPLICA: &str = "{apiVersion: v1, kind: Service, metadata: {name: redis}, spec: {selector: {app: redis}, ports: [{port: 6379}]}}
+const REPLICA: &str = "{apiVersion: v1, kind: Service, metadata: {name: redis}, spec: {selector: \
+                       {app: redis}, ports: [{port: 6379}]}}
 ---
 apiVersion: apps/v1
 kind: StatefulSet
@@ -279,8 +282,11 @@ async fn maxmemory_is_set_once_and_only_where_it_fits(#[case] limit: &str, #[cas
     assert_eq!(fix.values.as_deref().and_then(embedded), embedded(expected), "{fix:?}");
 }
 
-const FLUX: &str = "apiVersion: helm.toolkit.fluxcd.io/v2\nkind: HelmRelease\nmetadata: {name: jobs}\nspec:\n  chart:\n    spec: {chart: ./chart, sourceRef: {kind: GitRepository, name: own}}\n";
-const ARGO: &str = "apiVersion: argoproj.io/v1alpha1\nkind: Application\nmetadata: {name: jobs}\nspec:\n  sources:\n  - repoURL: x\n    path: chart\n";
+const FLUX: &str = "apiVersion: helm.toolkit.fluxcd.io/v2\nkind: HelmRelease\nmetadata: {name: \
+                    jobs}\nspec:\n  chart:\n    spec: {chart: ./chart, sourceRef: {kind: \
+                    GitRepository, name: own}}\n";
+const ARGO: &str = "apiVersion: argoproj.io/v1alpha1\nkind: Application\nmetadata: {name: \
+                    jobs}\nspec:\n  sources:\n  - repoURL: x\n    path: chart\n";
 
 #[rstest]
 #[case::an_empty_file(OWN, "", "# none\n")]
@@ -313,7 +319,8 @@ async fn the_repair_goes_into_the_users_file(
 const SUBSTITUTES: &str = "apiVersion: kustomize.toolkit.fluxcd.io/v1
 kind: Kustomization
 metadata: {name: all}
-spec: {path: ./app, sourceRef: {kind: GitRepository, name: own}, postBuild: {substitute: {HZ: '7'}}}
+spec: {path: ./app, sourceRef: {kind: GitRepository, name: own}, postBuild: {substitute: {HZ: \
+                           '7'}}}
 ";
 const FROM_SECRET: &str = "  valuesFrom: [{kind: Secret, name: own}]
 ---

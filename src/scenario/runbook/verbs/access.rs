@@ -1,4 +1,5 @@
-//! Fields of API objects as `kubectl` shows them, with its words for what is missing; reading is `manifest::json`.
+//! Fields of API objects as `kubectl` shows them, with its words for what is missing; reading is
+//! `manifest::json`.
 
 use crate::manifest::json;
 pub(super) use crate::manifest::json::{holds, list, text, texts};

@@ -108,14 +108,16 @@ pub(super) fn place_in(object: &mut Object, namespace: &str) -> Result<(), Halt>
         return Ok(());
     }
     Err(Halt::error(format!(
-        "the namespace from the provided object \"{own}\" does not match the namespace \"{namespace}\". You must pass '--namespace={own}' to perform this operation."
+        "the namespace from the provided object \"{own}\" does not match the namespace \
+         \"{namespace}\". You must pass '--namespace={own}' to perform this operation."
     )))
 }
 
 async fn kustomization(folder: &Path, options: &LoadOptions) -> Result<ManifestSet, Halt> {
     const NAMES: [&str; 3] = ["kustomization.yaml", "kustomization.yml", "Kustomization"];
     if !NAMES.iter().any(|name| folder.join(name).is_file()) {
-        let words = "unable to find one of 'kustomization.yaml', 'kustomization.yml' or 'Kustomization' in directory";
+        let words = "unable to find one of 'kustomization.yaml', 'kustomization.yml' or \
+                     'Kustomization' in directory";
         return Err(Halt::error(format!("{words} '{}'", folder.display())));
     }
     ManifestSet::load_with(folder, options).await.map_err(said)

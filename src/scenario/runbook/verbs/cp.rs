@@ -99,7 +99,8 @@ pub(super) async fn down(
     if let Some(folder) = local.parent() {
         fs::create_dir_all(folder).await.map_err(failed)?;
     }
-    // The caller's umask counts, not ours: a backup made under `umask 077` must be nobody else's from its first byte on.
+    // The caller's umask counts, not ours: a backup made under `umask 077` must be nobody else's
+    // from its first byte on.
     let mode = 0o666 & !call.umask;
     let exists = fs::try_exists(local).await.map_err(failed)?;
     let mut file = fs::OpenOptions::new()

@@ -1,4 +1,5 @@
-//! `kubectl create` and `kubectl kustomize`: the real `kubectl` writes the objects, the target makes them.
+//! `kubectl create` and `kubectl kustomize`: the real `kubectl` writes the objects, the target
+//! makes them.
 
 use super::{Call, Halt, Tag, apply, flags::Args, kinds, select};
 use crate::{
@@ -91,14 +92,16 @@ pub(super) async fn hand_on(call: &mut Call, args: Args) -> Result<(), Halt> {
     call.out(text).await
 }
 
-/// Runs the real `kubectl` where the caller stands, without any cluster to talk to, and gives its output.
+/// Runs the real `kubectl` where the caller stands, without any cluster to talk to, and gives its
+/// output.
 async fn ask(call: &mut Call, words: &[String]) -> Result<Vec<u8>, Halt> {
     let none = "this needs the real kubectl (no cluster), and none is on the PATH: install it";
     let program = kubectl().ok_or_else(|| Halt::Here(none.to_owned()))?;
     without_cluster(call, &program, words).await
 }
 
-/// Runs a program of this machine in the caller's folder, where it finds no cluster, and returns its output.
+/// Runs a program of this machine in the caller's folder, where it finds no cluster, and returns
+/// its output.
 pub(super) async fn without_cluster(
     call: &Call,
     program: &std::path::Path,

@@ -21,7 +21,11 @@ pub(super) async fn run(call: &mut Call, args: Args) -> Result<(), Halt> {
         call.line("No resources found").await?;
     }
     if force {
-        call.warn("Warning: Immediate deletion does not wait for confirmation that the running resource has been terminated. The resource may continue to run on the cluster indefinitely.").await?;
+        call.warn(
+            "Warning: Immediate deletion does not wait for confirmation that the running resource \
+             has been terminated. The resource may continue to run on the cluster indefinitely.",
+        )
+        .await?;
     }
     for found in &found {
         call.target.delete(&found.key(), grace).await?;
@@ -71,7 +75,8 @@ fn grace(args: &Args, force: bool) -> Result<Option<Duration>, Halt> {
     let seconds = args.number("grace-period")?.and_then(|seconds| u64::try_from(seconds).ok());
     match (seconds, force) {
         (Some(0), false) => Err(Halt::error(
-            "--grace-period=0 needs --force, or the pod may run on unseen; --grace-period=1 needs none",
+            "--grace-period=0 needs --force, or the pod may run on unseen; --grace-period=1 needs \
+             none",
         )),
         (Some(seconds), _) => Ok(Some(Duration::from_secs(seconds))),
         (None, true) => Ok(Some(Duration::ZERO)),

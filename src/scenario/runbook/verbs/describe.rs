@@ -1,4 +1,5 @@
-//! `kubectl describe`: pods and claims in the usual sections, everything else as a dump of its fields; events below.
+//! `kubectl describe`: pods and claims in the usual sections, everything else as a dump of its
+//! fields; events below.
 
 use super::{
     Call, Halt,
@@ -116,7 +117,8 @@ fn pod(pod: &Value) -> String {
         {
             let type_of = match kind.as_str() {
                 "persistentVolumeClaim" => {
-                    "PersistentVolumeClaim (a reference to a PersistentVolumeClaim in the same namespace)"
+                    "PersistentVolumeClaim (a reference to a PersistentVolumeClaim in the same \
+                     namespace)"
                 }
                 "emptyDir" => "EmptyDir (a temporary directory that shares a pod's lifetime)",
                 "configMap" => "ConfigMap (a volume populated by a ConfigMap)",

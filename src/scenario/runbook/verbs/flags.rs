@@ -1,10 +1,11 @@
-//! Reads arguments as `kubectl` does: flags in any position, `--name=value`, `-nvalue`, `-it`, and `--` before a command.
+//! Reads arguments as `kubectl` does: flags in any position, `--name=value`, `-nvalue`, `-it`, and
+//! `--` before a command.
 
 use super::{Halt, duration};
 use std::time::Duration;
 
-/// Flags that every verb has. `name|n` has a short form. A flag with `=` behind it takes a value; any other stands alone, or has its value
-/// behind `=`.
+/// Flags that every verb has. `name|n` has a short form. A flag with `=` behind it takes a value;
+/// any other stands alone, or has its value behind `=`.
 pub(super) const EVERYWHERE: &str =
     "namespace|n= request-timeout= v|v= context= kubeconfig= cluster= server|s= user= token= as=";
 
@@ -38,7 +39,8 @@ pub(super) fn split_verb(words: &[String]) -> Result<(String, Vec<String>), Halt
     Ok((verb.clone(), [&words[..at], &words[at + 1..]].concat()))
 }
 
-/// The flag that a word begins with: its long name, whether it takes a value, and what stands behind it in the word.
+/// The flag that a word begins with: its long name, whether it takes a value, and what stands
+/// behind it in the word.
 fn find<'w>(word: &'w str, flags: &[&'static str]) -> Option<(&'static str, bool, &'w str)> {
     flags.iter().copied().flat_map(str::split_whitespace).find_map(|flag| {
         let names = flag.trim_end_matches('=');
@@ -65,7 +67,8 @@ impl Args {
         Self::of(verb, words, &[flags, EVERYWHERE], false, |flag| unknown_flag(flag, verb))
     }
 
-    /// Reads the words of a command of Docker. If it `takes_command`, its flags end at the first other word.
+    /// Reads the words of a command of Docker. If it `takes_command`, its flags end at the first
+    /// other word.
     pub(super) fn of_docker(
         command: &str,
         words: &[String],
@@ -263,7 +266,8 @@ mod tests {
             .to_string();
         assert_eq!(
             error,
-            "error: --pod-running-timeout of kubectl exec is not supported by redis-conformance; leave it out, or do it in a step"
+            "error: --pod-running-timeout of kubectl exec is not supported by redis-conformance; \
+             leave it out, or do it in a step"
         );
         let error = parse("exec --context prod a")
             .refuse_foreign_clusters()

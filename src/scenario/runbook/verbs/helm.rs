@@ -1,4 +1,5 @@
-//! `helm`: the real one renders charts. It is refused whatever needs a cluster, because the scenario has no releases.
+//! `helm`: the real one renders charts. It is refused whatever needs a cluster, because the
+//! scenario has no releases.
 
 use super::{Call, Halt, create::without_cluster};
 use std::io::Write as _;
@@ -26,7 +27,8 @@ pub(super) async fn run(call: &mut Call, words: &[String]) -> Result<(), Halt> {
     let asks_a_cluster =
         ASK_A_CLUSTER.iter().any(|flag| words.iter().any(|word| word.starts_with(flag)));
     if asks_a_cluster || !WITHOUT_CLUSTER.contains(&verb) {
-        let why = "it would reach a cluster outside the scenario; write `helm template … | kubectl apply -f -`";
+        let why = "it would reach a cluster outside the scenario; write `helm template … | \
+                   kubectl apply -f -`";
         return Err(Halt::refused(format!("helm {verb}"), why));
     }
     let helm = which::which("helm")

@@ -8,26 +8,33 @@ pub(crate) fn page_of_tools() -> String {
     format!(
         "# kubectl and docker in a feature
 
-In a [runbook](../guarantees/runbooks.md), `kubectl` and `docker` are not the programs of your machine. They are built into redis-conformance, and act on the scenario on every target. A verb or flag that is not listed here leaves the scenario with no verdict.
+In a [runbook](../guarantees/runbooks.md), `kubectl` and `docker` are not the programs of your \
+         machine. They are built into redis-conformance, and act on the scenario on every target. \
+         A verb or flag that is not listed here leaves the scenario with no verdict.
 
 ## kubectl
 
 {kubectl}
 Every verb takes {everywhere}. Flags that choose another cluster or user are refused: {foreign}.
 
-`rollout` has `restart` and `status`. `get` prints `json`, `yaml`, `name`, `wide` and `jsonpath=…`. These flags take only some values:
+`rollout` has `restart` and `status`. `get` prints `json`, `yaml`, `name`, `wide` and \
+         `jsonpath=…`. These flags take only some values:
 
 {choices}
 ## docker and docker compose
 
-These act on the Compose services of the scenario, and never reach a Docker daemon. They answer to the names {docker_names}, {compose_names}.
+These act on the Compose services of the scenario, and never reach a Docker daemon. They answer to \
+         the names {docker_names}, {compose_names}.
 
 {docker}
-`up` and `down` belong to `docker compose`, as do {of_compose}. Only `docker` has {of_docker}, `cp --quiet`, `ps -f` and the filter `name`. `docker compose rm` needs `--force`. Before its verb, `docker compose` takes {compose}. Other projects, files and containers are refused.
+`up` and `down` belong to `docker compose`, as do {of_compose}. Only `docker` has {of_docker}, `cp \
+         --quiet`, `ps -f` and the filter `name`. `docker compose rm` needs `--force`. Before its \
+         verb, `docker compose` takes {compose}. Other projects, files and containers are refused.
 
 ## Other programs
 
-* `helm` runs what needs no cluster: {helm}. To install a chart, write `helm template … | kubectl apply -f -`.
+* `helm` runs what needs no cluster: {helm}. To install a chart, write `helm template … | kubectl \
+         apply -f -`.
 * Ignored before these tools, and refused otherwise: {sudo}.
 * Refused outside `kubectl exec` and `docker exec`: {clients}.
 * Refused, because they would act outside the scenario: {outside}.
@@ -35,7 +42,8 @@ These act on the Compose services of the scenario, and never reach a Docker daem
 Any other program is that of your machine.
 ",
         kubectl = table(VERBS),
-        everywhere = flag_list(flags::EVERYWHERE.split_whitespace().filter(|flag| !is_foreign(flag))),
+        everywhere =
+            flag_list(flags::EVERYWHERE.split_whitespace().filter(|flag| !is_foreign(flag))),
         foreign = flag_list(flags::FOREIGN.iter().copied()),
         choices = choices(),
         docker_names = names(Tool::Docker),

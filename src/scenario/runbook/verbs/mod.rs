@@ -1,4 +1,5 @@
-//! What our `kubectl` and the other built-in tools can do: one file a verb; each says and prints what the real one would.
+//! What our `kubectl` and the other built-in tools can do: one file a verb; each says and prints
+//! what the real one would.
 //!
 //! A verb works on `trait Target` only, so it is the same on every target.
 
@@ -83,7 +84,8 @@ impl Call {
         }
     }
 
-    /// Refuses a label selector that means only such workloads: the command would succeed and do nothing.
+    /// Refuses a label selector that means only such workloads: the command would succeed and do
+    /// nothing.
     fn may_select(&self, selector: &str) -> Result<(), Halt> {
         let selector = selector::Selector::labels(selector)?;
         let is_selected = |workload: &Workload<'_>| {
@@ -94,7 +96,8 @@ impl Call {
         self.without_not_started(selected).map(drop)
     }
 
-    /// The objects without such workloads. It refuses them if no other workload is among the objects.
+    /// The objects without such workloads. It refuses them if no other workload is among the
+    /// objects.
     fn without_not_started(&self, objects: Vec<Object>) -> Result<Vec<Object>, Halt> {
         let (left_out, rest): (Vec<Object>, Vec<Object>) =
             objects.into_iter().partition(|object| self.scope.not_started.contains(&object.key()));
@@ -252,7 +255,8 @@ fn parse(words: &[String]) -> Result<(String, Args), Halt> {
     Ok((verb, args))
 }
 
-/// Why `kubectl` would refuse these words of a script. A word with a variable may stand for anything.
+/// Why `kubectl` would refuse these words of a script. A word with a variable may stand for
+/// anything.
 pub(super) fn unsupported(words: &[String]) -> Option<String> {
     match parse(words) {
         Err(Halt::NotCarriedOut { what, instead }) if !what.contains('$') => {

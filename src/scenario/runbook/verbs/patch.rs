@@ -42,7 +42,8 @@ fn version(object: &Value) -> Option<&Value> {
     object.pointer("/metadata/resourceVersion")
 }
 
-/// A strategic merge is a plain merge where there is no list and no directive; elsewhere the two would differ.
+/// A strategic merge is a plain merge where there is no list and no directive; elsewhere the two
+/// would differ.
 fn refuse_lists(patch: &Value) -> Result<(), Halt> {
     let differs = match patch {
         Value::Array(_) => Some("a list"),

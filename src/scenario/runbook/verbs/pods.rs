@@ -1,4 +1,5 @@
-//! Which pod and container a command line means: `POD`, `pod/NAME`, `deploy/NAME`; and how a pod is doing, in a word.
+//! Which pod and container a command line means: `POD`, `pod/NAME`, `deploy/NAME`; and how a pod is
+//! doing, in a word.
 
 use super::{
     Call, Halt,

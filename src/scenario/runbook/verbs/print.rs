@@ -47,7 +47,8 @@ impl Form {
         }
     }
 
-    /// The text of the objects in this form; `single` where one was asked for by name. Nothing for a table.
+    /// The text of the objects in this form; `single` where one was asked for by name. Nothing for
+    /// a table.
     pub(super) fn written(&self, found: &[Found], single: bool) -> Result<Option<String>, Halt> {
         let whole = || match found {
             [one] if single => one.object.clone(),
@@ -62,7 +63,10 @@ impl Form {
             Self::Yaml => Some(yaml::written(&whole())),
             Self::Name => Some(found.iter().map(|found| found.label() + "\n").collect()),
             Self::Path(text, template) => Some(template.render(&whole()).map_err(|error| {
-                Halt::error(format!("error executing jsonpath \"{text}\": Error executing template: {error}. The template was:\n\t{text}"))
+                Halt::error(format!(
+                    "error executing jsonpath \"{text}\": Error executing template: {error}. The \
+                     template was:\n\t{text}"
+                ))
             })?),
         })
     }
@@ -75,7 +79,8 @@ pub(super) fn pretty(value: &Value) -> String {
         serde_json::Serializer::with_formatter(&mut bytes, PrettyFormatter::with_indent(b"    "));
     match value.serialize(&mut serializer) {
         Ok(()) => String::from_utf8_lossy(&bytes).into_owned() + "\n",
-        // A JSON value in memory can always be written; should it not, its short form says the same.
+        // A JSON value in memory can always be written; should it not, its short form says the
+        // same.
         Err(_) => value.to_string(),
     }
 }

@@ -53,7 +53,8 @@ async fn restart(call: &Call, found: &Found) -> Result<(), Halt> {
         format!("/spec/template/metadata/annotations/{}", RESTARTED_AT.replace('/', "~1"));
     if text(&found.object, &pointer) == now {
         return Err(Halt::error(
-            "if restart has already been triggered within the past second, please wait before attempting to trigger another",
+            "if restart has already been triggered within the past second, please wait before \
+             attempting to trigger another",
         ));
     }
     let patch =
@@ -173,7 +174,8 @@ fn stateful(object: &Value) -> Stage {
     let revision = text(object, "/status/updateRevision");
     if revision != text(object, "/status/currentRevision") {
         return Stage::Underway(format!(
-            "waiting for statefulset rolling update to complete {updated} pods at revision {revision}..."
+            "waiting for statefulset rolling update to complete {updated} pods at revision \
+             {revision}..."
         ));
     }
     Stage::Done(format!(

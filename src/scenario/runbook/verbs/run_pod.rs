@@ -1,4 +1,5 @@
-//! `kubectl run`: a bare pod for one command, whose output is shown and which is taken away again with `--rm`.
+//! `kubectl run`: a bare pod for one command, whose output is shown and which is taken away again
+//! with `--rm`.
 
 use super::{
     Call, Halt,
@@ -19,7 +20,8 @@ use crate::{
 use serde_json::{Map, Value, json};
 use std::{collections::BTreeMap, time::Duration};
 
-/// Makes the pod; with `-i` or `--attach` shows its output. Its standard input is empty: a runbook types nothing.
+/// Makes the pod; with `-i` or `--attach` shows its output. Its standard input is empty: a runbook
+/// types nothing.
 pub(super) async fn run(call: &mut Call, args: Args) -> Result<(), Halt> {
     let attach = args.is("attach", args.is("stdin", false)? || args.is("tty", false)?)?;
     if args.is("rm", false)? && !attach {
@@ -92,7 +94,8 @@ fn pod(args: &Args, key: &ObjectKey, image: &str) -> Result<Value, Halt> {
     }))
 }
 
-/// Waits for the end of the container's first process, shows what it wrote, and ends as it ended unless it is started again.
+/// Waits for the end of the container's first process, shows what it wrote, and ends as it ended
+/// unless it is started again.
 async fn show(call: &Call, args: &Args, key: &ObjectKey) -> Result<(), Halt> {
     let limit = args.time("pod-running-timeout")?.unwrap_or(Duration::from_secs(60));
     let begun = |status: &Value| {

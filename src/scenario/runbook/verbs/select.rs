@@ -1,4 +1,5 @@
-//! Finds the objects that a command line means: `KIND`, `KIND NAME…`, `KIND/NAME…`, with `-l`, `-A` and `--field-selector`.
+//! Finds the objects that a command line means: `KIND`, `KIND NAME…`, `KIND/NAME…`, with `-l`, `-A`
+//! and `--field-selector`.
 
 use super::{
     Call, Halt,
@@ -53,7 +54,8 @@ pub(super) fn meant(words: &[String]) -> Result<Meant, Halt> {
                 Ok((kinds::one(kind)?, name.to_owned()))
             }
             _ => Err(Halt::error(
-                "there is no need to specify a resource type as a separate argument when passing arguments in resource/name form",
+                "there is no need to specify a resource type as a separate argument when passing \
+                 arguments in resource/name form",
             )),
         };
         return words.iter().map(pair).collect::<Result<_, _>>().map(Meant::Names);
@@ -119,7 +121,9 @@ pub(super) async fn all(
             return Err(Halt::error("name cannot be provided when a selector is specified"));
         }
         Meant::Names(_) if everywhere => {
-            return Err(Halt::error("a resource cannot be retrieved by name across all namespaces"));
+            return Err(Halt::error(
+                "a resource cannot be retrieved by name across all namespaces",
+            ));
         }
         Meant::Names(names) => {
             for (resource, name) in names {

@@ -1,4 +1,5 @@
-//! Which objects a selector takes: `-l app=redis,tier in (a,b)`, `--field-selector status.phase=Running`.
+//! Which objects a selector takes: `-l app=redis,tier in (a,b)`,
+//! `--field-selector status.phase=Running`.
 
 use super::{
     Halt,
@@ -6,7 +7,8 @@ use super::{
 };
 use serde_json::Value;
 
-/// One condition on a label or field: that it is there, and has one of the values where some are named; or that this is not so.
+/// One condition on a label or field: that it is there, and has one of the values where some are
+/// named; or that this is not so.
 #[derive(Debug)]
 struct Condition {
     key: String,

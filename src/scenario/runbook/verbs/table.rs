@@ -289,9 +289,10 @@ mod tests {
             Found { resource, object: pod("a", false) },
         ];
         let look = Look { wide: false, namespaces: true, bare: false, labels: true, kinds: true };
-        let expected = "NAMESPACE   NAME          READY   STATUS    RESTARTS   AGE         LABELS\n\
-                        mcp         pod/redis-0   1/1     Running   2          <unknown>   <none>\n\
-                        mcp         pod/a         0/1     Running   2          <unknown>   <none>\n";
+        let expected = "NAMESPACE   NAME          READY   STATUS    RESTARTS   AGE         \
+                        LABELS\nmcp         pod/redis-0   1/1     Running   2          <unknown>   \
+                        <none>\nmcp         pod/a         0/1     Running   2          <unknown>   \
+                        <none>\n";
         assert_eq!(look.written(&found), expected);
     }
 }

@@ -35,7 +35,8 @@ impl Goal {
             return Ok(Self::Condition { kind: kind.to_owned(), status: status.to_owned() });
         }
         if let Some(path) = words.strip_prefix("jsonpath=") {
-            // Filters have signs of equality too, so the value begins behind the closing brace where there is one.
+            // Filters have signs of equality too, so the value begins behind the closing brace
+            // where there is one.
             let (path, wanted) = match path.rfind('}') {
                 Some(brace) => (&path[..=brace], path[brace + 1..].strip_prefix('=')),
                 None => {
@@ -130,7 +131,8 @@ pub(super) async fn run(call: &mut Call, args: Args) -> Result<(), Halt> {
     Ok(())
 }
 
-/// Waits for one object. Says a time-out in `kubectl`'s words, and what the last look saw in our own.
+/// Waits for one object. Says a time-out in `kubectl`'s words, and what the last look saw in our
+/// own.
 async fn one(
     call: &Call,
     goal: &Goal,
@@ -153,7 +155,8 @@ async fn one(
     }
 }
 
-/// Waits until an object is as wanted; one that is recreated under its name, with another `uid`, is not it and has gone too.
+/// Waits until an object is as wanted; one that is recreated under its name, with another `uid`, is
+/// not it and has gone too.
 pub(super) async fn reached(
     call: &Call,
     goal: &Goal,

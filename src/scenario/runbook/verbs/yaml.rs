@@ -17,7 +17,8 @@ mod tests {
     #[test]
     fn nested_values_become_blocks() {
         let value = json!({ "kind": "Pod", "on": "no", "empty": {}, "none": null, "items": [{ "a": 1, "b": ["x", "1"] }, "y z", []], "deep": { "er": true } });
-        let expected = "kind: Pod\n\"on\": \"no\"\nempty: {}\nnone: null\nitems:\n- a: 1\n  b:\n  - x\n  - \"1\"\n- y z\n- []\ndeep:\n  er: true\n";
+        let expected = "kind: Pod\n\"on\": \"no\"\nempty: {}\nnone: null\nitems:\n- a: 1\n  b:\n  \
+                        - x\n  - \"1\"\n- y z\n- []\ndeep:\n  er: true\n";
         assert_eq!(written(&value), expected);
     }
 }

@@ -40,7 +40,8 @@ struct Mismatch {
 }
 
 impl<'a> Attempt<'a> {
-    /// The failure for a connection that was kept out, with the unmet terms of the entries that come nearest to it.
+    /// The failure for a connection that was kept out, with the unmet terms of the entries that
+    /// come nearest to it.
     pub(super) fn kept_out(&self, seen: &str) -> Failure {
         let title = format!(
             "a NetworkPolicy keeps a pod of {} from port {} of Redis",
@@ -93,8 +94,13 @@ impl<'a> Attempt<'a> {
 
     fn admitting_entries(&self, seen: &str) -> Failure {
         if self.policies().is_empty() {
-            return Failure::violated(format!("{seen}: no NetworkPolicy limits the ingress of the Redis pods"))
-                .fixed_by("Select the Redis pods in a NetworkPolicy with `Ingress`, and admit only their clients and each other.");
+            return Failure::violated(format!(
+                "{seen}: no NetworkPolicy limits the ingress of the Redis pods"
+            ))
+            .fixed_by(
+                "Select the Redis pods in a NetworkPolicy with `Ingress`, and admit only their \
+                 clients and each other.",
+            );
         }
         let admits = |entry: &Entry<'_>| {
             let why = match entry.peer {
@@ -128,7 +134,8 @@ impl<'a> Attempt<'a> {
             .collect()
     }
 
-    /// Whether each entry that admits the connection needs the label that the run gave its namespace.
+    /// Whether each entry that admits the connection needs the label that the run gave its
+    /// namespace.
     pub(super) fn needs_added_label(&self) -> bool {
         let no_labels = Map::new();
         let unlabelled = Pod {

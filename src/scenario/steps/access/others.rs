@@ -119,7 +119,8 @@ fn may_use_redis(set: &Index<'_>, workload: &Workload<'_>) -> bool {
     sources.iter().any(|source| mentions_redis(&source.to_string()))
 }
 
-/// The ingress of Redis at its port, as the policies describe it. It only chooses which connections are tried.
+/// The ingress of Redis at its port, as the policies describe it. It only chooses which connections
+/// are tried.
 pub(super) struct Admission<'s> {
     set: &'s Index<'s>,
     redis: Workload<'s>,
@@ -191,9 +192,19 @@ impl<'s> Admission<'s> {
             };
             let name = workload.object.subject();
             if *relation == Relation::Unknown {
-                world.not_asked(name, "is admitted by a NetworkPolicy, and the manifests do not show whether it uses Redis");
+                world.not_asked(
+                    name,
+                    "is admitted by a NetworkPolicy, and the manifests do not show whether it \
+                     uses Redis",
+                );
             } else if all.len() == MOST_PODS {
-                world.not_asked(name, &format!("is admitted by a NetworkPolicy, and only {MOST_PODS} such workloads are tried"));
+                world.not_asked(
+                    name,
+                    &format!(
+                        "is admitted by a NetworkPolicy, and only {MOST_PODS} such workloads are \
+                         tried"
+                    ),
+                );
             } else {
                 all.push(Connection {
                     from: Peer { workload: Some(name), ..pod },
@@ -205,7 +216,8 @@ impl<'s> Admission<'s> {
         all
     }
 
-    /// Says so if a policy admits an address range, a whole namespace, or labels that no workload has.
+    /// Says so if a policy admits an address range, a whole namespace, or labels that no workload
+    /// has.
     pub(super) fn state_unknown_peers(&self, world: &mut World) {
         for place in self.unknown_peers() {
             let reason = format!(

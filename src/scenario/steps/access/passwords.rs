@@ -16,7 +16,8 @@ use crate::{
 use cucumber::{given, then};
 use serde_json::{Value, json};
 
-/// What `openssl rand -base64` may give, and what a shell or a configuration file takes for its own.
+/// What `openssl rand -base64` may give, and what a shell or a configuration file takes for its
+/// own.
 const AWKWARD: &str = "p/w+d==&\"\\ $x'#";
 
 /// What the document's `openssl rand -base64 32` may give.
@@ -31,7 +32,8 @@ struct Source {
 }
 
 impl Stage {
-    /// The entry of a Secret that the Redis pod reads as a variable or a file, and that holds the password.
+    /// The entry of a Secret that the Redis pod reads as a variable or a file, and that holds the
+    /// password.
     fn password_source(&self) -> Step<Source> {
         let (role, set) = (self.redis()?.role, self.set()?);
         let mut found = Vec::new();
@@ -61,7 +63,8 @@ impl Stage {
         }) {
             found.retain(|source| source.value == known.trim());
         }
-        // The others may be a user's name, a certificate, the Sentinels' password, or a file that quotes the password.
+        // The others may be a user's name, a certificate, the Sentinels' password, or a file that
+        // quotes the password.
         let rank = |source: &Source| {
             (
                 !mentions(&source.key, &[Kind::Password]),
@@ -93,7 +96,8 @@ impl Stage {
             .map(|workload| mounted_modes(&workload, &secret.name, &key))
             .unwrap_or_default();
         if modes.is_empty() {
-            let change = "Mount the Secret as a volume with `defaultMode: 0400`, for a pod with an `fsGroup`.";
+            let change = "Mount the Secret as a volume with `defaultMode: 0400`, for a pod with \
+                          an `fsGroup`.";
             return Err(Failure::violated_at(
                 object.place.clone(),
                 format!("{secret} is not mounted as a file"),
@@ -147,16 +151,18 @@ fn mounted_modes(workload: &Workload<'_>, secret: &str, key: &str) -> Vec<(u64, 
     modes
 }
 
-/// A container of the Redis pod must mount the password's Secret, with a mode that gives other users no access.
-/// Fix: Mount the Secret as a volume with `defaultMode: 0400`, and give the pod an `fsGroup`.
+/// A container of the Redis pod must mount the password's Secret, with a mode that gives other
+/// users no access. Fix: Mount the Secret as a volume with `defaultMode: 0400`, and give the pod an
+/// `fsGroup`.
 #[then("the password's Secret is mounted with a restricted mode")]
 async fn the_secret_is_mounted(world: &mut World) -> Step {
     world.asks_one_workload()?;
     world.stage.password_is_mounted_privately()
 }
 
-/// The password in the manifests must not be a text such as `change me`, `placeholder`, `todo` or `<password>`, however it is spelt.
-/// Fix: Generate a password, and keep its Secret out of the repository.
+/// The password in the manifests must not be a text such as `change me`, `placeholder`, `todo` or
+/// `<password>`, however it is spelt. Fix: Generate a password, and keep its Secret out of the
+/// repository.
 #[then("the password is not a placeholder")]
 async fn the_password_is_no_placeholder(world: &mut World) -> Step {
     let Source { secret, pointer, value, .. } = world.stage.password_source()?;
@@ -171,10 +177,11 @@ async fn the_password_is_no_placeholder(world: &mut World) -> Step {
     }
 }
 
-/// Connects without a password and with a wrong one, also as each ACL user with `nopass`. Each Redis must refuse them all.
-/// Fix without a password, without ACL users: Give the clients a password from a Secret. Then set `requirepass` to it.
-/// Fix without a password, without ACL users, with replicas: Set `masterauth` to it too.
-/// Fix with ACL users: Give every client a password. Then give the ACL user `default` one, without `nopass`.
+/// Connects without a password and with a wrong one, also as each ACL user with `nopass`. Each
+/// Redis must refuse them all. Fix without a password, without ACL users: Give the clients a
+/// password from a Secret. Then set `requirepass` to it. Fix without a password, without ACL users,
+/// with replicas: Set `masterauth` to it too. Fix with ACL users: Give every client a password.
+/// Then give the ACL user `default` one, without `nopass`.
 #[then("every Redis refuses clients without the password")]
 async fn every_redis_refuses(world: &mut World) -> Step {
     world.password_is_required().await?;
@@ -218,7 +225,8 @@ async fn try_named_users(world: &mut World, member: &Instance) -> Step<Vec<Failu
                     member.name
                 ));
                 let change = format!(
-                    "Give the clients of the ACL user {user} a password. Then replace its `nopass` by that password."
+                    "Give the clients of the ACL user {user} a password. Then replace its \
+                     `nopass` by that password."
                 );
                 failures.push(
                     failure
@@ -267,7 +275,8 @@ impl World {
     }
 }
 
-/// The password must be a Secret that is mounted as a private file, and no readable copy of it may exist in the container.
+/// The password must be a Secret that is mounted as a private file, and no readable copy of it may
+/// exist in the container.
 #[then("the password is in a file that other users cannot read")]
 async fn the_password_is_in_a_file(world: &mut World) -> Step {
     world.asks_one_workload()?;
@@ -278,7 +287,7 @@ async fn the_password_is_in_a_file(world: &mut World) -> Step {
     let folders = mounts.iter().map(|mount| json::text(mount, "/mountPath")).chain(["/tmp"]);
     // The password goes by standard input, so that no process list shows it.
     let script = "read -r password; find -L \"$@\" -type f -perm -004 | while read -r file; do \
-        printf '%s\\n' \"$password\" | grep -lF -f - \"$file\"; done; echo searched";
+                  printf '%s\\n' \"$password\" | grep -lF -f - \"$file\"; done; echo searched";
     let command: Vec<&str> = ["sh", "-c", script, "sh"].into_iter().chain(folders).collect();
     let password = world.stage.password_source()?.value + "\n";
     let output =
@@ -298,12 +307,16 @@ async fn the_password_is_in_a_file(world: &mut World) -> Step {
                 .titled("a copy of the password is in a file that every user can read");
             Err(match writer_without_umask(&object, copies[0]) {
                 Some((name, place)) => failure.pointing_to(Some(place)).fixed_by(format!(
-                    "Let the user of Redis own the file. Then run `umask 077` first in container {name}: each container has its own umask."
+                    "Let the user of Redis own the file. Then run `umask 077` first in container \
+                     {name}: each container has its own umask."
                 )),
-                None => failure.pointing_to(world.stage.place_in_config_maps(copies[0])).fixed_by(format!(
-                    "Let the user of Redis own {}, with the mode 600, in each script that writes it.",
-                    copies.join(" and ")
-                )),
+                None => failure.pointing_to(world.stage.place_in_config_maps(copies[0])).fixed_by(
+                    format!(
+                        "Let the user of Redis own {}, with the mode 600, in each script that \
+                         writes it.",
+                        copies.join(" and ")
+                    ),
+                ),
             })
         }
     }
@@ -330,20 +343,23 @@ fn writer_without_umask(workload: &Object, file: &str) -> Option<(String, Place)
 }
 
 declare!(runs_with_an_awkward_password: StartsRedis);
-/// Puts a password with quotes, spaces and `$` into the Secret of the manifests, applies them and waits until Redis is ready.
+/// Puts a password with quotes, spaces and `$` into the Secret of the manifests, applies them and
+/// waits until Redis is ready.
 #[given("Redis runs with a password full of special characters")]
 async fn runs_with_an_awkward_password(world: &mut World) -> Step {
     runs_with_the_password(world, AWKWARD).await
 }
 
 declare!(runs_with_a_base64_password: StartsRedis);
-/// Puts a password with `/`, `+` and `=` into the Secret of the manifests, applies them and waits until Redis is ready.
+/// Puts a password with `/`, `+` and `=` into the Secret of the manifests, applies them and waits
+/// until Redis is ready.
 #[given("Redis runs with a base64 password")]
 async fn runs_with_a_base64_password(world: &mut World) -> Step {
     runs_with_the_password(world, BASE64).await
 }
 
-/// Replaces the password in every Secret. A configuration file, or the exporter's file of passwords, has it in quotes.
+/// Replaces the password in every Secret. A configuration file, or the exporter's file of
+/// passwords, has it in quotes.
 fn replace_password(set: &mut ManifestSet, old: &str, new: &str) {
     for secret in set.objects.iter_mut().filter(|object| object.kind() == "Secret") {
         for (key, (value, _)) in secret.entries() {
@@ -432,7 +448,8 @@ mod tests {
         #[case] expected: Option<&str>,
     ) {
         let containers = format!(
-            "initContainers: [{{name: init, args: ['{init}']}}], containers: [{{name: redis, args: ['{main}']}}]"
+            "initContainers: [{{name: init, args: ['{init}']}}], containers: [{{name: redis, \
+             args: ['{main}']}}]"
         );
         let pod =
             format!("{{apiVersion: v1, kind: Pod, metadata: {{name: a}}, spec: {{{containers}}}}}");

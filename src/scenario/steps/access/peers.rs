@@ -1,4 +1,5 @@
-//! Steps about who reaches Redis. The allowed pods have the labels of their workloads or of the document, never those of a policy.
+//! Steps about who reaches Redis. The allowed pods have the labels of their workloads or of the
+//! document, never those of a policy.
 
 use super::{
     others::{Admission, Relation, relations},
@@ -29,7 +30,8 @@ impl Peer {
         }
     }
 
-    /// A pod of an application that a document only names. It has that name under each of the usual labels.
+    /// A pod of an application that a document only names. It has that name under each of the usual
+    /// labels.
     fn named(namespace: &str, name: &str) -> Self {
         Self {
             namespace: namespace.into(),
@@ -63,7 +65,8 @@ fn workload_named(set: &ManifestSet, name: &str) -> Option<Peer> {
         .map(|workload| Peer::of(&workload))
 }
 
-/// Connections that must fail, from the workloads other than Prometheus and this application. A job may use Redis, as a backup does.
+/// Connections that must fail, from the workloads other than Prometheus and this application. A job
+/// may use Redis, as a backup does.
 async fn other_applications(world: &mut World, application: &str) -> Step<Vec<Connection>> {
     let set = world.stage.whole_set().await?;
     let mut others = relations(world, &set)?;
@@ -114,7 +117,8 @@ fn ingress_rules<'set>(set: &'set ManifestSet, redis: &Redis) -> Vec<(Place, &'s
         .collect()
 }
 
-/// A pod that this peer of a policy admits, unless the peer is meant for one of the `expected` pods or for Prometheus.
+/// A pod that this peer of a policy admits, unless the peer is meant for one of the `expected` pods
+/// or for Prometheus.
 fn unexpected_pod(peer: &Value, own_namespace: &str, expected: &[Peer]) -> Option<Peer> {
     let mut of_namespace = wanted_labels(&peer["namespaceSelector"]);
     let namespace = of_namespace
@@ -154,7 +158,8 @@ fn rule_for_scrapers<'rule>(
         .map(|(place, _)| place)
 }
 
-/// Connects with the labels of each workload that uses Redis. The other workloads of the manifests and unrelated pods must be kept out.
+/// Connects with the labels of each workload that uses Redis. The other workloads of the manifests
+/// and unrelated pods must be kept out.
 #[then("only the workloads that use Redis reach it")]
 async fn only_its_clients_reach_redis(world: &mut World) -> Step {
     let set = world.stage.whole_set().await?;
@@ -188,7 +193,8 @@ async fn only_its_clients_reach_redis(world: &mut World) -> Step {
     visitors::try_connections(world, connections).await
 }
 
-/// This application must reach Redis, Prometheus the exporter, and unrelated pods nothing. Labels are their workloads', or their names.
+/// This application must reach Redis, Prometheus the exporter, and unrelated pods nothing. Labels
+/// are their workloads', or their names.
 #[then(expr = "only {string} and Prometheus reach the Redis pods")]
 async fn only_it_and_prometheus_reach_redis(world: &mut World, application: String) -> Step {
     let (set, redis, roles) = (world.stage.set()?, world.stage.redis()?, world.stage.roles()?);
@@ -258,7 +264,8 @@ async fn only_it_and_prometheus_reach_redis(world: &mut World, application: Stri
         // The document does not say where Prometheus runs.
         (Err(failure), Some(rule)) if failure.is_violation() && deployed.is_none() => {
             let text = format!(
-                "{prometheus} does not reach port {port}; check that this rule admits your Prometheus"
+                "{prometheus} does not reach port {port}; check that this rule admits your \
+                 Prometheus"
             );
             world.warn(
                 Failure::violated_at(rule.clone(), text)

@@ -25,7 +25,8 @@ use std::collections::BTreeSet;
 use tempfile::TempPath;
 
 impl Stage {
-    /// The namespaces of the manifests and nothing else: what a document lays into them before it applies the rest has a place.
+    /// The namespaces of the manifests and nothing else: what a document lays into them before it
+    /// applies the rest has a place.
     pub(in crate::scenario::steps) async fn only_namespaces_are_there(&mut self) -> Step {
         let set = self.rendered(".").await?;
         let mut namespaces = self.namespaces_in_no_file(&set.objects).await?;
@@ -36,7 +37,8 @@ impl Stage {
     }
 }
 
-/// Creates a self-signed certificate and its key as files with these names, for the commands of a later step.
+/// Creates a self-signed certificate and its key as files with these names, for the commands of a
+/// later step.
 #[given(expr = "a certificate for Redis is in {string}, and its key in {string}")]
 async fn a_certificate_is_in(world: &mut World, certificate: String, key: String) -> Step {
     world.stage.only_namespaces_are_there().await?;
@@ -52,8 +54,9 @@ async fn a_certificate_is_in(world: &mut World, certificate: String, key: String
         TempPath::try_from_path(folder.join(&key))
             .map_err(|error| Failure::broken(error.to_string()))?,
     );
-    let make = "mkdir -p -- \"$(dirname -- \"$CERTIFICATE\")\" \"$(dirname -- \"$KEY\")\"\n\
-         openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -days 2 -subj /CN=redis -keyout \"$KEY\" -out \"$CERTIFICATE\"\n"
+    let make = "mkdir -p -- \"$(dirname -- \"$CERTIFICATE\")\" \"$(dirname -- \
+                \"$KEY\")\"\nopenssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 \
+                -nodes -days 2 -subj /CN=redis -keyout \"$KEY\" -out \"$CERTIFICATE\"\n"
         .to_owned();
     let block = Block {
         place: world.stage.case.scenario.place.clone(),
@@ -73,7 +76,8 @@ async fn a_certificate_is_in(world: &mut World, certificate: String, key: String
 }
 
 declare!(redis_has_a_certificate: RunsRunbook);
-/// Runs the runbook's `tls-certificates`. Without one, generates a self-signed certificate in the Secret `redis-tls`.
+/// Runs the runbook's `tls-certificates`. Without one, generates a self-signed certificate in the
+/// Secret `redis-tls`.
 #[given("Redis has a certificate")]
 async fn redis_has_a_certificate(world: &mut World) -> Step {
     match the_runbook_is_carried_out(world, CERTIFICATE_PROCEDURE.into()).await {
@@ -88,11 +92,11 @@ async fn redis_has_a_certificate(world: &mut World) -> Step {
         .collect();
     let hosts = services.iter().map(|service| format!("{service}.{namespace}.svc.cluster.local"));
     let text = format!(
-        "printf '[req]\\ndistinguished_name=name\\n[name]\\n' > openssl.cnf\n\
-         openssl req -config openssl.cnf -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -days 2 -subj /CN=redis \
-         -addext \"subjectAltName=DNS:localhost$NAMES\" -keyout tls.key -out tls.crt\n\
-         cp tls.crt ca.crt\n\
-         kubectl create secret generic {TLS_SECRET} -n \"$NAMESPACE\" --from-file=ca.crt --from-file=tls.crt --from-file=tls.key\n"
+        "printf '[req]\\ndistinguished_name=name\\n[name]\\n' > openssl.cnf\nopenssl req -config \
+         openssl.cnf -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -days 2 -subj \
+         /CN=redis -addext \"subjectAltName=DNS:localhost$NAMES\" -keyout tls.key -out \
+         tls.crt\ncp tls.crt ca.crt\nkubectl create secret generic {TLS_SECRET} -n \"$NAMESPACE\" \
+         --from-file=ca.crt --from-file=tls.crt --from-file=tls.key\n"
     );
     let block = Block {
         place: world.stage.case.scenario.place.clone(),
@@ -103,7 +107,8 @@ async fn redis_has_a_certificate(world: &mut World) -> Step {
     };
     let folder = tempfile::tempdir()
         .map_err(|error| Failure::broken(format!("no folder for keys: {error}")))?;
-    let doubt = "TLS may not work with a generated certificate (add a block `# runbook: tls-certificates` to README.md)";
+    let doubt = "TLS may not work with a generated certificate (add a block `# runbook: \
+                 tls-certificates` to README.md)";
     world.stage.assumed.add(Assumption::new(Kind::Invented, Effect::Hinders, "certificate", doubt));
     world
         .stage
@@ -146,7 +151,8 @@ fn listening(table: &str) -> BTreeSet<u16> {
     table.lines().filter_map(port).collect()
 }
 
-/// Tries every open port of each Redis and Sentinel. Clients must get an answer with TLS and none without.
+/// Tries every open port of each Redis and Sentinel. Clients must get an answer with TLS and none
+/// without.
 #[then("no Redis and no Sentinel answers without TLS")]
 async fn nobody_answers_without_tls(world: &mut World) -> Step {
     let (client, place) =
@@ -231,10 +237,11 @@ mod tests {
 
     #[test]
     fn ports_are_those_that_wait_for_connections() {
-        let table = "  sl  local_address rem_address   st tx_queue rx_queue\n\
-             0: 00000000:18EB 00000000:0000 0A 00000000:00000000 00:00000000\n\
-             1: 0100007F:8124 0100007F:18EB 01 00000000:00000000 00:00000000\n\
-             2: 00000000000000000000000000000000:6805 00000000000000000000000000000000:0000 0A 00000000:00000000\n";
+        let table = "  sl  local_address rem_address   st tx_queue rx_queue\n0: 00000000:18EB \
+                     00000000:0000 0A 00000000:00000000 00:00000000\n1: 0100007F:8124 \
+                     0100007F:18EB 01 00000000:00000000 00:00000000\n2: \
+                     00000000000000000000000000000000:6805 00000000000000000000000000000000:0000 \
+                     0A 00000000:00000000\n";
         assert_eq!(listening(table), BTreeSet::from([6379, 26629]));
     }
 }

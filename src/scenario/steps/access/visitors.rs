@@ -37,7 +37,8 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// What a policy forbids gets no answer at all: a connection that is not there by then is not let through.
+/// What a policy forbids gets no answer at all: a connection that is not there by then is not let
+/// through.
 const ASKED: Limits = Limits { connect_ms: 1500, answer_ms: 1500 };
 /// A policy that rejects a connection does so at once, so attempts need a pause.
 const RETRY: Duration = Duration::from_millis(200);
@@ -132,7 +133,8 @@ impl Stage {
     }
 }
 
-/// A run does not enforce a network plugin's own policies, so its connections prove nothing about pods that one of those selects.
+/// A run does not enforce a network plugin's own policies, so its connections prove nothing about
+/// pods that one of those selects.
 async fn require_standard_policies(
     stage: &Stage,
     of_redis: Direction,
@@ -161,7 +163,8 @@ async fn require_standard_policies(
     })
 }
 
-/// The reply, or why no connection opened in any attempt before `until`. An error reply counts as reached.
+/// The reply, or why no connection opened in any attempt before `until`. An error reply counts as
+/// reached.
 async fn reaches(
     client: &Client,
     host: &str,
@@ -180,7 +183,8 @@ async fn reaches(
     }
 }
 
-/// The same for one attempt from a container of Redis. A policy may drop the packets, or reject them as that of k3s does.
+/// The same for one attempt from a container of Redis. A policy may drop the packets, or reject
+/// them as that of k3s does.
 async fn reaches_from(
     target: &dyn Target,
     from: &ContainerRef,
@@ -192,7 +196,8 @@ async fn reaches_from(
     })
 }
 
-/// Connects from pods with other labels. Needs a table: `namespace`, `label`, `port`, `comes through` (`yes` or `no`).
+/// Connects from pods with other labels. Needs a table: `namespace`, `label`, `port`,
+/// `comes through` (`yes` or `no`).
 #[then("new connections reach each Redis pod as listed")]
 async fn connections_come_through_as_listed(world: &mut World, step: &gherkin::Step) -> Step {
     let mut rows = rows(step)?;
@@ -231,7 +236,8 @@ pub(super) async fn try_connections(world: &mut World, connections: Vec<Connecti
             None => asked.push(connection),
         }
     }
-    // Those who may come through are made last and asked first: once the rules know them, silence towards the others is the policy's.
+    // Those who may come through are made last and asked first: once the rules know them, silence
+    // towards the others is the policy's.
     let (may, may_not): (Vec<_>, Vec<_>) =
         asked.into_iter().partition(|connection| connection.allowed);
     let mut visitors: BTreeMap<&Peer, Visitor> = BTreeMap::new();
@@ -266,7 +272,8 @@ pub(super) async fn try_connections(world: &mut World, connections: Vec<Connecti
         if *allowed && attempt.needs_added_label() {
             let label = format!("the label `name: {}`", from.namespace);
             let text = format!(
-                "the policy needs {label} on that namespace; the run added it, and neither a file nor Kubernetes does"
+                "the policy needs {label} on that namespace; the run added it, and neither a file \
+                 nor Kubernetes does"
             );
             world.stage.assumed.add(Assumption::new(Kind::Invented, Effect::Helps, label, text));
         }
@@ -288,9 +295,10 @@ pub(super) async fn try_connections(world: &mut World, connections: Vec<Connecti
     unasked.map_or(Ok(()), |without| Err(missing_image(&without, &without.container)))
 }
 
-/// Starts a pod with this label, such as `app: web`, in this namespace. Network policies must keep Redis from connecting to it.
-/// Fix without a policy: Add a NetworkPolicy for Redis with `Egress`, and rules only for DNS and the Redis pods.
-/// Fix otherwise: Limit the egress of the Redis pods to DNS and each other, in every policy that selects them.
+/// Starts a pod with this label, such as `app: web`, in this namespace. Network policies must keep
+/// Redis from connecting to it. Fix without a policy: Add a NetworkPolicy for Redis with `Egress`,
+/// and rules only for DNS and the Redis pods. Fix otherwise: Limit the egress of the Redis pods to
+/// DNS and each other, in every policy that selects them.
 #[then(expr = "no Redis pod reaches a pod in namespace {string} with the label {string}")]
 async fn no_redis_reaches(world: &mut World, namespace: String, label: String) -> Step {
     let peer = Peer::parse(&namespace, &label)?;

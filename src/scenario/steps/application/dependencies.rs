@@ -1,4 +1,5 @@
-//! Looks behind the failure of an application: for a workload that it needs and that does not run, and for a Redis that lost its keys.
+//! Looks behind the failure of an application: for a workload that it needs and that does not run,
+//! and for a Redis that lost its keys.
 
 use crate::{
     base::assumption::{Assumption, Kind},
@@ -19,7 +20,8 @@ use crate::{
 use cucumber::gherkin::StepType;
 use serde_json::{Value, json};
 
-/// The failure of a step, after that of a dependency if there is one. It is no violation if the dependency lacks something here.
+/// The failure of a step, after that of a dependency if there is one. It is no violation if the
+/// dependency lacks something here.
 pub(in crate::scenario::steps) async fn explain(world: &mut World, failure: Failure) -> Failure {
     let is_explained =
         !failure.is_violation() || failure.has_loss() || !failure.findings().is_empty();
@@ -123,7 +125,8 @@ fn host_names<'s>(set: &'s ManifestSet, workload: &Workload<'s>) -> Vec<&'s str>
     services(set, workload).map(Object::name).collect()
 }
 
-/// Whether the application has the other workload in `depends_on`, or its host name in a variable or an argument.
+/// Whether the application has the other workload in `depends_on`, or its host name in a variable
+/// or an argument.
 fn needs<'s>(set: &'s ManifestSet, application: &Workload<'s>, other: &Workload<'s>) -> bool {
     let mut settings = Vec::new();
     for container in application.containers() {
@@ -138,7 +141,8 @@ fn needs<'s>(set: &'s ManifestSet, application: &Workload<'s>, other: &Workload<
     application.object.depends_on(other.object) || host_names(set, other).iter().any(is_configured)
 }
 
-/// A container that has failed and is not ready again. One that has done its work and ended is none.
+/// A container that has failed and is not ready again. One that has done its work and ended is
+/// none.
 fn crash_in(pod: &Value) -> Option<Obstacle> {
     ContainerStatus::all(pod).filter(|status| !status.ready).find_map(|status| {
         let exit = status.exit().or(status.last_exit).filter(|exit| exit.code != 0)?;

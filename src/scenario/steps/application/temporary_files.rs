@@ -12,7 +12,8 @@ use serde_json::Value;
 /// The files in some folders, without those that hold no data.
 const FIND_WRITTEN: &str = r#"find "$@" -type f ! -name '*.pid' ! -name '*.log'"#;
 
-/// A kill keeps an `emptyDir`, so a later answer of the application may come from its files and not from Redis.
+/// A kill keeps an `emptyDir`, so a later answer of the application may come from its files and not
+/// from Redis.
 pub(super) async fn qualify_kill(
     world: &mut World,
     workload: &Workload<'_>,
@@ -28,7 +29,8 @@ pub(super) async fn qualify_kill(
     let target = world.stage.target().await?;
     if let Some(path) = kept_at_kill(target.as_ref(), workload, container).await? {
         let reason = format!(
-            "a kill keeps {path}, and a new pod would not have it; also test: When the workload \"…\" is restarted"
+            "a kill keeps {path}, and a new pod would not have it; also test: When the workload \
+             \"…\" is restarted"
         );
         caveat::add(
             world,

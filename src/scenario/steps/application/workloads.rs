@@ -33,7 +33,8 @@ async fn the_workload_is_ready(world: &mut World, name: String) -> Step {
 }
 
 declare!(the_workload_is_restarted: InjectsFault, NeedsApplications, Names(1, "workload"));
-/// Deletes all pods of the workload at once, waits until they are gone, and waits until new ones are ready.
+/// Deletes all pods of the workload at once, waits until they are gone, and waits until new ones
+/// are ready.
 #[when(expr = "the workload {string} is restarted")]
 async fn the_workload_is_restarted(world: &mut World, name: String) -> Step {
     let set = world.stage.set()?;
@@ -51,7 +52,8 @@ async fn the_workload_is_restarted(world: &mut World, name: String) -> Step {
 }
 
 declare!(the_workload_is_killed: InjectsFault, NeedsApplications, Names(1, "workload"));
-/// Sends SIGKILL to the container in each pod of the workload, and waits until it has restarted and is ready.
+/// Sends SIGKILL to the container in each pod of the workload, and waits until it has restarted and
+/// is ready.
 #[when(expr = "the workload {string} is killed")]
 async fn the_workload_is_killed(world: &mut World, name: String) -> Step {
     let set = world.stage.set()?;
@@ -77,7 +79,8 @@ async fn the_workload_is_killed(world: &mut World, name: String) -> Step {
     .await
 }
 
-/// Lets the run inject the fault if it hits its Redis or Sentinels, so that the rules know why they restart.
+/// Lets the run inject the fault if it hits its Redis or Sentinels, so that the rules know why they
+/// restart.
 async fn hits_redis(
     world: &mut World,
     workload: &Workload<'_>,
@@ -103,7 +106,8 @@ async fn hits_redis(
         .map(|()| true)
 }
 
-/// The first time that a step names a workload: scales it up if it has no replicas, and waits until it is ready.
+/// The first time that a step names a workload: scales it up if it has no replicas, and waits until
+/// it is ready.
 pub(in crate::scenario::steps) async fn start(world: &mut World, workload: &Workload<'_>) -> Step {
     let key = workload.object.key();
     if world.fault.stopped.contains_key(&key) || !world.applications.started.insert(key.clone()) {
@@ -122,7 +126,8 @@ pub(in crate::scenario::steps) async fn start(world: &mut World, workload: &Work
     Box::pin(earlier_logs::follow(world)).await
 }
 
-/// The pods of a workload, at least one. They need not be ready any more: Redis may be down on purpose.
+/// The pods of a workload, at least one. They need not be ready any more: Redis may be down on
+/// purpose.
 pub(in crate::scenario::steps) async fn running(
     world: &mut World,
     workload: &Workload<'_>,
@@ -134,7 +139,8 @@ pub(in crate::scenario::steps) async fn running(
     if pods.is_empty() { world.stage.ready_pods(&key, |_| Ok(true)).await } else { Ok(pods) }
 }
 
-/// The same, or the pods of a one-shot Compose service that has completed. Such a service is never ready, but it has a log.
+/// The same, or the pods of a one-shot Compose service that has completed. Such a service is never
+/// ready, but it has a log.
 pub(in crate::scenario::steps) async fn running_or_completed(
     world: &mut World,
     workload: &Workload<'_>,

@@ -1,4 +1,5 @@
-//! Decides what keeps two pods on different nodes. On a cluster with free nodes they may be apart without any rule.
+//! Decides what keeps two pods on different nodes. On a cluster with free nodes they may be apart
+//! without any rule.
 
 use crate::manifest::{
     ManifestSet, json,

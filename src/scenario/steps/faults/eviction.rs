@@ -57,9 +57,9 @@ async fn a_redis_is_evicted(world: &mut World) -> Step {
 }
 
 /// Tries to evict each of the other Redis pods. The PodDisruptionBudget must refuse every attempt.
-/// Fix without a budget: Give the Redis pods a `PodDisruptionBudget` with `maxUnavailable: 1`.
-/// Fix with a budget of minAvailable: Raise `minAvailable` to one less than the number of pods that the budget selects.
-/// Fix otherwise: Give the budget `maxUnavailable: 1`.
+/// Fix without a budget: Give the Redis pods a `PodDisruptionBudget` with `maxUnavailable: 1`. Fix
+/// with a budget of minAvailable: Raise `minAvailable` to one less than the number of pods that the
+/// budget selects. Fix otherwise: Give the budget `maxUnavailable: 1`.
 #[then("the eviction of a second Redis is refused")]
 async fn no_other_may_be_evicted(world: &mut World) -> Step {
     let target = world.stage.target().await?;
@@ -111,10 +111,11 @@ async fn the_budget_keeps_available(world: &mut World, available: i32, all: i32)
     world.stage.await_budget(budget, &format!("keep {available} of {all}"), keeps).await.map(drop)
 }
 
-/// Reads the PodDisruptionBudget's status. It must cover this many pods, and keep more than half of them.
-/// Fix with a budget of minAvailable: Raise `minAvailable` to a majority when you scale to {1} pods, and lower it when you scale down.
-/// Fix without a budget: Give the Redis pods a `PodDisruptionBudget` with `maxUnavailable: 1`.
-/// Fix otherwise: Give the budget `maxUnavailable: 1`.
+/// Reads the PodDisruptionBudget's status. It must cover this many pods, and keep more than half of
+/// them. Fix with a budget of minAvailable: Raise `minAvailable` to a majority when you scale to
+/// {1} pods, and lower it when you scale down. Fix without a budget: Give the Redis pods a
+/// `PodDisruptionBudget` with `maxUnavailable: 1`. Fix otherwise: Give the budget
+/// `maxUnavailable: 1`.
 #[then(expr = "the budget keeps a majority of {int} available")]
 async fn the_budget_keeps_a_majority(world: &mut World, pods: i32) -> Step {
     let budgets = world.stage.redis()?.role.budgets;
@@ -141,7 +142,8 @@ struct PodDisruptionBudget {
     status: Option<Status>,
 }
 
-/// In k8s-openapi, the types of these fields depend on the Kubernetes version that a team's crate chooses.
+/// In k8s-openapi, the types of these fields depend on the Kubernetes version that a team's crate
+/// chooses.
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 struct Status {

@@ -63,7 +63,8 @@ fn successor<'v>(run: &Run, view: &'v View, old: &'v Member) -> Option<&'v Membe
     })
 }
 
-/// The longest that the Sentinels' settings allow: after a split vote they try again in twice `failover-timeout`.
+/// The longest that the Sentinels' settings allow: after a split vote they try again in twice
+/// `failover-timeout`.
 async fn failover_limit(world: &mut World) -> Step<Duration> {
     let monitor = sentinels::monitor(world).await?;
     Ok(Duration::from_millis(election_ms(monitor.down_after_ms, monitor.failover_timeout_ms, 2))
@@ -115,7 +116,8 @@ async fn await_new_master(
         if let Some((same, down_after)) = restarted.zip(down_after) {
             let back =
                 back.replace(back.get().or(Some(began.elapsed()))).unwrap_or(began.elapsed());
-            // The Sentinels may still call its old address, and start a failover although it is back.
+            // The Sentinels may still call its old address, and start a failover although it is
+            // back.
             let is_calm = began.elapsed() > back + down_after + ELECTION
                 && view.monitors().all(|(_, monitor)| monitor.flags == "master");
             if back < down_after + ELECTION && is_calm && is_elected(&view, same) {
@@ -134,7 +136,8 @@ async fn await_new_master(
         "a replica to replace"
     };
     let left = limit.saturating_sub(began.elapsed());
-    // Earlier steps may have used up the time, and a poll must still show when the failover was over.
+    // Earlier steps may have used up the time, and a poll must still show when the failover was
+    // over.
     let wait = Until::within(left.max(2 * ELECTION)).every(POLL);
     match wait.met::<_, Failure, _>(format!("{who} {}", old.pod), poll).await {
         Ok(text)
@@ -169,7 +172,8 @@ async fn await_new_master(
     }
 }
 
-/// Waits for a master for as long as the Sentinels' settings allow. The old one may stay if it restarts before they miss it.
+/// Waits for a master for as long as the Sentinels' settings allow. The old one may stay if it
+/// restarts before they miss it.
 async fn await_any_master(world: &mut World) -> Step {
     // The leader sees by its INFO of every second that the replicas follow.
     let (limit, down_after) =
@@ -242,7 +246,8 @@ async fn master_stays(world: &mut World, time: Duration) -> Step {
     Ok(())
 }
 
-/// Waits until another process than the old master's is master and acknowledges the writes of the clients.
+/// Waits until another process than the old master's is master and acknowledges the writes of the
+/// clients.
 async fn clients_follow(world: &mut World, run: &Run) -> Step {
     let (old, settling) = (old_master(run)?, run.await_masters(Some(RECONNECT)).await?);
     world.is_settled(run, "clients have not found a new master", settling).await?;
@@ -263,10 +268,11 @@ async fn clients_follow(world: &mut World, run: &Run) -> Step {
 }
 
 declare!(another_is_master_within: IgnoresData);
-/// A replica has taken over, and most Sentinels name it. The time counts from the last fault or its healing.
-/// Fix with Sentinels that wait {1}, with a fault of the master: Lower `down-after-milliseconds` to well below {1}.
-/// Fix without failover, without replicas: Add a replica and automatic failover, so that clients need not wait for this Redis.
-/// Fix without failover, with replicas: Add automatic failover, so that a replica takes over.
+/// A replica has taken over, and most Sentinels name it. The time counts from the last fault or its
+/// healing. Fix with Sentinels that wait {1}, with a fault of the master: Lower
+/// `down-after-milliseconds` to well below {1}. Fix without failover, without replicas: Add a
+/// replica and automatic failover, so that clients need not wait for this Redis. Fix without
+/// failover, with replicas: Add automatic failover, so that a replica takes over.
 #[then(expr = "another Redis is master within {duration}")]
 async fn another_is_master_within(world: &mut World, limit: words::Duration) -> Step {
     let began = failover_began(world).await?;
@@ -288,8 +294,9 @@ async fn another_is_master_within(world: &mut World, limit: words::Duration) -> 
 }
 
 declare!(another_is_master: IgnoresData);
-/// Most Sentinels must name a new master in time, by their settings. A master that is back before they miss it tests nothing: use `stopped`.
-/// Fix with `replica-priority 0`: Give a replica a `replica-priority` above 0.
+/// Most Sentinels must name a new master in time, by their settings. A master that is back before
+/// they miss it tests nothing: use `stopped`. Fix with `replica-priority 0`: Give a replica a
+/// `replica-priority` above 0.
 #[given("another Redis is master within the time that the Sentinel settings allow")]
 #[then("another Redis is master within the time that the Sentinel settings allow")]
 async fn another_is_master(world: &mut World) -> Step {
@@ -301,27 +308,29 @@ async fn another_is_master(world: &mut World) -> Step {
 }
 
 declare!(there_is_a_master_again: IgnoresData);
-/// Either a replica takes over in time, or the old master restarts within `down-after-milliseconds` and stays master.
-/// Fix with `replica-priority 0`: Give a replica a `replica-priority` above 0.
+/// Either a replica takes over in time, or the old master restarts within `down-after-milliseconds`
+/// and stays master. Fix with `replica-priority 0`: Give a replica a `replica-priority` above 0.
 #[then("there is a master again within the time that the Sentinel settings allow")]
 async fn there_is_a_master_again(world: &mut World) -> Step {
     await_any_master(world).await
 }
 
 declare!(the_master_stays: Lasts, IgnoresData);
-/// Watches for this long. Fails if the master has changed since the last fault, or since an earlier step saw the new one.
-/// Fix with a running master, without a majority quorum: Set the quorum to a majority of the Sentinels.
-/// Fix with an interrupted master, with Sentinels: Raise `down-after-milliseconds` above the length of the fault.
-/// Fix with an interrupted master, with a cluster: Raise `cluster-node-timeout` above the length of the fault.
+/// Watches for this long. Fails if the master has changed since the last fault, or since an earlier
+/// step saw the new one. Fix with a running master, without a majority quorum: Set the quorum to a
+/// majority of the Sentinels. Fix with an interrupted master, with Sentinels: Raise
+/// `down-after-milliseconds` above the length of the fault. Fix with an interrupted master, with a
+/// cluster: Raise `cluster-node-timeout` above the length of the fault.
 #[then(expr = "the master stays the same for {duration}")]
 async fn the_master_stays(world: &mut World, time: words::Duration) -> Step {
     master_stays(world, time.0).await
 }
 
 declare!(the_same_stays_master: IgnoresData);
-/// Fails if another Redis becomes master. Watches for twice `down-after-milliseconds` plus 4 seconds.
-/// Fix with a running master, without a majority quorum: Set the quorum to a majority of the Sentinels.
-/// Fix with an interrupted master: Raise `down-after-milliseconds` above the length of the fault.
+/// Fails if another Redis becomes master. Watches for twice `down-after-milliseconds` plus 4
+/// seconds. Fix with a running master, without a majority quorum: Set the quorum to a majority of
+/// the Sentinels. Fix with an interrupted master: Raise `down-after-milliseconds` above the length
+/// of the fault.
 #[then("the same Redis stays master for twice as long as a failover takes")]
 async fn the_same_stays_master(world: &mut World) -> Step {
     let time = (sentinels::down_after_time(world).await? + ELECTION) * 2;
@@ -329,7 +338,8 @@ async fn the_same_stays_master(world: &mut World) -> Step {
 }
 
 declare!(the_master_stands_still: InjectsFault);
-/// Pauses the master for half of `down-after-milliseconds`, but at least 2 seconds, and then lets it continue.
+/// Pauses the master for half of `down-after-milliseconds`, but at least 2 seconds, and then lets
+/// it continue.
 #[when("the master is frozen for half of down-after-milliseconds")]
 async fn the_master_stands_still(world: &mut World) -> Step {
     let half = (sentinels::down_after_time(world).await? / 2).max(USUAL_PAUSE);
@@ -369,7 +379,8 @@ async fn every_sentinel_names_the_new_master(world: &mut World) -> Step {
 }
 
 declare!(clients_write_again: IgnoresData);
-/// Checks how long clients could not write. Needs clients that keep writing since before the failover.
+/// Checks how long clients could not write. Needs clients that keep writing since before the
+/// failover.
 #[then("clients can write again within that time")]
 async fn clients_write_again(world: &mut World) -> Step {
     let (limit, run) = (failover_limit(world).await?, updated_run(world).await?);
@@ -380,7 +391,8 @@ async fn clients_write_again(world: &mut World) -> Step {
         .map_err(|late| late.pointing_to(world.stage.place_of_monitor()))
 }
 
-/// Reads back all acknowledged writes. Only the old master's last writes before the fault may be missing.
+/// Reads back all acknowledged writes. Only the old master's last writes before the fault may be
+/// missing.
 #[then("no write is lost except the last ones to the old master")]
 async fn nothing_of_the_new_master_is_lost(world: &mut World) -> Step {
     let run = updated_run(world).await?;
@@ -442,12 +454,14 @@ async fn nothing_of_the_new_master_is_lost(world: &mut World) -> Step {
     };
     match comparison.missed_unix_ns.iter().filter(|at| !is_last(at)).count() {
         0 if world.has_lost_all(&ledger, &comparison) => Err(Failure::skipped(
-            "all writes from before the fault are lost, but all were recent; add before the fault: And clients have written keys",
+            "all writes from before the fault are lost, but all were recent; add before the \
+             fault: And clients have written keys",
         )),
         0 => Ok(()),
         early => {
             let seen = format!(
-                "{early} writes are lost that a master had acknowledged {} s before its end: {comparison}",
+                "{early} writes are lost that a master had acknowledged {} s before its end: \
+                 {comparison}",
                 alone.as_secs()
             );
             Err(diagnose::lost(world, &run, seen).await.titled(&format!(
@@ -458,7 +472,8 @@ async fn nothing_of_the_new_master_is_lost(world: &mut World) -> Step {
 }
 
 declare!(the_old_master_comes_back: ChecksWrites);
-/// The old master must rejoin as a replica, and hold every acknowledged write. After a restart it must not be master in between.
+/// The old master must rejoin as a replica, and hold every acknowledged write. After a restart it
+/// must not be master in between.
 #[then("the old master rejoins as a replica and has every acknowledged write")]
 async fn the_old_master_comes_back(world: &mut World) -> Step {
     if updated_run(world).await?.observation.borrow().topology == Topology::Cluster {
@@ -471,7 +486,8 @@ async fn the_old_master_comes_back(world: &mut World) -> Step {
             "{old} restarted before the Sentinels replaced it, so there is no old master"
         )));
     }
-    // A master that was frozen or cut off keeps its role until the Sentinels reach it. No start script can change that.
+    // A master that was frozen or cut off keeps its role until the Sentinels reach it. No start
+    // script can change that.
     let has_restarted = has_ended(&old_master(&run)?, &run.view());
     if has_restarted && seen.again_master(&old).is_some() {
         let failure = Failure::violated(format!(
@@ -484,7 +500,8 @@ async fn the_old_master_comes_back(world: &mut World) -> Step {
     sentinels::each_has(world, &run, &ledger).await
 }
 
-/// A replica of a Cluster redirects reads. It has the writes if its master has them, and it has reached that master's offset.
+/// A replica of a Cluster redirects reads. It has the writes if its master has them, and it has
+/// reached that master's offset.
 async fn rejoins_its_shard(world: &mut World) -> Step {
     let (_, comparison) = world.comparison().await?;
     let run = world.run().await?;
@@ -513,7 +530,8 @@ async fn rejoins_its_shard(world: &mut World) -> Step {
 }
 
 declare!(each_pod_is_deleted: InjectsFault);
-/// Deletes every pod as `kubectl delete pod` does and waits until Redis is ready again before the next one.
+/// Deletes every pod as `kubectl delete pod` does and waits until Redis is ready again before the
+/// next one.
 #[when("each Redis pod is deleted, one after the other")]
 async fn each_pod_is_deleted(world: &mut World) -> Step {
     for instance in world.every_redis().await? {
@@ -527,7 +545,8 @@ async fn each_pod_is_deleted(world: &mut World) -> Step {
     Ok(())
 }
 
-/// The longest that a master acknowledges writes which no replica gets, by the lag that it allows them.
+/// The longest that a master acknowledges writes which no replica gets, by the lag that it allows
+/// them.
 pub(super) fn alone_at_most(run: &Run) -> Duration {
     let lag = run.observation.borrow().shards[0]
         .config

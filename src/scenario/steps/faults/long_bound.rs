@@ -1,4 +1,5 @@
-//! Shortens the wait before a fault when a scenario allows a long loss: it asks for the snapshot that a save rule would take in time.
+//! Shortens the wait before a fault when a scenario allows a long loss: it asks for the snapshot
+//! that a save rule would take in time.
 
 use crate::{
     base::wait::{Look, Until},
@@ -11,7 +12,8 @@ use crate::{
 };
 use std::time::Duration;
 
-/// A bound up to this is waited for in real time. Linux writes a file back within about this time, so `appendfsync no` meets any longer one.
+/// A bound up to this is waited for in real time. Linux writes a file back within about this time,
+/// so `appendfsync no` meets any longer one.
 pub(in crate::scenario::steps) const REAL_TIME: Duration = Duration::from_secs(30);
 
 /// What the settings of one master say about a bound.
@@ -42,7 +44,8 @@ impl Persistence {
 }
 
 impl World {
-    /// Lets each Redis do now what its settings would do within the bound. Returns those of the masters, or `None` if `SAVE` is disabled.
+    /// Lets each Redis do now what its settings would do within the bound. Returns those of the
+    /// masters, or `None` if `SAVE` is disabled.
     pub(in crate::scenario::steps) async fn persist_early(
         &mut self,
         run: &Run,
@@ -87,7 +90,8 @@ async fn changes_to_save(world: &mut World, run: &Run, redis: &Endpoint) -> Step
     Ok(so_far.filter(|_| run.write_progress().is_none()).unwrap_or(u64::MAX))
 }
 
-/// Returns whether Redis knows and allows the command. A snapshot that fails shows as a loss, as that of the rule would.
+/// Returns whether Redis knows and allows the command. A snapshot that fails shows as a loss, as
+/// that of the rule would.
 pub(in crate::scenario::steps) async fn save_snapshot(
     world: &mut World,
     redis: &Endpoint,

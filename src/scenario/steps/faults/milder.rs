@@ -1,4 +1,5 @@
-//! Says on the line of a guarantee where its fault was milder than its words, or than in production.
+//! Says on the line of a guarantee where its fault was milder than its words, or than in
+//! production.
 
 use super::{
     record::{self, FaultRecord},
@@ -40,7 +41,8 @@ pub(crate) async fn qualify_pass(world: &mut World) -> Step {
     record::update(world);
 
     let is_empty = |world: &World| !world.fault.records.values().any(FaultRecord::has_hit_anything);
-    // No step shows whether a team meant its operation as a restart. Those of the built-in documents are known.
+    // No step shows whether a team meant its operation as a restart. Those of the built-in
+    // documents are known.
     let is_backup = world
         .stage
         .case
@@ -60,7 +62,8 @@ pub(crate) async fn qualify_pass(world: &mut World) -> Step {
     }
 
     if world.fault.has_read_stale_replica {
-        let reason = "a replica answered before it had the data of its master; first wait with: Then Redis recovers within 60 seconds";
+        let reason = "a replica answered before it had the data of its master; first wait with: \
+                      Then Redis recovers within 60 seconds";
         qualify(world, "before the replicas synchronised", reason);
     }
 
@@ -68,7 +71,8 @@ pub(crate) async fn qualify_pass(world: &mut World) -> Step {
         world.stage.case.scenario.steps.iter().filter(|step| step.ty == StepType::Then);
     let may_check_data = checks.any(|step| !Property::IgnoresData.is_of(step));
     if may_check_data && world.engine.run.as_deref().is_some_and(rests_on_page_cache) {
-        let reason = "the lost node kept the writes that Redis had not synced; test their loss with: When \"power-cut\" happens to it";
+        let reason = "the lost node kept the writes that Redis had not synced; test their loss \
+                      with: When \"power-cut\" happens to it";
         qualify(world, "without a power cut", reason);
     }
     Ok(())
@@ -90,13 +94,15 @@ fn qualify_same_node(world: &mut World) -> Step {
 
     let written = world.stage.written()?;
     if !written.get(&run.plan.redis.server.id.workload).is_some_and(is_pinned_to_node) {
-        let reason = "the pod stays on its node; on another node it would start without the data, which is on a hostPath";
+        let reason = "the pod stays on its node; on another node it would start without the data, \
+                      which is on a hostPath";
         qualify(world, "assuming that the pod stays on its node", reason);
     }
     Ok(())
 }
 
-/// Whether `master` is a new pod on the old one's node, with no other source for its data than a hostPath.
+/// Whether `master` is a new pod on the old one's node, with no other source for its data than a
+/// hostPath.
 fn found_data_on_node(observation: &Observation, shard: &Shard, master: &Member) -> bool {
     let (before, persistence) = (&observation.before.view, &shard.persistence);
     let is_stored =
@@ -122,7 +128,8 @@ fn is_pinned_to_node(object: &Object) -> bool {
     names_node || object.kind() == "DaemonSet" || object.is_of_compose()
 }
 
-/// Names the workloads whose old pods outlived an operation that may have been meant to replace them.
+/// Names the workloads whose old pods outlived an operation that may have been meant to replace
+/// them.
 async fn qualify_spared_pods(world: &mut World) -> Step {
     let spared: Vec<ObjectKey> =
         world.fault.requests.keys().filter(|key| world.fault.has_spared(key)).cloned().collect();
@@ -186,7 +193,8 @@ pub(in crate::scenario::steps) async fn require_finished_rollout(world: &mut Wor
     }
 }
 
-/// Whether a master has read its data from a node that was stopped, and would lose some at a power cut.
+/// Whether a master has read its data from a node that was stopped, and would lose some at a power
+/// cut.
 fn rests_on_page_cache(run: &Run) -> bool {
     let stopped = &run.tracker.borrow().on_stopped_nodes;
     let observation = run.observation.borrow();
@@ -218,7 +226,8 @@ pub(in crate::scenario::steps) fn qualify_total_loss(world: &mut World) {
         Event::PodForceDeleted
     });
     if observation.shards.iter().any(|shard| would_keep_a_snapshot(shard, event)) {
-        let reason = "the fault came before a save rule took a snapshot; older writes would survive on the volume";
+        let reason = "the fault came before a save rule took a snapshot; older writes would \
+                      survive on the volume";
         qualify(world, "only before the first snapshot", reason);
     }
 }
@@ -293,7 +302,8 @@ mod tests {
     #[case("nodeSelector: {kubernetes.io/hostname: a}", true)]
     #[case("nodeName: a", true)]
     fn only_the_name_of_a_node_pins_a_pod(#[case] field: &str, #[case] expected: bool) {
-        let yaml = "{apiVersion: v1, kind: Pod, metadata: {name: p}, spec: {containers: [{name: a}], FIELD}}";
+        let yaml = "{apiVersion: v1, kind: Pod, metadata: {name: p}, spec: {containers: [{name: \
+                    a}], FIELD}}";
         let set = ManifestSet::parse(&yaml.replace("FIELD", field), "a.yaml").expect("manifests");
         assert_eq!(is_pinned_to_node(&set.objects[0]), expected);
     }

@@ -1,4 +1,5 @@
-//! Steps that inject and heal faults through the scenario's run, and the record of what each step did.
+//! Steps that inject and heal faults through the scenario's run, and the record of what each step
+//! did.
 
 mod apart;
 mod eviction;
@@ -53,7 +54,8 @@ impl From<FaultError> for Failure {
 }
 
 impl World {
-    /// Lets `inject` break a steady deployment. `like` is the event that decides which loss the manifests allow.
+    /// Lets `inject` break a steady deployment. `like` is the event that decides which loss the
+    /// manifests allow.
     pub(crate) async fn inject_with<T>(
         &mut self,
         like: Option<survival::Event>,
@@ -105,13 +107,15 @@ pub(super) async fn inject_fault(world: &mut World, victim: Victim, kind: FaultK
         }
         Ok(run.update_fault(|fault| (fault.outlived_grace, fault.was_graceful)))
     };
-    // The built-in documents expect that the pod stays away. A team's scenario may be about the operator that replaces it.
+    // The built-in documents expect that the pod stays away. A team's scenario may be about the
+    // operator that replaces it.
     if kind == FaultKind::Stop
         && world.stage.case.is_built_in()
         && world.stage.redis_object()?.made_for().is_some()
     {
         return Err(Failure::skipped(
-            "an operator would replace the stopped pod; test its failover with `verify PATH --event failover`",
+            "an operator would replace the stopped pod; test its failover with `verify PATH \
+             --event failover`",
         ));
     }
     if kind == FaultKind::Stop {
@@ -168,7 +172,8 @@ fn fault_began(world: &World) -> Step<Instant> {
 }
 
 declare!(a_victim_is_hit: InjectsFault);
-/// Injects the fault and waits for proof that it happened. A victim that is frozen, stopped or isolated stays so until it is healed.
+/// Injects the fault and waits for proof that it happened. A victim that is frozen, stopped or
+/// isolated stays so until it is healed.
 #[when(expr = "{victim} is {fault}")]
 async fn a_victim_is_hit(world: &mut World, victim: words::Victim, fault: words::Fault) -> Step {
     let is_total = (victim.0, fault.0) == (Victim::Redis, FaultKind::Isolate);
@@ -187,7 +192,8 @@ async fn redis_refuses_connections(world: &mut World, time: words::Duration) -> 
 }
 
 declare!(redis_comes_back_empty: InjectsFault);
-/// Deletes the data files of every Redis, kills them, and waits until they are back. It does not run on an existing cluster.
+/// Deletes the data files of every Redis, kills them, and waits until they are back. It does not
+/// run on an existing cluster.
 #[when("Redis comes back empty")]
 async fn redis_comes_back_empty(world: &mut World) -> Step {
     world.grounds.data_was_deleted = true;
@@ -219,7 +225,8 @@ async fn time_has_passed(world: &mut World, time: words::Duration) -> Step {
 }
 
 declare!(the_fault_is_healed: Heals);
-/// Ends every fault that lasts: frozen processes continue, the network works, and stopped pods, workloads and nodes come back.
+/// Ends every fault that lasts: frozen processes continue, the network works, and stopped pods,
+/// workloads and nodes come back.
 #[when("the fault is healed")]
 async fn the_fault_is_healed(world: &mut World) -> Step {
     world.heal().await

@@ -51,7 +51,8 @@ fn require_evictable_pods(world: &World) -> Step {
     Ok(())
 }
 
-/// The volume is tied to the lost node, so the new pod must wait for it. With a StatefulSet there may be no new pod yet.
+/// The volume is tied to the lost node, so the new pod must wait for it. With a StatefulSet there
+/// may be no new pod yet.
 #[then("the new pod is Pending because its volume is on another node")]
 async fn the_replacement_is_pending(world: &mut World) -> Step {
     let (run, redis) = (world.run().await?, world.stage.redis()?);
@@ -75,7 +76,8 @@ async fn the_replacement_is_pending(world: &mut World) -> Step {
                 State::Unschedulable(why) if why.contains("node affinity") => {
                     return Ok(Look::Ready(why.clone()));
                 }
-                // A StatefulSet makes no second pod of a name before it knows that the first one has ended.
+                // A StatefulSet makes no second pod of a name before it knows that the first one
+                // has ended.
                 _ if member.uid == old.uid
                     && member.terminating
                     && redis.workload.kind == "StatefulSet" =>
@@ -108,7 +110,8 @@ async fn the_replacement_is_pending(world: &mut World) -> Step {
 }
 
 declare!(the_nodes_are_drained: InjectsFault, NeedsNodes, DisturbsCluster);
-/// Drains each node and reopens it before the next. Then waits until every Redis is ready and all agree on one master.
+/// Drains each node and reopens it before the next. Then waits until every Redis is ready and all
+/// agree on one master.
 #[when("the nodes that run Redis are drained, one after the other")]
 async fn the_nodes_are_drained(world: &mut World) -> Step {
     require_evictable_pods(world)?;
@@ -137,7 +140,8 @@ async fn the_nodes_are_drained(world: &mut World) -> Step {
 }
 
 declare!(the_whole_cluster_is_restarted: InjectsFault, DisturbsCluster);
-/// Stops every pod at once, keeps only the volumes, and starts everything again. Clients stop writing before.
+/// Stops every pod at once, keeps only the volumes, and starts everything again. Clients stop
+/// writing before.
 #[when("the whole cluster is stopped and started")]
 async fn the_whole_cluster_is_restarted(world: &mut World) -> Step {
     let restart = async |run: &Run| {

@@ -23,7 +23,8 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// Makes the links among the pods of the chosen members lose packets. The first two of them show that it does.
+/// Makes the links among the pods of the chosen members lose packets. The first two of them show
+/// that it does.
 async fn cut_among(
     world: &mut World,
     loss: Loss,
@@ -76,7 +77,8 @@ async fn packets_are_lost(world: &mut World, packets: u16) -> Step {
 }
 
 declare!(one_sentinel_is_cut_off: InjectsFault);
-/// Blocks the network between the master and one Sentinel in another pod. The other Sentinels still reach the master.
+/// Blocks the network between the master and one Sentinel in another pod. The other Sentinels still
+/// reach the master.
 #[when("one Sentinel is cut off from the healthy master")]
 async fn one_sentinel_is_cut_off(world: &mut World) -> Step {
     sentinels::monitor(world).await?;
@@ -124,9 +126,10 @@ async fn it_stops_acknowledging(world: &mut World) -> Step {
     Ok(())
 }
 
-/// Looks back at the whole failover. Fails if two masters accepted writes at the same time for longer than this.
-/// Fix without `min-replicas-to-write`: Set `min-replicas-to-write 1`, with a `min-replicas-max-lag` of less than {1} seconds.
-/// Fix otherwise: Set `min-replicas-max-lag` to a shorter time, above 0.
+/// Looks back at the whole failover. Fails if two masters accepted writes at the same time for
+/// longer than this. Fix without `min-replicas-to-write`: Set `min-replicas-to-write 1`, with a
+/// `min-replicas-max-lag` of less than {1} seconds. Fix otherwise: Set `min-replicas-max-lag` to a
+/// shorter time, above 0.
 #[then(expr = "two masters accepted writes at the same time for at most {int} seconds")]
 async fn never_were_two_writable(world: &mut World, seconds: u64) -> Step {
     let seen = roles_over_time(world.run().await?.as_ref()).await?;

@@ -29,10 +29,12 @@ use std::{
     time::Duration,
 };
 
-/// Reads from the cluster on which node each Redis pod runs. The tick says so if the manifests do not require different nodes.
-/// Fix without `/affinity/podAntiAffinity`: Add a required `podAntiAffinity` for the Redis pods, with `topologyKey: kubernetes.io/hostname`.
-/// Fix with `/affinity/podAntiAffinity/preferredDuringSchedulingIgnoredDuringExecution`: Make the preferred anti-affinity required.
-/// Fix otherwise: Correct the `labelSelector` or the `topologyKey` of the anti-affinity, so that it keeps Redis pods on different nodes.
+/// Reads from the cluster on which node each Redis pod runs. The tick says so if the manifests do
+/// not require different nodes. Fix without `/affinity/podAntiAffinity`: Add a required
+/// `podAntiAffinity` for the Redis pods, with `topologyKey: kubernetes.io/hostname`. Fix with
+/// `/affinity/podAntiAffinity/preferredDuringSchedulingIgnoredDuringExecution`: Make the preferred
+/// anti-affinity required. Fix otherwise: Correct the `labelSelector` or the `topologyKey` of the
+/// anti-affinity, so that it keeps Redis pods on different nodes.
 #[then("no two Redis run on the same node")]
 async fn no_two_on_the_same_node(world: &mut World) -> Step {
     if world.stage.redis()?.of_compose {
@@ -82,7 +84,8 @@ fn state_separation(world: &mut World, separation: Separation) {
         }
         Separation::NodeLabel(key) => {
             let reason = format!(
-                "the `topologyKey` that spreads the Redis pods is {key}, and not kubernetes.io/hostname"
+                "the `topologyKey` that spreads the Redis pods is {key}, and not \
+                 kubernetes.io/hostname"
             );
             caveat::add(world, format!("if the nodes differ in the label {key}"), reason);
         }
@@ -96,9 +99,10 @@ fn state_separation(world: &mut World, separation: Separation) {
     }
 }
 
-/// A required or preferred anti-affinity rule, or a topology spread constraint, must select the Redis pods themselves.
-/// Fix without `/affinity/podAntiAffinity`: Add a `podAntiAffinity` for the Redis pods, with `topologyKey: kubernetes.io/hostname`.
-/// Fix otherwise: Let the `labelSelector` of the anti-affinity select the Redis pods.
+/// A required or preferred anti-affinity rule, or a topology spread constraint, must select the
+/// Redis pods themselves. Fix without `/affinity/podAntiAffinity`: Add a `podAntiAffinity` for the
+/// Redis pods, with `topologyKey: kubernetes.io/hostname`. Fix otherwise: Let the `labelSelector`
+/// of the anti-affinity select the Redis pods.
 #[then("the manifests ask to spread the Redis pods")]
 async fn the_manifests_ask_to_spread(world: &mut World) -> Step {
     world.asks_one_workload()?;
@@ -135,7 +139,8 @@ async fn the_manifests_ask_to_spread(world: &mut World) -> Step {
 }
 
 declare!(a_cluster_with_nodes: NeedsNodes);
-/// Requires a target with at least this many nodes. On a smaller one the scenario counts as not tested.
+/// Requires a target with at least this many nodes. On a smaller one the scenario counts as not
+/// tested.
 #[given(expr = "a cluster with {int} nodes")]
 async fn a_cluster_with_nodes(world: &mut World, count: u32) -> Step {
     let target = world.stage.target().await?;
@@ -146,7 +151,8 @@ async fn a_cluster_with_nodes(world: &mut World, count: u32) -> Step {
     let nodes = target.list("Node", None).await?.iter().filter(takes_pods).count();
     if nodes > count as usize {
         let text = format!(
-            "the cluster has {nodes} nodes, not {count}; to use fewer, begin with: When only {count} nodes are schedulable"
+            "the cluster has {nodes} nodes, not {count}; to use fewer, begin with: When only \
+             {count} nodes are schedulable"
         );
         world.stage.assumed.add(Assumption::new(
             Kind::MoreNodes,
@@ -188,8 +194,10 @@ async fn every_node_takes_pods(world: &mut World) -> Step {
 }
 
 /// One Redis pod must stay Pending because its anti-affinity rule forbids the nodes that are left.
-/// Fix without `/affinity/podAntiAffinity`: Add a required `podAntiAffinity` for the Redis pods, with `topologyKey: kubernetes.io/hostname`.
-/// Fix with `/affinity/podAntiAffinity/preferredDuringSchedulingIgnoredDuringExecution`: Make the preferred anti-affinity required.
+/// Fix without `/affinity/podAntiAffinity`: Add a required `podAntiAffinity` for the Redis pods,
+/// with `topologyKey: kubernetes.io/hostname`. Fix with
+/// `/affinity/podAntiAffinity/preferredDuringSchedulingIgnoredDuringExecution`: Make the preferred
+/// anti-affinity required.
 #[then("a Redis pod is Pending because of its anti-affinity")]
 async fn a_redis_waits_for_a_node(world: &mut World) -> Step {
     let waits = await_pending(world, &["anti-affinity", "topology spread"]).await;
@@ -208,7 +216,8 @@ async fn the_redis_pod_waits_for_its_claim(world: &mut World) -> Step {
         .titled("no claim holds the data directory of Redis")
     };
     let claim = redis.claim().ok_or_else(missing)?;
-    // Without the quotes, the name could be part of another claim's name or of the scheduler's own words.
+    // Without the quotes, the name could be part of another claim's name or of the scheduler's own
+    // words.
     await_pending(world, &[format!("\"{claim}\"").as_str()]).await
 }
 
@@ -263,13 +272,15 @@ async fn await_pending(world: &mut World, reasons: &[&str]) -> Step {
     Ok(())
 }
 
-/// Checks the PersistentVolumeClaim of each Redis pod: its size, such as `10Gi`, and its storage class.
+/// Checks the PersistentVolumeClaim of each Redis pod: its size, such as `10Gi`, and its storage
+/// class.
 #[then(expr = "each Redis has a claim of its own for {string} in the class {string}")]
 async fn each_has_a_claim(world: &mut World, size: String, class: String) -> Step {
     check_claims(world, &size, Some(&class)).await
 }
 
-/// Checks the size of each Redis pod's PersistentVolumeClaim, such as `10Gi`. Any storage class will do.
+/// Checks the size of each Redis pod's PersistentVolumeClaim, such as `10Gi`. Any storage class
+/// will do.
 #[then(expr = "each Redis has a claim of its own for {string}")]
 async fn each_has_a_claim_of_any_class(world: &mut World, size: String) -> Step {
     check_claims(world, &size, None).await
@@ -278,7 +289,8 @@ async fn each_has_a_claim_of_any_class(world: &mut World, size: String) -> Step 
 async fn check_claims(world: &mut World, size: &str, class: Option<&str>) -> Step {
     let (redis, place) = (world.stage.redis()?, world.stage.place_of_data());
     let own_claim = format!(
-        "Keep the data on an entry of `volumeClaimTemplates` with `storage: {size}`. A running StatefulSet must be recreated."
+        "Keep the data on an entry of `volumeClaimTemplates` with `storage: {size}`. A running \
+         StatefulSet must be recreated."
     );
     let mut seen = BTreeSet::new();
     let mut failures = Vec::new();
@@ -360,7 +372,8 @@ async fn check_claims(world: &mut World, size: &str, class: Option<&str>) -> Ste
     world.asks_one_workload()
 }
 
-/// Compares the claims with those of an earlier check. A new claim with the same name does not count.
+/// Compares the claims with those of an earlier check. A new claim with the same name does not
+/// count.
 #[then("each Redis has the same claim as before")]
 async fn each_has_the_claim_that_it_had(world: &mut World) -> Step {
     world.premise_of_change();

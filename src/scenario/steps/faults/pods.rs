@@ -1,4 +1,5 @@
-//! Watches the pods of all workloads during and after a step: which processes end, how long none is ready, and whether a rollout is under way.
+//! Watches the pods of all workloads during and after a step: which processes end, how long none is
+//! ready, and whether a rollout is under way.
 
 use crate::{
     manifest::{
@@ -142,7 +143,8 @@ impl PodWatch {
         hit.map(|(key, workload)| (key.clone(), workload.unready_for)).collect()
     }
 
-    /// The workloads that the step changed, and whose controller leaves pods of the old version running.
+    /// The workloads that the step changed, and whose controller leaves pods of the old version
+    /// running.
     pub(super) async fn held_back(&self, target: &dyn Target) -> Step<Vec<ObjectKey>> {
         let mut all = Vec::new();
         for (key, workload) in self
@@ -163,7 +165,8 @@ impl PodWatch {
 
     /// Polls, and returns the first rollout that the step has begun and that is not over.
     pub(super) async fn rollout(&mut self, target: &dyn Target) -> Step<Option<Rollout>> {
-        // A controller counts a pod as replaced only after it has deleted it, so the pods are read last.
+        // A controller counts a pod as replaced only after it has deleted it, so the pods are read
+        // last.
         let mut outdated = Vec::new();
         for (key, workload) in &mut self.0 {
             if workload.is_outdated(target, key).await? {

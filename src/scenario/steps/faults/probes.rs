@@ -41,7 +41,8 @@ fn serves(slices: &[Value], service: &str, address: &Value) -> bool {
     })
 }
 
-/// The longest that a probe may take to see a failure: the rest of a period, and then `failureThreshold` periods with the last one's time-out.
+/// The longest that a probe may take to see a failure: the rest of a period, and then
+/// `failureThreshold` periods with the last one's time-out.
 fn probe_limit(world: &World, name: &str) -> Step<Option<Duration>> {
     let (object, redis) = (world.stage.redis_object()?, world.stage.redis()?);
     let Some(probe) = object.json.pointer(&format!("{}/{name}", redis.container_pointer())) else {
@@ -73,9 +74,11 @@ fn with_slack(limit: Duration) -> Duration {
     limit + (limit / 10).max(Duration::from_secs(2))
 }
 
-/// The pod must leave the Service's ready endpoints in time. The limit follows from the fields of `readinessProbe`.
-/// Fix without `/readinessProbe`: Give Redis a `readinessProbe` that logs in, sends a command, and fails unless Redis can serve its clients.
-/// Fix with `/readinessProbe/tcpSocket`: Let the `readinessProbe` send a command: a frozen Redis still accepts connections.
+/// The pod must leave the Service's ready endpoints in time. The limit follows from the fields of
+/// `readinessProbe`. Fix without `/readinessProbe`: Give Redis a `readinessProbe` that logs in,
+/// sends a command, and fails unless Redis can serve its clients. Fix with
+/// `/readinessProbe/tcpSocket`: Let the `readinessProbe` send a command: a frozen Redis still
+/// accepts connections.
 #[then("the pod leaves the Service within the time that its readiness probe allows")]
 async fn it_leaves_the_service(world: &mut World) -> Step {
     let Some(limit) = probe_limit(world, "readinessProbe")? else {
@@ -102,7 +105,8 @@ async fn it_leaves_the_service(world: &mut World) -> Step {
         return Err(Failure::broken("no earlier step froze or isolated Redis"));
     }
     let poll = async |target: &dyn Target| {
-        // Read first: a restarted container has left by its liveness probe, whatever its readiness was.
+        // Read first: a restarted container has left by its liveness probe, whatever its readiness
+        // was.
         let restarted = has_restarted(&run, &victim).await?;
         let slices = target.list("EndpointSlice", Some(&redis.workload.namespace)).await?;
         if serves(&slices, service, &address) {
@@ -123,12 +127,16 @@ async fn it_leaves_the_service(world: &mut World) -> Step {
     );
     if let Err(mut failure) = left.await {
         if failure.is_violation() && failure.is_due_to(Circumstance::Timeout) {
-            failure = failure.titled("the readiness probe does not take a frozen or isolated Redis out of its Service in time");
+            failure = failure.titled(
+                "the readiness probe does not take a frozen or isolated Redis out of its Service \
+                 in time",
+            );
         }
         let failure = failure.pointing_to(world.stage.place_of_field("/readinessProbe"));
         let is_ready =
             run.view().redis().any(|(member, _)| member.uid == victim.uid && member.ready);
-        let change = "Let the `readinessProbe` log in and fail on a master that has too few replicas to accept writes.";
+        let change = "Let the `readinessProbe` log in and fail on a master that has too few \
+                      replicas to accept writes.";
         return Err(if is_ready && world.data.refusing_since.is_some() {
             failure.fixed_by(change)
         } else {
@@ -154,9 +162,10 @@ fn grace_of(world: &World, probe: &str) -> Step<Duration> {
     }
 }
 
-/// Kubernetes must restart the container in time. The limit follows from `livenessProbe` and `terminationGracePeriodSeconds`.
-/// Fix without `/livenessProbe`: Give Redis a `livenessProbe` that runs `redis-cli ping` and fails without an answer.
-/// Fix with `/livenessProbe/tcpSocket`: Let the `livenessProbe` send a command: a frozen Redis still accepts connections.
+/// Kubernetes must restart the container in time. The limit follows from `livenessProbe` and
+/// `terminationGracePeriodSeconds`. Fix without `/livenessProbe`: Give Redis a `livenessProbe` that
+/// runs `redis-cli ping` and fails without an answer. Fix with `/livenessProbe/tcpSocket`: Let the
+/// `livenessProbe` send a command: a frozen Redis still accepts connections.
 #[then("the container is restarted within the time that its liveness probe and grace period allow")]
 async fn it_is_restarted(world: &mut World) -> Step {
     let Some(limit) = probe_limit(world, "livenessProbe")? else {
@@ -189,7 +198,8 @@ async fn it_is_restarted(world: &mut World) -> Step {
     Ok(())
 }
 
-/// The Redis that was isolated must still be the same process. A failing liveness probe would have restarted it.
+/// The Redis that was isolated must still be the same process. A failing liveness probe would have
+/// restarted it.
 #[then("Redis was not restarted")]
 async fn redis_was_not_restarted(world: &mut World) -> Step {
     let run = world.run().await?;
@@ -201,7 +211,8 @@ async fn redis_was_not_restarted(world: &mut World) -> Step {
     Ok(())
 }
 
-/// The time counts from the last fault. The limit follows from the probes and `terminationGracePeriodSeconds` of each Redis that it hit.
+/// The time counts from the last fault. The limit follows from the probes and
+/// `terminationGracePeriodSeconds` of each Redis that it hit.
 #[then("Redis is ready within the time that its probes and grace period allow")]
 async fn redis_is_ready_in_its_own_time(world: &mut World) -> Step {
     world.premise_of_change();

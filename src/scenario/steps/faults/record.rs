@@ -1,4 +1,5 @@
-//! The one record of what each step did to the deployment. Checks read it, and never ask which kind of step it was.
+//! The one record of what each step did to the deployment. Checks read it, and never ask which kind
+//! of step it was.
 
 use super::pods::PodWatch;
 use crate::{
@@ -25,7 +26,8 @@ pub(super) struct FaultRecord {
     pub(super) has_failed: bool,
     /// When the step acted, after its preparations.
     pub(super) acted: Option<Instant>,
-    /// It is run for its effect, which only watching can show: a procedure, a variant, or a command such as `SHUTDOWN`.
+    /// It is run for its effect, which only watching can show: a procedure, a variant, or a command
+    /// such as `SHUTDOWN`.
     pub(super) is_operation: bool,
     /// When the fault took effect.
     pub(super) began: Option<Instant>,
@@ -94,11 +96,13 @@ pub(crate) struct Timeline {
     pub(in crate::scenario::steps) stopped: BTreeMap<ObjectKey, u64>,
     /// The steps that sent a request to each workload.
     pub(in crate::scenario::steps) requests: BTreeMap<ObjectKey, BTreeSet<usize>>,
-    /// The last request to the replicas came before they had synchronised with a master that was hit.
+    /// The last request to the replicas came before they had synchronised with a master that was
+    /// hit.
     pub(in crate::scenario::steps) has_read_stale_replica: bool,
     /// Why the rollout of the last operation does not finish.
     pub(super) stuck_rollout: Option<String>,
-    /// The restart counts of the Compose applications without a restart policy that ran before the first fault, by the uid of the pod.
+    /// The restart counts of the Compose applications without a restart policy that ran before the
+    /// first fault, by the uid of the pod.
     pub(super) restarts_before: BTreeMap<String, u64>,
 }
 
@@ -109,7 +113,8 @@ impl Timeline {
         of_fault.or_else(|| self.records.values().rfind(|record| record.is_operation)?.acted)
     }
 
-    /// When the last fault of this step or a later one took effect. Without one, when the last `When` of them started.
+    /// When the last fault of this step or a later one took effect. Without one, when the last
+    /// `When` of them started.
     pub(in crate::scenario::steps) fn last_change_since(&self, step: usize) -> Option<Instant> {
         let records = || self.records.range(step..).rev().map(|(_, record)| record);
         records()
@@ -152,7 +157,8 @@ impl Timeline {
         self.records.range(step..).any(|(_, record)| record.on_redis == Impact::Hit)
     }
 
-    /// Whether the last fault before its last request was an operation, and the same processes answered before and after that.
+    /// Whether the last fault before its last request was an operation, and the same processes
+    /// answered before and after that.
     pub(super) fn has_spared(&self, workload: &ObjectKey) -> bool {
         let Some(requests) = self.requests.get(workload) else { return false };
         let Some(last_request) = requests.last() else { return false };
@@ -180,7 +186,8 @@ impl Timeline {
         self.records.values_mut().rfind(|record| record.on_redis != Impact::None)
     }
 
-    /// The fault that a check of recovery is about. One that has been checked does not stand in for a later operation without an effect.
+    /// The fault that a check of recovery is about. One that has been checked does not stand in for
+    /// a later operation without an effect.
     pub(super) fn awaiting_recovery(&mut self) -> Option<&mut FaultRecord> {
         let operation =
             self.records.iter().rfind(|(_, record)| record.is_operation).map(|(step, _)| *step);
@@ -265,7 +272,8 @@ pub(super) fn keep_last_recovery(world: &mut World, run: &Run) {
     }
 }
 
-/// A step has seen the new master. That completes the record of the action that caused the failover.
+/// A step has seen the new master. That completes the record of the action that caused the
+/// failover.
 pub(super) fn record_failover(world: &mut World, run: &Run, began: Instant) {
     world.record_faults(run);
     let mut tracker = run.tracker.borrow_mut();
@@ -301,7 +309,8 @@ pub(crate) fn a_fault_is_healed(world: &mut World, what: &str) {
     add_event(world, EventKind::Healed, what, Duration::ZERO);
 }
 
-/// Records whether an application still has an item that it was given, such as the `tenant` with this name.
+/// Records whether an application still has an item that it was given, such as the `tenant` with
+/// this name.
 pub(crate) fn record_item(world: &mut World, holder: &str, item: &str, name: &str, is_kept: bool) {
     if world.fault.events.is_empty() {
         return;

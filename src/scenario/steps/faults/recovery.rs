@@ -1,4 +1,5 @@
-//! Steps that bound the time of a recovery. It counts from the fault or its healing, however long the steps since then have taken.
+//! Steps that bound the time of a recovery. It counts from the fault or its healing, however long
+//! the steps since then have taken.
 
 use super::{
     failover::alone_at_most,
@@ -59,11 +60,13 @@ fn time_taken(recovery: Recovery, began: Instant, limit: Duration, what: &str) -
         )));
     }
     Err(Failure::skipped(
-        "the time ran out during an earlier step, which did not watch Redis; put this check right after the fault",
+        "the time ran out during an earlier step, which did not watch Redis; put this check right \
+         after the fault",
     ))
 }
 
-/// Holds each earlier fault of the same step to the limit. The tick names one that may have exceeded it unseen.
+/// Holds each earlier fault of the same step to the limit. The tick names one that may have
+/// exceeded it unseen.
 fn time_earlier_faults(
     world: &mut World,
     recovery_in: fn(&Health) -> Recovery,
@@ -90,7 +93,8 @@ fn time_earlier_faults(
     Ok(())
 }
 
-/// Whether polls have shown more than a busy machine causes: an end, a new role, or a problem that outlasted one poll.
+/// Whether polls have shown more than a busy machine causes: an end, a new role, or a problem that
+/// outlasted one poll.
 fn is_evident(impact: Impact, recovery: Recovery) -> bool {
     impact == Impact::Hit || !recovery.missed_for.is_zero()
 }
@@ -146,13 +150,15 @@ pub(super) async fn is_ready_within_limit_of(world: &mut World, limit: Duration,
 }
 
 declare!(redis_is_ready: IgnoresData);
-/// Every Redis pod is ready, and Redis answers through its Service. The time counts from the last fault or its healing, if there is one.
+/// Every Redis pod is ready, and Redis answers through its Service. The time counts from the last
+/// fault or its healing, if there is one.
 #[then(expr = "Redis is ready within {duration}")]
 async fn redis_is_ready(world: &mut World, limit: words::Duration) -> Step {
     is_ready_within(world, limit.0).await
 }
 
-/// A master with `min-replicas-to-write` misses its replicas only after `min-replicas-max-lag`. Lets a lasting fault get that old.
+/// A master with `min-replicas-to-write` misses its replicas only after `min-replicas-max-lag`.
+/// Lets a lasting fault get that old.
 pub(in crate::scenario::steps) async fn await_delayed_refusal(
     world: &mut World,
     run: &Run,
@@ -180,9 +186,10 @@ pub(in crate::scenario::steps) async fn await_delayed_refusal(
 }
 
 declare!(redis_recovers: ChecksRecovery, IgnoresData);
-/// All is as healthy as before, or during a lasting fault a master accepts writes. The time counts from the last fault or its healing.
-/// Fix with a lasting fault, without failover, without replicas: Add a replica and automatic failover.
-/// Fix with a lasting fault, without failover, with replicas: Add automatic failover, so that a replica takes over.
+/// All is as healthy as before, or during a lasting fault a master accepts writes. The time counts
+/// from the last fault or its healing. Fix with a lasting fault, without failover, without
+/// replicas: Add a replica and automatic failover. Fix with a lasting fault, without failover, with
+/// replicas: Add automatic failover, so that a replica takes over.
 #[then(expr = "Redis recovers within {duration}")]
 async fn redis_recovers(world: &mut World, limit: words::Duration) -> Step {
     let limit = limit.0;

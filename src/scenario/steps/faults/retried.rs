@@ -1,4 +1,5 @@
-//! Holds a pass against each Compose application that runs only because the run retried it. Docker would have left it stopped.
+//! Holds a pass against each Compose application that runs only because the run retried it. Docker
+//! would have left it stopped.
 
 use crate::{
     base::assumption::{Assumption, Effect, Kind, Topic},
@@ -37,7 +38,8 @@ pub(super) async fn note_running(world: &mut World) {
     }
 }
 
-/// A crash after a fault takes the verdict away if a step has named the service. Any other crash qualifies it.
+/// A crash after a fault takes the verdict away if a step has named the service. Any other crash
+/// qualifies it.
 pub(super) async fn qualify_pass(world: &mut World) -> Step {
     let pods = pods_without_policy(&world.stage).await?;
     for (service, pod) in pods {
@@ -59,7 +61,8 @@ pub(super) async fn qualify_pass(world: &mut World) -> Step {
         let effect = if is_after_fault && is_named { Effect::Decides } else { Effect::Helps };
         let when = if is_after_fault { " after the fault" } else { "" };
         let reason = format!(
-            "service {name} exited with code {}{when}; the run started it again, and Docker would not; set `restart: unless-stopped`",
+            "service {name} exited with code {}{when}; the run started it again, and Docker would \
+             not; set `restart: unless-stopped`",
             exit.code
         );
         let record = Assumption::new(

@@ -29,9 +29,10 @@ async fn redis_is_rolled_out(world: &mut World) -> Step {
     world.redis_becomes_ready(None).await
 }
 
-/// Fails if two Redis answered one poll, or their logs overlap. With `logfile` or `loglevel warning`, a short overlap can be missed.
-/// Fix with a rolling update: Set `strategy.type` to `Recreate`.
-/// Unsafe fix with several pods, without failover: Set `replicas: 1`.
+/// Fails if two Redis answered one poll, or their logs overlap. With `logfile` or
+/// `loglevel warning`, a short overlap can be missed. Fix with a rolling update: Set
+/// `strategy.type` to `Recreate`. Unsafe fix with several pods, without failover: Set
+/// `replicas: 1`.
 #[then("no two Redis served at the same time")]
 async fn never_did_two_redis_serve(world: &mut World) -> Step {
     let run = updated_run(world).await?;

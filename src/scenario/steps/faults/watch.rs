@@ -1,4 +1,5 @@
-//! Watches each step that may be a fault, and lets its rollout end before the next step looks at the result.
+//! Watches each step that may be a fault, and lets its rollout end before the next step looks at
+//! the result.
 
 use super::{
     pods::PodWatch,
@@ -136,7 +137,8 @@ fn may_end_pods(step: &gherkin::Step) -> bool {
     step.ty == StepType::When || RunsRunbook.is_of(step) || SendsRequest.is_of(step)
 }
 
-/// Whether the step may be about a rollout itself: it waits, changes the rollout, or checks something over time.
+/// Whether the step may be about a rollout itself: it waits, changes the rollout, or checks
+/// something over time.
 fn runs_during_rollout(world: &World, step: &gherkin::Step) -> bool {
     use Property::{AppliesManifests, Heals, OnlyWaits, RunsDocString, RunsRunbook, SendsRequest};
     if [OnlyWaits, Heals, AppliesManifests, RunsDocString, RunsRunbook]
@@ -179,7 +181,8 @@ async fn poll_pods(
     }
 }
 
-/// A step may change the login or restart a node. A poll that fails meanwhile leaves a gap, and the next check polls again.
+/// A step may change the login or restart a node. A poll that fails meanwhile leaves a gap, and the
+/// next check polls again.
 fn log_failed_poll<T>(evidence: &Evidence, polled: Result<T, impl Display>) {
     if let Err(error) = polled {
         evidence.timeline("poll", json!({ "error": error.to_string() }));
@@ -244,7 +247,8 @@ impl RedisPoller {
         Self { run: world.engine.run.clone(), evidence: world.evidence().clone() }
     }
 
-    /// One that polls only while the recovery from a fault has not been seen. Its connections would change what other requests count.
+    /// One that polls only while the recovery from a fault has not been seen. Its connections would
+    /// change what other requests count.
     pub(in crate::scenario::steps) fn until_recovery(world: &World) -> Self {
         let mut poller = Self::of(world);
         let is_operation =

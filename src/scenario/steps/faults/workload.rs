@@ -31,7 +31,8 @@ pub(super) async fn start_stopped_workloads(world: &mut World) -> Step {
 }
 
 declare!(the_workload_is_stopped: InjectsFault, NeedsApplications, Names(1, "workload"));
-/// Scales a Deployment, StatefulSet or Compose service to 0 and waits until its pods are gone. It stays so until the fault is healed.
+/// Scales a Deployment, StatefulSet or Compose service to 0 and waits until its pods are gone. It
+/// stays so until the fault is healed.
 #[when(expr = "the workload {string} is stopped")]
 async fn the_workload_is_stopped(world: &mut World, name: String) -> Step {
     let key = names::workload(world.stage.set()?.as_ref(), &name)?.0.object.key();
@@ -44,7 +45,8 @@ async fn the_workload_is_stopped(world: &mut World, name: String) -> Step {
         || world.fault.stopped.contains_key(&key)
     {
         return Err(Failure::broken(format!(
-            "{key} cannot be stopped: only a running Deployment, StatefulSet or Compose service can"
+            "{key} cannot be stopped: only a running Deployment, StatefulSet or Compose service \
+             can"
         )));
     }
     world.stage.has_a_program(&key, &key.name)?;

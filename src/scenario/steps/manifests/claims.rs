@@ -14,7 +14,8 @@ use cucumber::{given, then, when};
 use serde_json::{Value, json};
 use std::time::Duration;
 
-/// The scheduler takes up again after five minutes at the latest what it has put aside; then a volume is made.
+/// The scheduler takes up again after five minutes at the latest what it has put aside; then a
+/// volume is made.
 const SCHEDULER: Duration = Duration::from_secs(5 * 60 + 60);
 
 fn claim_key(namespace: &str, name: &str) -> ObjectKey {
@@ -65,15 +66,18 @@ async fn the_claim_is_bound(
     {
         Err(late) if is_overlooked(target.as_ref(), &key).await? => {
             world.stage.watch(SCHEDULER, format!("{key} to be bound"), poll).await?;
-            world.stage.note(format!("bound after the scheduler had taken its pod up again, which it had put aside: {late}"));
+            world.stage.note(format!(
+                "bound after the scheduler had taken its pod up again, which it had put aside: \
+                 {late}"
+            ));
             Ok(())
         }
         bound => bound,
     }
 }
 
-/// Whether a pod was put aside since its claim had no class, which it has now: the two news reach the scheduler by different statuses, and the
-/// one that would have woken it may come first.
+/// Whether a pod was put aside since its claim had no class, which it has now: the two news reach
+/// the scheduler by different statuses, and the one that would have woken it may come first.
 async fn is_overlooked(target: &dyn Target, key: &ObjectKey) -> Step<bool> {
     let claim = target.get(key).await?.unwrap_or_default();
     let pods = target.list("Pod", Some(&key.namespace)).await?;
@@ -83,7 +87,8 @@ async fn is_overlooked(target: &dyn Target, key: &ObjectKey) -> Step<bool> {
         condition
             .is_some_and(|message| message.contains("unbound immediate PersistentVolumeClaims"))
     };
-    // Of such a class no claim is bound before its pod has a node: what the scheduler says is older than the class.
+    // Of such a class no claim is bound before its pod has a node: what the scheduler says is older
+    // than the class.
     let classes = target.list("StorageClass", None).await?;
     let class =
         classes.iter().find(|class| class["metadata"]["name"] == claim["spec"]["storageClassName"]);
@@ -106,7 +111,8 @@ async fn it_is_bound_in_the_class(world: &mut World, class: String) -> Step {
 }
 
 declare!(the_claim_is_pending: Names(1, "claim"));
-/// The claim must get no volume, and an event must explain it with this text. Waits up to 30 seconds for the event.
+/// The claim must get no volume, and an event must explain it with this text. Waits up to 30
+/// seconds for the event.
 #[then(expr = "the claim {string} in namespace {string} is Pending, and the event names {string}")]
 async fn the_claim_is_pending(
     world: &mut World,
@@ -124,7 +130,8 @@ async fn the_claim_is_pending(
                 set.get(&key).and_then(|claim| claim.json["spec"]["storageClassName"].as_str())
             {
                 failure = failure.titled(&format!(
-                    "the claim {name} names the storage class {class:?} and is {phase}, not Pending"
+                    "the claim {name} names the storage class {class:?} and is {phase}, not \
+                     Pending"
                 ));
             }
             let place = set
@@ -228,7 +235,8 @@ async fn the_variant_changes_only_the_class(
 }
 
 declare!(the_claim_is_patched: Names(1, "claim"));
-/// Requests a larger volume, such as `20Gi`, as `kubectl patch` does. The result is checked by a later step.
+/// Requests a larger volume, such as `20Gi`, as `kubectl patch` does. The result is checked by a
+/// later step.
 #[when(expr = "the claim {string} in namespace {string} is patched to {string}")]
 async fn the_claim_is_patched(
     world: &mut World,
@@ -284,8 +292,9 @@ pub(in crate::scenario::steps) struct Growth {
     refusal: Option<String>,
 }
 
-/// After a patch of the claim: the volume must grow, or the cluster must say that its storage class cannot grow.
-/// Fix: Set `allowVolumeExpansion` only on a storage class whose provisioner can resize volumes.
+/// After a patch of the claim: the volume must grow, or the cluster must say that its storage class
+/// cannot grow. Fix: Set `allowVolumeExpansion` only on a storage class whose provisioner can
+/// resize volumes.
 #[then("the volume has grown, or the patch was refused with a reason")]
 async fn it_has_grown_or_was_refused(world: &mut World) -> Step {
     let growth = world
@@ -327,7 +336,8 @@ async fn it_has_grown_or_was_refused(world: &mut World) -> Step {
 }
 
 declare!(redis_runs_from_the_variant: StartsRedis, MayAddPods, Names(1, "variant"));
-/// Applies this variant of the config file, or the overlay in the folder `overlays`, or derives it, and waits until Redis is ready.
+/// Applies this variant of the config file, or the overlay in the folder `overlays`, or derives it,
+/// and waits until Redis is ready.
 #[given(expr = "Redis runs from the variant {string}")]
 async fn redis_runs_from_the_variant(world: &mut World, variant: String) -> Step {
     the_variant_is_applied(world, variant.clone()).await?;
@@ -336,7 +346,8 @@ async fn redis_runs_from_the_variant(world: &mut World, variant: String) -> Step
 }
 
 declare!(the_variant_is_applied: AppliesManifests, MayAddPods, Names(1, "variant"));
-/// Applies this variant of the config file, or an overlay, also over a running deployment. The next check waits for the rollout.
+/// Applies this variant of the config file, or an overlay, also over a running deployment. The next
+/// check waits for the rollout.
 #[when(expr = "the variant {string} is applied")]
 async fn the_variant_is_applied(world: &mut World, variant: String) -> Step {
     let set = world.stage.take_set(&variant).await?;
@@ -344,7 +355,8 @@ async fn the_variant_is_applied(world: &mut World, variant: String) -> Step {
 }
 
 declare!(applied_with_the_document_s_change_alone: MayAddObjects);
-/// Mounts the claim at the data directory as the document says, with nothing else that this would need, and applies that.
+/// Mounts the claim at the data directory as the document says, with nothing else that this would
+/// need, and applies that.
 #[when("the manifests are applied with the document's change alone")]
 async fn applied_with_the_document_s_change_alone(world: &mut World) -> Step {
     world.stage.apply_changed(".", |_, set| persist_literally(set)).await
@@ -370,7 +382,8 @@ mod tests {
 
     #[rstest::rstest]
     #[case(
-        "only dynamically provisioned pvc can be resized and the storageclass that provisions the pvc must support resize",
+        "only dynamically provisioned pvc can be resized and the storageclass that provisions the \
+         pvc must support resize",
         true
     )]
     #[case(

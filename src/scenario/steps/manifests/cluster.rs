@@ -26,7 +26,8 @@ async fn a_cluster_with_the_class(world: &mut World, class: String) -> Step {
     Ok(())
 }
 
-/// Keeps this storage class out of the cluster. Otherwise a class that the manifests name is added automatically.
+/// Keeps this storage class out of the cluster. Otherwise a class that the manifests name is added
+/// automatically.
 #[given(expr = "a cluster without the storage class {string}")]
 async fn a_cluster_without_the_class(world: &mut World, class: String) -> Step {
     match world.stage.live("StorageClass", "", &class).await? {
@@ -60,7 +61,8 @@ async fn a_cluster_without_a_default_class(world: &mut World) -> Step {
 }
 
 declare!(a_default_class_is_set: DisturbsCluster);
-/// Makes a storage class the cluster's default, so that waiting claims without a class get a volume.
+/// Makes a storage class the cluster's default, so that waiting claims without a class get a
+/// volume.
 #[when("a default storage class is set")]
 async fn a_default_class_is_set(world: &mut World) -> Step {
     let classes = world.stage.target().await?.list("StorageClass", None).await?;
@@ -92,19 +94,22 @@ async fn new_volumes_belong_to_root(world: &mut World) -> Step {
     Ok(world.stage.target().await?.new_volumes_belong_to_root().await?)
 }
 
-/// Requires a target that runs containers as the user in `runAsUser`. Elsewhere the scenario counts as not tested.
+/// Requires a target that runs containers as the user in `runAsUser`. Elsewhere the scenario counts
+/// as not tested.
 #[given("runAsUser is enforced")]
 async fn run_as_user_is_enforced(world: &mut World) -> Step {
     Ok(world.stage.target().await?.capability(Capability::RunAsUser).await?)
 }
 
-/// Requires a target that can drop what was not synced. Elsewhere the scenario counts as not tested.
+/// Requires a target that can drop what was not synced. Elsewhere the scenario counts as not
+/// tested.
 #[given("the power can be cut")]
 async fn the_power_can_be_cut(world: &mut World) -> Step {
     Ok(world.stage.target().await?.capability(Capability::PowerLoss).await?)
 }
 
-/// Requires a target that kills containers above their memory limit. Elsewhere the scenario counts as not tested.
+/// Requires a target that kills containers above their memory limit. Elsewhere the scenario counts
+/// as not tested.
 #[given("memory limits are enforced")]
 async fn memory_limits_are_enforced(world: &mut World) -> Step {
     Ok(world.stage.target().await?.capability(Capability::MemoryLimit).await?)

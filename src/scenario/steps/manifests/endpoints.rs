@@ -1,4 +1,5 @@
-//! Decides whether a Service without a selector leads to a workload, by the Endpoints and EndpointSlices of the manifests.
+//! Decides whether a Service without a selector leads to a workload, by the Endpoints and
+//! EndpointSlices of the manifests.
 
 use crate::{
     manifest::{

@@ -12,7 +12,8 @@ use crate::{
 };
 use cucumber::then;
 
-/// Finds the ways from outside to Redis, a Sentinel, a proxy or a console: Services, routes, tunnels, host network and published ports.
+/// Finds the ways from outside to Redis, a Sentinel, a proxy or a console: Services, routes,
+/// tunnels, host network and published ports.
 #[then("no object exposes Redis outside the cluster")]
 async fn no_object_exposes_redis(world: &mut World) -> Step {
     let set = world.stage.whole_set().await?;
@@ -32,7 +33,8 @@ async fn no_object_exposes_redis(world: &mut World) -> Step {
     let openings = Openings::of(&set, &roles, &workloads);
     for sidecar in openings.sidecars {
         let reason = format!(
-            "{sidecar} is open to the outside, and the manifests do not show what it does with connections"
+            "{sidecar} is open to the outside, and the manifests do not show what it does with \
+             connections"
         );
         caveat::add(world, format!("assuming that {sidecar} is no proxy for Redis"), reason);
     }
@@ -45,7 +47,8 @@ async fn no_object_exposes_redis(world: &mut World) -> Step {
     Failure::all(openings.failures.into_iter().chain(undecided))
 }
 
-/// The Sentinels that may belong to this Redis, and whether each does. If the scenario names one Redis of several, only its own do.
+/// The Sentinels that may belong to this Redis, and whether each does. If the scenario names one
+/// Redis of several, only its own do.
 fn sentinels_of<'r>(
     redis: &'r Redis,
     roles: &'r Roles,
@@ -75,7 +78,8 @@ fn overlap(these: &[&Redis], those: &[&Redis]) -> bool {
     these.iter().any(|one| those.iter().any(|other| one.server.id == other.server.id))
 }
 
-/// Whether the Sentinel monitors a Redis that shares its data with these. `None` if the manifests do not show it.
+/// Whether the Sentinel monitors a Redis that shares its data with these. `None` if the manifests
+/// do not show it.
 fn monitors(sentinel: &Server, own: &[&Redis], roles: &Roles) -> Option<bool> {
     let is_monitored = |other: &&Redis| {
         other.server.id.workload == sentinel.id.workload || names(sentinel, other, roles)
@@ -161,7 +165,8 @@ mod tests {
     fn server(name: &str, script: &str) -> String {
         format!(
             "---
-{{apiVersion: v1, kind: Service, metadata: {{name: {name}}}, spec: {{selector: {{app: {name}}}, ports: [{{port: 6379}}]}}}}
+{{apiVersion: v1, kind: Service, metadata: {{name: {name}}}, spec: {{selector: {{app: {name}}}, \
+             ports: [{{port: 6379}}]}}}}
 ---
 apiVersion: v1
 kind: Pod

@@ -36,7 +36,8 @@ async fn the_kustomization_lists(world: &mut World, step: &gherkin::Step, folder
         .titled("the kustomization does not list an expected file");
         failures.push(failure.fixed_by(format!("Add {} to `resources`.", missing.join(", "))));
     }
-    // The built-in document says what must be listed, and does not forbid more. A team's table is the whole list of its own file.
+    // The built-in document says what must be listed, and does not forbid more. A team's table is
+    // the whole list of its own file.
     if !more.is_empty() && !world.stage.case.is_built_in() {
         let failure = Failure::violated_at(
             place,

@@ -22,15 +22,16 @@ use crate::{
 use cucumber::then;
 use serde_json::Value;
 
-/// The workload that runs Redis, and Redis in it. Other workloads of the deployment count as not asked.
+/// The workload that runs Redis, and Redis in it. Other workloads of the deployment count as not
+/// asked.
 fn redis(world: &mut World) -> Step<(Object, Redis)> {
     world.asks_one_workload()?;
     Ok((world.stage.redis_object()?, world.stage.redis()?))
 }
 
 declare!(redis_mounts_the_claim: Names(1, "claim"));
-/// Reads from the manifests where Redis stores its data. This PersistentVolumeClaim must be mounted there and writable.
-/// Unsafe fix: Mount the claim {1} at the data directory.
+/// Reads from the manifests where Redis stores its data. This PersistentVolumeClaim must be mounted
+/// there and writable. Unsafe fix: Mount the claim {1} at the data directory.
 #[then(expr = "Redis mounts the claim {string} at its data directory")]
 async fn redis_mounts_the_claim(world: &mut World, claim: String) -> Step {
     let (workload, redis) = redis(world)?;
@@ -41,8 +42,9 @@ async fn redis_mounts_the_claim(world: &mut World, claim: String) -> Step {
         )));
     }
     let data = &redis.role.data;
-    // A mount below takes its part of the data away from the claim: `appendonlydir` on an emptyDir is not kept.
-    // What only shows files of a ConfigMap or Secret takes nothing: Redis cannot write there.
+    // A mount below takes its part of the data away from the claim: `appendonlydir` on an emptyDir
+    // is not kept. What only shows files of a ConfigMap or Secret takes nothing: Redis cannot write
+    // there.
     let takes = |volume: &Volume| {
         !volume.is_read_only() && !matches!(volume, Volume::Claim { name, .. } if *name == claim)
     };
@@ -102,7 +104,8 @@ async fn redis_mounts_the_claim(world: &mut World, claim: String) -> Step {
 }
 
 impl World {
-    /// For a title: the volume of the data directory, if it outlives the pod, and whether the append-only file is on.
+    /// For a title: the volume of the data directory, if it outlives the pod, and whether the
+    /// append-only file is on.
     pub(crate) fn lasting_storage(&self) -> Option<String> {
         let role = self.stage.redis().ok()?.role;
         if !role.data.volume.outlives_the_pod() || role.unknown_dir.is_some() {
@@ -141,7 +144,8 @@ fn describe(volume: &Volume) -> String {
     }
 }
 
-/// Checks `replicas` and the namespace of the workload that runs Redis. An autoscaler must not change the number.
+/// Checks `replicas` and the namespace of the workload that runs Redis. An autoscaler must not
+/// change the number.
 #[then(expr = "Redis has {int} replica in namespace {string}")]
 async fn redis_has_replicas(world: &mut World, replicas: i64, namespace: String) -> Step {
     let (workload, redis) = redis(world)?;
@@ -194,11 +198,13 @@ fn scaler_of<'set>(set: &'set ManifestSet, workload: &ObjectKey) -> Option<&'set
 }
 
 declare!(its_image_is: Implies("the field '/image' of the Redis container is '{}'"));
-/// Compares the image of the Redis container in the manifests, such as `redis:7-alpine`. A digest is ignored.
+/// Compares the image of the Redis container in the manifests, such as `redis:7-alpine`. A digest
+/// is ignored.
 #[then(expr = "its image is {string}")]
 async fn its_image_is(world: &mut World, image: String) -> Step {
     let (workload, redis) = redis(world)?;
-    // `docker.io/library/redis` is what `redis` stands for, and a digest only pins what the tag names.
+    // `docker.io/library/redis` is what `redis` stands for, and a digest only pins what the tag
+    // names.
     let named = ImageRef { digest: None, ..redis.role.server.id.image.clone() };
     if named == ImageRef::parse(&image) {
         return Ok(());
@@ -215,11 +221,11 @@ async fn its_image_is(world: &mut World, image: String) -> Step {
 }
 
 declare!(the_probe_runs: Implies("the field '/{}Probe' of the Redis container is present"));
-/// The word is `liveness`, `readiness` or `startup`. The numbers are initial delay, period and timeout in seconds.
-/// Fix: Let `{1}Probe` run `{2}` with `initialDelaySeconds: {3}`, `periodSeconds: {4}` and `timeoutSeconds: {5}`.
-#[then(
-    expr = "the {word} probe runs {string} with a delay of {int}, a period of {int} and a timeout of {int} seconds"
-)]
+/// The word is `liveness`, `readiness` or `startup`. The numbers are initial delay, period and
+/// timeout in seconds. Fix: Let `{1}Probe` run `{2}` with `initialDelaySeconds: {3}`,
+/// `periodSeconds: {4}` and `timeoutSeconds: {5}`.
+#[then(expr = "the {word} probe runs {string} with a delay of {int}, a period of {int} and a \
+               timeout of {int} seconds")]
 async fn the_probe_runs(
     world: &mut World,
     probe: String,
@@ -273,8 +279,9 @@ async fn the_probe_runs(
     Failure::all(failures)
 }
 
-/// Whether it is the command's own end that a probe ends with. A shell around it and a pipe to a stricter judge change nothing of what is
-/// asked; `|| true`, whatever comes after a `;` and a pipe to what never fails (`| cat`) decide in its place.
+/// Whether it is the command's own end that a probe ends with. A shell around it and a pipe to a
+/// stricter judge change nothing of what is asked; `|| true`, whatever comes after a `;` and a pipe
+/// to what never fails (`| cat`) decide in its place.
 fn decides(words: &[&str], command: &str) -> bool {
     let script = match words {
         [shell, options, script]
@@ -356,7 +363,8 @@ async fn redis_must_not_run_as_root(world: &mut World) -> Step {
 
 /// The other workloads, and the claims and volumes that they use.
 fn storage_of_others(world: &World, set: &ManifestSet) -> Step<Vec<ObjectKey>> {
-    // The built-in document forbids storage for Redis only. A team that writes the step means every object, as it says.
+    // The built-in document forbids storage for Redis only. A team that writes the step means every
+    // object, as it says.
     if !world.stage.case.is_built_in() {
         return Ok(Vec::new());
     }
@@ -454,7 +462,9 @@ mod tests {
     fn what_scales_redis_is_found_and_what_scales_another_is_not() {
         let text = |name: &str| {
             format!(
-                "apiVersion: autoscaling/v2\nkind: HorizontalPodAutoscaler\nmetadata: {{ name: h, namespace: a }}\nspec: {{ scaleTargetRef: {{ kind: Deployment, name: {name} }} }}\n"
+                "apiVersion: autoscaling/v2\nkind: HorizontalPodAutoscaler\nmetadata: {{ name: h, \
+                 namespace: a }}\nspec: {{ scaleTargetRef: {{ kind: Deployment, name: {name} }} \
+                 }}\n"
             )
         };
         let workload =

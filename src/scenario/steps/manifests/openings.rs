@@ -1,4 +1,5 @@
-//! Finds the ports of a pod that are open to the outside, and decides for each whether it leads to Redis.
+//! Finds the ports of a pod that are open to the outside, and decides for each whether it leads to
+//! Redis.
 
 use super::endpoints::{self, Selection};
 use crate::{
@@ -18,7 +19,8 @@ use serde_json::Value;
 #[derive(Default)]
 pub(super) struct Openings {
     pub(super) failures: Vec<Failure>,
-    /// The tunnels, and the containers beside a server with an open port, that are not known to lead to it.
+    /// The tunnels, and the containers beside a server with an open port, that are not known to
+    /// lead to it.
     pub(super) sidecars: Vec<String>,
 }
 
@@ -49,7 +51,8 @@ impl Openings {
         found
     }
 
-    /// `known` are the tunnels of this workload that name a way to the servers. The routes of any other may be kept outside.
+    /// `known` are the tunnels of this workload that name a way to the servers. The routes of any
+    /// other may be kept outside.
     fn add_tunnels(&mut self, workload: &Workload<'_>, known: &[&Listener]) {
         for container in workload.containers().filter(is_tunnel) {
             let name = container.name();
@@ -78,7 +81,8 @@ impl Openings {
             Behind::Redis => self.failures.push(failure),
             Behind::PossibleProxy(name) => {
                 let doubt = format!(
-                    "the manifests do not show whether container {name} forwards this port to Redis"
+                    "the manifests do not show whether container {name} forwards this port to \
+                     Redis"
                 );
                 self.failures.push(failure.unless(Some(doubt)));
             }
@@ -178,7 +182,8 @@ impl Pod<'_> {
         }
     }
 
-    /// Whether a Service for a port of Redis selects no workload, and would select this one with more labels, such as `role: master`.
+    /// Whether a Service for a port of Redis selects no workload, and would select this one with
+    /// more labels, such as `role: master`.
     fn may_be_labelled_for(&self, set: &ManifestSet, service: &Object) -> bool {
         let wanted = json::map(&service.json, "/spec/selector");
         if wanted.is_empty() || service.namespace() != self.workload.object.namespace() {

@@ -19,7 +19,8 @@ use crate::{
 use cucumber::then;
 use serde_json::{Value, json};
 
-/// A pod that stands by itself, in a form that the strictest namespace takes; `container` says what runs in it, by that user.
+/// A pod that stands by itself, in a form that the strictest namespace takes; `container` says what
+/// runs in it, by that user.
 pub(crate) fn lone_pod(
     namespace: &str,
     name: &str,
@@ -61,7 +62,8 @@ impl Stage {
     }
 }
 
-/// Waits until every pod starts its containers. Fails if a ServiceAccount, ConfigMap or Secret is missing.
+/// Waits until every pod starts its containers. Fails if a ServiceAccount, ConfigMap or Secret is
+/// missing.
 #[then("every pod has its ServiceAccount, ConfigMaps and Secrets")]
 async fn every_pod_has_what_it_asks_for(world: &mut World) -> Step {
     let set = world.stage.set()?;
@@ -80,7 +82,10 @@ async fn every_pod_has_what_it_asks_for(world: &mut World) -> Step {
         .collect();
     if let Err(missing) = no_stand_in_hides_a_fault(&world.stage) {
         world.stage.assumed.withdraw(Kind::Invented);
-        return Err(missing.fixed_by("Add the missing object to the resources, or correct the name by which the pod refers to it."));
+        return Err(missing.fixed_by(
+            "Add the missing object to the resources, or correct the name by which the pod refers \
+             to it.",
+        ));
     }
     if workloads.is_empty() {
         return Err(Failure::violated("the set has no pod at all"));
@@ -91,7 +96,8 @@ async fn every_pod_has_what_it_asks_for(world: &mut World) -> Step {
             if !own.is_empty() && own.iter().all(was_tried) {
                 continue;
             }
-            // A target may make no pod of which no container can run. Behind an init container that was not started, no other one starts.
+            // A target may make no pod of which no container can run. Behind an init container that
+            // was not started, no other one starts.
             let is_idle = own.is_empty()
                 && target.get(key).await?.is_some_and(|live| live["spec"]["replicas"] == 0);
             let idle =
@@ -125,7 +131,8 @@ fn no_stand_in_hides_a_fault(stage: &Stage) -> Step {
     let must_be_in_a_file = |object: &&Object| match object.kind() {
         "ServiceAccount" => true,
         "ConfigMap" if written.of_kind("ConfigMap").next().is_none() => true,
-        // A team that writes this step asks for all of them. The built-in document lists only a ServiceAccount and one ConfigMap.
+        // A team that writes this step asks for all of them. The built-in document lists only a
+        // ServiceAccount and one ConfigMap.
         "ConfigMap" | "Secret" => !stage.case.is_built_in(),
         _ => false,
     };
@@ -144,7 +151,8 @@ fn no_stand_in_hides_a_fault(stage: &Stage) -> Step {
     )
 }
 
-/// Whether the kubelet has taken up every container of the pod: it runs, has ended, or waits for its image or after an end.
+/// Whether the kubelet has taken up every container of the pod: it runs, has ended, or waits for
+/// its image or after an end.
 fn was_tried(pod: &Value) -> bool {
     let wanted = pod["spec"]["containers"].as_array().map_or(0, Vec::len);
     let tried = |status: &ContainerStatus<'_>| match status.state {

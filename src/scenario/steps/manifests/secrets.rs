@@ -7,7 +7,8 @@ use crate::{
 };
 use cucumber::then;
 
-/// Compares the decoded value in the manifests. A later step can connect to it if it is the address of a Redis.
+/// Compares the decoded value in the manifests. A later step can connect to it if it is the address
+/// of a Redis.
 #[then(expr = "the key {string} of the secret {string} is {string}")]
 async fn the_secret_s_key_is(
     world: &mut World,
@@ -20,9 +21,11 @@ async fn the_secret_s_key_is(
     let wanted =
         ObjectKey { kind: "Secret".into(), namespace: namespace.clone(), name: secret.clone() };
     let object = set.get(&wanted).ok_or_else(|| {
-        // A Secret is usually kept outside the files. It is a fault if it is in the wrong namespace, or if the applications do not use it.
+        // A Secret is usually kept outside the files. It is a fault if it is in the wrong
+        // namespace, or if the applications do not use it.
         let is_outside = world.stage.is_stand_in(&wanted) || set.workloads().count() == 1;
-        // A team that writes this step says that its files hold the Secret. The built-in document does not.
+        // A team that writes this step says that its files hold the Secret. The built-in document
+        // does not.
         if world.stage.case.is_built_in()
             && is_outside
             && set.of_kind("Secret").all(|other| other.name() != secret)

@@ -1,4 +1,5 @@
-//! A command on this machine, with the addresses and the login of the deployment in its environment. It runs as a runbook's block does.
+//! A command on this machine, with the addresses and the login of the deployment in its
+//! environment. It runs as a runbook's block does.
 
 use crate::{
     manifest::{
@@ -39,7 +40,8 @@ pub(crate) struct LocalCommand {
     reached: Arc<AtomicBool>,
 }
 
-/// Opens a port for the master, and for each port of the Services in its namespace. The `prelude` runs before the script.
+/// Opens a port for the master, and for each port of the Services in its namespace. The `prelude`
+/// runs before the script.
 pub(in crate::scenario::steps) async fn local_command(
     world: &mut World,
     prelude: &str,
@@ -47,7 +49,8 @@ pub(in crate::scenario::steps) async fn local_command(
 ) -> Step<LocalCommand> {
     #[cfg(feature = "docker")]
     if crate::targets::docker::container().is_some() {
-        let reason = "the run is in a container, which lacks the programs and files of this machine; use the target local or kind";
+        let reason = "the run is in a container, which lacks the programs and files of this \
+                      machine; use the target local or kind";
         return Err(Failure::unsupported(
             crate::targets::Capability::Field("commands on this machine".into()),
             reason,
@@ -108,7 +111,8 @@ pub(in crate::scenario::steps) async fn local_command(
     })
 }
 
-/// What Kubernetes gives a pod for one port of a Service. No API server may have checked the names, and one with `=` would set any variable.
+/// What Kubernetes gives a pod for one port of a Service. No API server may have checked the names,
+/// and one with `=` would set any variable.
 fn variables(service: &str, port_name: Option<&str>, address: SocketAddr) -> Vec<(String, String)> {
     let port = address.port().to_string();
     let mut all =

@@ -1,4 +1,5 @@
-//! Runs steps that a team's code gives as text. They join the scenario, so that later steps see them as if the feature had them.
+//! Runs steps that a team's code gives as text. They join the scenario, so that later steps see
+//! them as if the feature had them.
 
 use super::register::RustStep;
 use crate::{
@@ -83,7 +84,8 @@ fn restore_step(
     Ok(gherkin::Step { docstring: doc_string, table, ..step })
 }
 
-/// Runs the `due` steps. The `later` ones are in the scenario meanwhile, so that a step can prepare for them.
+/// Runs the `due` steps. The `later` ones are in the scenario meanwhile, so that a step can prepare
+/// for them.
 pub(super) async fn run_steps(
     world: &mut World,
     due: &[gherkin::Step],
@@ -104,7 +106,8 @@ pub(super) async fn run_steps(
     Arc::make_mut(&mut case.scenario).steps.insert(first, steps.clone());
     if case.manner() != world.stage.case.manner() {
         let text = due.iter().chain(later).map(written).collect::<Vec<_>>().join("\n");
-        let remedy = "tag the scenario @disruptive; a fixture can do it only on the targets local and docker";
+        let remedy = "tag the scenario @disruptive; a fixture can do it only on the targets local \
+                      and docker";
         return Err(Failure::broken(format!(
             "{text:?} disturbs everything on the cluster; {remedy}"
         )));
@@ -136,7 +139,8 @@ fn bind_step(world: &World, step: &gherkin::Step, own: &[Definition]) -> Result<
     }
 }
 
-/// A check whose premise did not occur fails at once: a plain test has no later moment at which to say so.
+/// A check whose premise did not occur fails at once: a plain test has no later moment at which to
+/// say so.
 async fn run_step(world: &mut World, step: &gherkin::Step, bound: &BoundStep) -> Step {
     world.evidence().timeline("inner-step", serde_json::json!({ "text": written(step) }));
     world.stage.assumed.begin_step();

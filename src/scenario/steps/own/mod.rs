@@ -1,4 +1,5 @@
-//! Runs a team's own code in a scenario: its steps in Rust, and its commands on this machine. Both reach the deployment on loopback.
+//! Runs a team's own code in a scenario: its steps in Rust, and its commands on this machine. Both
+//! reach the deployment on loopback.
 
 pub(super) mod command;
 mod inner;
@@ -77,7 +78,8 @@ async fn call(world: &mut World, step: &gherkin::Step) -> Step {
     let mut worker =
         world.state.get_mut::<Option<Worker>>().take().map_or_else(Worker::start, Ok)?;
     let done = worker.call(own, step);
-    // A request looks at the next step. Behind those of the function, that must not be a check of the feature.
+    // A request looks at the next step. Behind those of the function, that must not be a check of
+    // the feature.
     Arc::make_mut(&mut world.stage.case.scenario)
         .steps
         .insert(world.step + 1, vec![step.clone()].into());
@@ -93,7 +95,8 @@ async fn call(world: &mut World, step: &gherkin::Step) -> Step {
     })
 }
 
-/// Replies to the function until it returns. The first ask that fails decides the step, whatever the function makes of it.
+/// Replies to the function until it returns. The first ask that fails decides the step, whatever
+/// the function makes of it.
 async fn serve(
     world: &mut World,
     worker: &mut Worker,

@@ -1,4 +1,5 @@
-//! Ports on loopback that lead to a Service or to the current master, through a client pod. They stay the same for the whole scenario.
+//! Ports on loopback that lead to a Service or to the current master, through a client pod. They
+//! stay the same for the whole scenario.
 
 use crate::{
     base::wait::{pause, watched},
@@ -198,7 +199,8 @@ pub(in crate::scenario::steps) async fn point_ports_again(world: &mut World) -> 
     point_ports(world).await
 }
 
-/// After a fault, keeps polling while the team's code runs. So its connections and the scenario's clients follow the master.
+/// After a fault, keeps polling while the team's code runs. So its connections and the scenario's
+/// clients follow the master.
 pub(super) async fn follow_master(world: &World) -> Infallible {
     let Some(run) = world.engine.run.as_ref().filter(|run| run.has_faults()) else {
         return std::future::pending().await;

@@ -1,4 +1,5 @@
-//! The steps that this program has in Rust beside the built-in ones. Like Cucumber's own register, it is one for the process.
+//! The steps that this program has in Rust beside the built-in ones. Like Cucumber's own register,
+//! it is one for the process.
 
 use crate::{
     manifest::Place,
@@ -96,13 +97,15 @@ impl RustStep {
         self.pattern().map(|pattern| arguments(pattern, text)).unwrap_or_default()
     }
 
-    /// Why it cannot run. `replaced` are the texts of steps that built-in definitions have taken for theirs.
+    /// Why it cannot run. `replaced` are the texts of steps that built-in definitions have taken
+    /// for theirs.
     fn mistake(&self, replaced: &[String]) -> Option<String> {
         let pattern = match self.pattern() {
             Ok(pattern) => pattern,
             Err(error) => {
                 return Some(format!(
-                    "is no Cucumber expression: {error}; use {{string}}, {{word}}, {{int}}, {{float}} or {{}}"
+                    "is no Cucumber expression: {error}; use {{string}}, {{word}}, {{int}}, \
+                     {{float}} or {{}}"
                 ));
             }
         };
@@ -115,7 +118,8 @@ impl RustStep {
         let taken = self.function.parameters();
         if written != taken {
             return Some(format!(
-                "has {written} parameters, and its function takes {taken} after the scenario; make them the same"
+                "has {written} parameters, and its function takes {taken} after the scenario; \
+                 make them the same"
             ));
         }
         replaced

@@ -1,4 +1,5 @@
-//! The thread on which the steps in Rust of one scenario run. A panic or a blocking call there stops no other scenario.
+//! The thread on which the steps in Rust of one scenario run. A panic or a blocking call there
+//! stops no other scenario.
 
 use super::register::{Function, Invocation, RustStep};
 use crate::{
@@ -131,7 +132,8 @@ async fn work(mut jobs: UnboundedReceiver<Job>) {
     }
 }
 
-/// For the panic hook: passes a panic of the team's code to the scenario of this thread. Its report takes the secrets out.
+/// For the panic hook: passes a panic of the team's code to the scenario of this thread. Its report
+/// takes the secrets out.
 pub(crate) fn record_panic(panic: &PanicHookInfo<'_>) {
     let at = panic.location().map(|location| format!(" (at {location})")).unwrap_or_default();
     let text = format!("{}{at}", panic.payload_as_str().unwrap_or("the step panicked"));

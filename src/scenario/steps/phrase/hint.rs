@@ -50,7 +50,8 @@ fn spelled_like(written: &str, expression: &str) -> String {
     spelled_like(written, &spelled(&chosen))
 }
 
-/// The nearest step with its keyword: `When the master is killed`. It may be one of the team's `own`.
+/// The nearest step with its keyword: `When the master is killed`. It may be one of the team's
+/// `own`.
 pub(crate) fn nearest(step: &Step, built_ins: BuiltIns, own: &[Definition]) -> String {
     let (written, keyword) = (shape(&step.value), format!("{:?}", step.ty));
     let built_in = phrases(built_ins)

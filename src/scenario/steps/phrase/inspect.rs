@@ -1,4 +1,5 @@
-//! Finds the mistakes in the parameters of a step, and the objects that it names, without running it.
+//! Finds the mistakes in the parameters of a step, and the objects that it names, without running
+//! it.
 
 use super::readable;
 use crate::{
@@ -11,7 +12,8 @@ use crate::{
 };
 use cucumber::gherkin::Step;
 
-/// The kind and the name of each object that a form of a parameter names, such as the addressee of a request.
+/// The kind and the name of each object that a form of a parameter names, such as the addressee of
+/// a request.
 fn named_in_forms(step: &Step) -> Result<Vec<(&'static str, String)>, String> {
     let function = Function::with_attributes().find(|function| function.matches(step));
     let expression =

@@ -192,7 +192,8 @@ mod tests {
         for Phrase { expression, explanation, topic, place, .. } in phrases(BUILT_INS) {
             assert!(
                 !topic.is_empty(),
-                "{place}: add the file to src/scenario/steps/phrase/topics.rs, or to the topics of its system"
+                "{place}: add the file to src/scenario/steps/phrase/topics.rs, or to the topics \
+                 of its system"
             );
             assert!(
                 explanation.ends_with('.'),

@@ -3,7 +3,8 @@
 use crate::plan::built_in::{BuiltIns, Topic};
 use std::path::Path;
 
-/// Titles, and what belongs to each: a phrase, or a file or folder in a folder `steps`. A phrase that is named does not follow its file.
+/// Titles, and what belongs to each: a phrase, or a file or folder in a folder `steps`. A phrase
+/// that is named does not follow its file.
 static GENERAL: &[Topic] = &[
     (
         "Start",
@@ -152,7 +153,8 @@ pub(super) fn all(built_ins: BuiltIns) -> impl Iterator<Item = Topic> {
 /// The first topics are the vocabulary.
 pub(super) const VOCABULARY: usize = 8;
 
-/// Which topic a phrase has, and which of the topic's parts it belongs to; the number of topics where it has none.
+/// Which topic a phrase has, and which of the topic's parts it belongs to; the number of topics
+/// where it has none.
 pub(super) fn position(built_ins: BuiltIns, expression: &str, file: &Path) -> (usize, usize) {
     let file = file.to_string_lossy();
     let names = ["/steps/", "/systems/"]

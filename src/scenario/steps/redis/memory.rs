@@ -13,11 +13,13 @@ use crate::{
 use cucumber::{then, when};
 use std::{ops::Range, time::Duration};
 
-/// Bytes of a value: large enough to fill a store of hundreds of megabytes in a second or two, small against it, and with its header
-/// still in the largest of jemalloc's small classes, 14 KiB: what is larger takes a page more than itself, a quarter of it.
+/// Bytes of a value: large enough to fill a store of hundreds of megabytes in a second or two,
+/// small against it, and with its header still in the largest of jemalloc's small classes, 14 KiB:
+/// what is larger takes a page more than itself, a quarter of it.
 const VALUE: usize = 14_000;
-/// Bytes of the values of a bus that carries jobs of every kind: all lengths from the one to the other, mixed. A bus whose values become
-/// shorter or longer all at once needs far more for some seconds: the allocator gives freed memory back only after ten of them.
+/// Bytes of the values of a bus that carries jobs of every kind: all lengths from the one to the
+/// other, mixed. A bus whose values become shorter or longer all at once needs far more for some
+/// seconds: the allocator gives freed memory back only after ten of them.
 const MIXED: Range<usize> = 100..12_000;
 /// Entries that each stream is given, in one command.
 const ENTRIES: u64 = 10;
@@ -47,7 +49,8 @@ pub(in crate::scenario::steps) struct Pressure {
 /// The end of a Redis over a full store.
 #[derive(Debug)]
 struct Death {
-    /// Bytes of unread replies that clients held, or were about to; 0 while the store was being filled.
+    /// Bytes of unread replies that clients held, or were about to; 0 while the store was being
+    /// filled.
     unread: u64,
     /// `state.terminated.reason` of its container: `OOMKilled`.
     reason: String,
@@ -105,9 +108,8 @@ async fn gone(client: &Client, endpoint: &Endpoint, key: &str, range: Range<u64>
 }
 
 /// Fills Redis up to `maxmemory` and keeps writing, so that it has to choose which keys to evict.
-#[when(
-    expr = "keys are written until more than {int} have been evicted, while half of the keys are read again and again"
-)]
+#[when(expr = "keys are written until more than {int} have been evicted, while half of the keys \
+               are read again and again")]
 async fn keys_are_written_under_pressure(world: &mut World, evictions: u64) -> Step {
     let endpoint = world.endpoint(0).await?;
     let client = world.client().await?;
@@ -118,7 +120,8 @@ async fn keys_are_written_under_pressure(world: &mut World, evictions: u64) -> S
     let mut all = Tally::default();
     load(&client, &endpoint, Load::set("idle:{}", 0..half, VALUE), &mut all).await?;
     load(&client, &endpoint, Load::set("busy:{}", 0..half, VALUE), &mut all).await?;
-    // Redis counts idle time in whole seconds. Each poll asks for another key, because one may be evicted already.
+    // Redis counts idle time in whole seconds. Each poll asks for another key, because one may be
+    // evicted already.
     let mut asked = 0;
     Until::within(Duration::from_secs(20))
         .every(Duration::from_millis(200))
@@ -197,7 +200,8 @@ async fn no_write_was_refused(world: &mut World) -> Step {
     })
 }
 
-/// Points at the eviction policy, and asks for `allkeys-lru` if the written one explains the failure.
+/// Points at the eviction policy, and asks for `allkeys-lru` if the written one explains the
+/// failure.
 fn blame_policy(world: &World, failure: Failure, explains: impl Fn(&str) -> bool) -> Failure {
     let Ok(redis) = world.stage.redis() else { return failure };
     let server = &redis.role.server;
@@ -252,7 +256,8 @@ async fn evicted_keys_had_been_idle(world: &mut World, percent: u64) -> Step {
     Ok(())
 }
 
-/// Counts which keys Redis evicted. No more than this share may be keys that were read all the time.
+/// Counts which keys Redis evicted. No more than this share may be keys that were read all the
+/// time.
 #[then(expr = "at most {int} percent of the evicted keys were in use")]
 async fn evicted_keys_were_in_use(world: &mut World, percent: u64) -> Step {
     let pressure = pressure(world)?;
@@ -269,7 +274,8 @@ async fn evicted_keys_were_in_use(world: &mut World, percent: u64) -> Step {
     Ok(())
 }
 
-/// Compares the memory that the data uses with `maxmemory`. It may be exceeded by the size of one value.
+/// Compares the memory that the data uses with `maxmemory`. It may be exceeded by the size of one
+/// value.
 #[then("used memory exceeds maxmemory by at most one value")]
 async fn used_memory_stays_within_maxmemory(world: &mut World) -> Step {
     world.premise(Premise::AtLeastOne("full store"), world.data.pressure.is_some());
@@ -297,7 +303,8 @@ async fn streams_are_written_under_pressure(world: &mut World, evictions: u64) -
     let client = world.client().await?;
     let per_stream = VALUE / 8;
     let batch = bound(world).await? / (per_stream as u64 * ENTRIES) / 5;
-    // One command a stream: a stream that is evicted between two of its entries would begin anew with the later ones.
+    // One command a stream: a stream that is evicted between two of its entries would begin anew
+    // with the later ones.
     let script = format!(
         "for i=1,{ENTRIES} do redis.call('XADD', KEYS[1], '*', 'value', ARGV[1]) end return 1"
     );
@@ -314,7 +321,8 @@ async fn streams_are_written_under_pressure(world: &mut World, evictions: u64) -
         evicted = figure(world, &endpoint, "evicted_keys").await?;
     }
     let count = format!(
-        "local n = redis.call('XLEN', KEYS[1]) if n == 0 or n == {ENTRIES} then return 0 end return n"
+        "local n = redis.call('XLEN', KEYS[1]) if n == 0 or n == {ENTRIES} then return 0 end \
+         return n"
     );
     let torn = client
         .load(&endpoint, Load::command(&["EVAL", &count, "1", "stream:{}"], 0..written))
@@ -345,7 +353,8 @@ async fn each_stream_is_whole_or_gone(world: &mut World) -> Step {
     let policy = || world.stage.place_of_setting(&POLICY);
     if let Some((reason, count)) = pressure.refused.refused.iter().next() {
         let why = format!(
-            "{count} writes were refused ({reason}), so a short stream proves nothing; check that with: Then no write was refused"
+            "{count} writes were refused ({reason}), so a short stream proves nothing; check that \
+             with: Then no write was refused"
         );
         return Err(Failure::skipped(why));
     }
@@ -372,13 +381,15 @@ async fn each_stream_is_whole_or_gone(world: &mut World) -> Step {
 const REPLIES: u64 = 16 << 20;
 const MOST: u64 = 512 << 20;
 
-/// Fills Redis with values of mixed sizes. Clients then leave replies unread, up to 512 MB, until Redis is killed.
+/// Fills Redis with values of mixed sizes. Clients then leave replies unread, up to 512 MB, until
+/// Redis is killed.
 #[when("the store is filled, fragmented, and clients hold 64 MB of unread replies")]
 async fn the_store_is_filled(world: &mut World) -> Step {
     let endpoint = world.endpoint(0).await?;
     let client = world.client().await?;
     let most = bound(world).await?;
-    // As many as fill the store twice: every key of the first filling makes room for one of another length.
+    // As many as fill the store twice: every key of the first filling makes room for one of another
+    // length.
     let mean = (MIXED.start + MIXED.end) as u64 / 2;
     let twice = most * 2 / mean;
     // Before the first write: filling the store may be enough to be killed.
@@ -458,7 +469,8 @@ async fn redis_was_not_killed_for_memory(world: &mut World) -> Step {
         pressure(world)?.is_watched,
     );
     match &pressure(world)?.death {
-        // Beyond that nothing is promised: a shell around a killed Redis ends by itself, for a reason of its own.
+        // Beyond that nothing is promised: a shell around a killed Redis ends by itself, for a
+        // reason of its own.
         Some(death) if death.unread > 64 << 20 => Ok(()),
         Some(death) if death.reason != "OOMKilled" => Err(Failure::broken(format!(
             "{}, Redis ended for another reason than memory: {}",
@@ -476,7 +488,8 @@ async fn redis_was_not_killed_for_memory(world: &mut World) -> Step {
     }
 }
 
-/// Adds a line to the report: how many MB of unread replies it took until Redis was killed, if it was.
+/// Adds a line to the report: how many MB of unread replies it took until Redis was killed, if it
+/// was.
 #[then("the report shows how many MB of unread replies get Redis OOM-killed")]
 async fn it_is_told_when_redis_dies(world: &mut World) -> Step {
     let note = match &pressure(world)?.death {

@@ -81,7 +81,8 @@ fn no_setting(name: &str) -> Failure {
 }
 
 declare!(redis_runs: StartsRedis, TakesManifestsAsWritten);
-/// Applies the manifests, waits until Redis is ready, and logs in. Works for a single Redis, replicas, Sentinels, a Cluster and Compose.
+/// Applies the manifests, waits until Redis is ready, and logs in. Works for a single Redis,
+/// replicas, Sentinels, a Cluster and Compose.
 #[given("Redis runs")]
 pub(super) async fn redis_runs(world: &mut World) -> Step {
     let set = world.stage.take_set(".").await?;
@@ -90,7 +91,8 @@ pub(super) async fn redis_runs(world: &mut World) -> Step {
 }
 
 declare!(this_redis_runs: StartsRedis, TakesManifestsAsWritten, Names(1, "Redis"));
-/// The same for manifests with several Redis. Later steps speak of this workload or Compose service.
+/// The same for manifests with several Redis. Later steps speak of this workload or Compose
+/// service.
 #[given(expr = "Redis {string} runs")]
 async fn this_redis_runs(world: &mut World, name: String) -> Step {
     let (set, roles) = (world.stage.take_set(".").await?, world.stage.roles()?);
@@ -102,14 +104,16 @@ async fn this_redis_runs(world: &mut World, name: String) -> Step {
 }
 
 declare!(the_manifests_are_applied: AppliesManifests, TakesManifestsAsWritten);
-/// Applies the manifests without waiting for Redis. Use it where Redis may start late or not at all.
+/// Applies the manifests without waiting for Redis. Use it where Redis may start late or not at
+/// all.
 #[when("the manifests are applied")]
 async fn the_manifests_are_applied(world: &mut World) -> Step {
     let set = world.stage.take_set(".").await?;
     world.stage.apply(&set.objects).await
 }
 
-/// The manifests must have a Service for Redis, and a client must get an answer through it within 10 seconds.
+/// The manifests must have a Service for Redis, and a client must get an answer through it within
+/// 10 seconds.
 #[then("clients reach Redis through a Service")]
 async fn clients_reach_redis_through_a_service(world: &mut World) -> Step {
     let run = world.run().await?;
@@ -117,13 +121,19 @@ async fn clients_reach_redis_through_a_service(world: &mut World) -> Step {
         let (port, workload) =
             (run.deployment.endpoint(&run.master())?.port, &run.plan.redis.server.id.workload);
         let seen = format!(
-            "no Service leads to port {port} of {workload}: its selector or its target port leads elsewhere"
+            "no Service leads to port {port} of {workload}: its selector or its target port leads \
+             elsewhere"
         );
         let service = crate::manifest::ObjectKey { kind: "Service".into(), ..workload.clone() };
         return Err(Failure::violated(seen)
             .titled(&format!("no Service leads to port {port} of {workload}"))
-            .standing_at(world.stage.place_around(|_| vec![service.clone()], "/spec/ports/0/targetPort"))
-            .fixed_by(format!("Give Redis a Service whose `selector` matches its pods and whose `targetPort` is {port}.")));
+            .standing_at(
+                world.stage.place_around(|_| vec![service.clone()], "/spec/ports/0/targetPort"),
+            )
+            .fixed_by(format!(
+                "Give Redis a Service whose `selector` matches its pods and whose `targetPort` is \
+                 {port}."
+            )));
     };
     world.service_answers(&run, Duration::from_secs(10)).await?;
     world.stage.note(format!("clients reach Redis at {}:{}", service.host, service.port));
@@ -131,7 +141,8 @@ async fn clients_reach_redis_through_a_service(world: &mut World) -> Step {
 }
 
 declare!(the_directory_lies_on_the_claim: Names(1, "claim"));
-/// Reads the setting `dir` from the running Redis. The pod must mount this PersistentVolumeClaim there.
+/// Reads the setting `dir` from the running Redis. The pod must mount this PersistentVolumeClaim
+/// there.
 #[then(expr = "the data directory of the running Redis is on the claim {string}")]
 async fn the_directory_lies_on_the_claim(world: &mut World, claim: String) -> Step {
     let directory = world.setting("dir").await?;
@@ -225,7 +236,8 @@ async fn data_directories(world: &mut World) -> Step<Vec<Listing>> {
     Ok(listings)
 }
 
-/// States that a master may still write a snapshot, under this name or any, unless it is known to have no save rule.
+/// States that a master may still write a snapshot, under this name or any, unless it is known to
+/// have no save rule.
 async fn a_snapshot_may_follow(world: &mut World, name: Option<&str>) -> Step {
     for master in world.every_master().await? {
         let never_saves =
@@ -245,7 +257,8 @@ async fn a_snapshot_may_follow(world: &mut World, name: Option<&str>) -> Step {
     Ok(())
 }
 
-/// A file or folder with this name must exist where the running Redis stores its data, such as `dump.rdb`.
+/// A file or folder with this name must exist where the running Redis stores its data, such as
+/// `dump.rdb`.
 #[then(expr = "the data directory holds {string}")]
 async fn the_data_directory_holds(world: &mut World, name: String) -> Step {
     let listings = data_directories(world).await?;
@@ -318,16 +331,17 @@ async fn the_data_directory_is_empty(world: &mut World) -> Step {
     a_snapshot_may_follow(world, None).await
 }
 
-/// Whether a path below the data directory is a file that a ConfigMap or Secret brings, or leads to one: nothing that Redis wrote.
+/// Whether a path below the data directory is a file that a ConfigMap or Secret brings, or leads to
+/// one: nothing that Redis wrote.
 fn is_shown(data: &Data, path: &str) -> bool {
     data.below.iter().any(|(mount, volume)| {
         volume.is_read_only() && std::path::Path::new(mount).starts_with(path)
     })
 }
 
-/// Checks the settings and the log of the previous container: Redis must have shut down without writing a snapshot.
-/// Unsafe fix with snapshots: Set `save ""`.
-/// Unsafe fix with `shutdown-on-sigterm`: Remove `shutdown-on-sigterm`.
+/// Checks the settings and the log of the previous container: Redis must have shut down without
+/// writing a snapshot. Unsafe fix with snapshots: Set `save ""`. Unsafe fix with
+/// `shutdown-on-sigterm`: Remove `shutdown-on-sigterm`.
 #[then("the log shows that Redis saved nothing at shutdown")]
 async fn the_log_tells_that_it_saved_nothing(world: &mut World) -> Step {
     // The directory is gone with the container, so only the log can show a snapshot.
@@ -343,8 +357,11 @@ async fn the_log_tells_that_it_saved_nothing(world: &mut World) -> Step {
     let master = world.first_master().await?;
     let at_the_end = world.setting_of(&master, "shutdown-on-sigterm").await?.unwrap_or_default();
     if at_the_end.split_whitespace().any(|word| word == "save") {
-        let failure = Failure::violated(format!("shutdown-on-sigterm is {at_the_end:?}: such a Redis saves at its end whatever save says"))
-            .titled("`shutdown-on-sigterm` makes Redis save a snapshot when it stops");
+        let failure = Failure::violated(format!(
+            "shutdown-on-sigterm is {at_the_end:?}: such a Redis saves at its end whatever save \
+             says"
+        ))
+        .titled("`shutdown-on-sigterm` makes Redis save a snapshot when it stops");
         return Err(failure.pointing_to(world.stage.place_of_setting(&["shutdown-on-sigterm"])));
     }
     if world.run().await?.update_fault(|fault| fault.outlived_grace) {
@@ -360,7 +377,8 @@ async fn the_log_tells_that_it_saved_nothing(world: &mut World) -> Step {
         world.not_asked(
             "the log".into(),
             &format!(
-                "has no shutdown message ({by}), so only the settings show that Redis saves nothing"
+                "has no shutdown message ({by}), so only the settings show that Redis saves \
+                 nothing"
             ),
         );
         return Ok(());
@@ -378,7 +396,8 @@ async fn the_log_tells_that_it_saved_nothing(world: &mut World) -> Step {
         .all(|member| member.uid != json::text(&pod, "/metadata/uid"));
     if is_new_pod && restarts(&pod, &container.container) == 0 {
         return Err(Failure::skipped(
-            "the log of the shutdown is gone with the old pod; to keep the pod, write: When Redis is terminated",
+            "the log of the shutdown is gone with the old pod; to keep the pod, write: When Redis \
+             is terminated",
         ));
     }
     let poll = async |target: &dyn Target| {
@@ -436,8 +455,8 @@ async fn the_process_runs_as(world: &mut World, user: u64) -> Step {
     Ok(())
 }
 
-/// Each running Redis process must have the flag `NoNewPrivs`, which `allowPrivilegeEscalation: false` sets.
-/// Fix: Set `allowPrivilegeEscalation: false`.
+/// Each running Redis process must have the flag `NoNewPrivs`, which
+/// `allowPrivilegeEscalation: false` sets. Fix: Set `allowPrivilegeEscalation: false`.
 #[then("it cannot gain privileges")]
 async fn it_cannot_gain_privileges(world: &mut World) -> Step {
     for (name, status) in process_statuses(world).await? {
@@ -453,7 +472,8 @@ async fn it_cannot_gain_privileges(world: &mut World) -> Step {
     Ok(())
 }
 
-/// The pod of each Redis, and the status of its process: the first one in its container, or one that a script has started.
+/// The pod of each Redis, and the status of its process: the first one in its container, or one
+/// that a script has started.
 async fn process_statuses(world: &mut World) -> Step<Vec<(String, String)>> {
     let mut statuses = Vec::new();
     for (name, container) in
@@ -491,7 +511,8 @@ fn field<'text>(status: &'text str, name: &str) -> &'text str {
     status.lines().find_map(|line| line.strip_prefix(name)).map_or("", str::trim)
 }
 
-/// Connects from another pod to this host name and port, such as a Service with or without its namespace.
+/// Connects from another pod to this host name and port, such as a Service with or without its
+/// namespace.
 #[then(expr = "PING from a client pod to {string} port {int} is answered with PONG")]
 async fn ping_is_answered(world: &mut World, host: String, port: u16) -> Step {
     let endpoint = world.endpoint(0).await?.at(host, port);
@@ -540,12 +561,16 @@ async fn ping(world: &mut World, endpoint: &Endpoint) -> Step {
         .fixed_by(format!("Give Redis a Service named {host}.")))
 }
 
-/// Redis must fail with `Permission denied`. If the manifests set `fsGroup` or run it as root, it must start instead.
+/// Redis must fail with `Permission denied`. If the manifests set `fsGroup` or run it as root, it
+/// must start instead.
 #[then("Redis does not start for lack of permission, unless it runs as root or has an fsGroup")]
 async fn redis_may_not_write(world: &mut World) -> Step {
     if may_write_to_a_volume_of_roots(world)? {
         world.redis_becomes_ready(None).await?;
-        world.stage.note("the document's change alone is enough here: root or a group of the pod may write to a fresh volume");
+        world.stage.note(
+            "the document's change alone is enough here: root or a group of the pod may write to \
+             a fresh volume",
+        );
         return Ok(());
     }
     // A Redis with a log file of its own shows no reason.
@@ -558,18 +583,23 @@ async fn redis_may_not_write(world: &mut World) -> Step {
         .value("logfile")
         .is_some_and(|file| !file.is_empty());
     settings::redis_ends_with(world, if has_log_file { "" } else { "Permission denied" }).await?;
-    world.stage.note(format!("{REFUTED}persistence takes more than one change; without fsGroup Redis cannot write to a new volume"));
+    world.stage.note(format!(
+        "{REFUTED}persistence takes more than one change; without fsGroup Redis cannot write to a \
+         new volume"
+    ));
     Ok(())
 }
 
-/// Ends a scenario that shows a claim of the document to be wrong. The report lists this text in a section of its own.
+/// Ends a scenario that shows a claim of the document to be wrong. The report lists this text in a
+/// section of its own.
 #[then(expr = "this refutes the document: {string}")]
 async fn this_refutes_the_document(world: &mut World, finding: String) -> Step {
     world.stage.note(format!("{REFUTED}{finding}"));
     Ok(())
 }
 
-/// Whether a volume whose directory belongs to root can be written: by root itself, or by the pod's group for volumes.
+/// Whether a volume whose directory belongs to root can be written: by root itself, or by the pod's
+/// group for volumes.
 fn may_write_to_a_volume_of_roots(world: &World) -> Step<bool> {
     let (object, redis) = (world.stage.redis_object()?, world.stage.redis()?);
     let pod = format!("{}/spec/securityContext", redis.template);
@@ -604,11 +634,13 @@ mod tests {
 
     #[rstest::rstest]
     #[case::nothing(
-        "1:M * Received SIGTERM scheduling shutdown...\n1:M # Redis is now ready to exit, bye bye...\n",
+        "1:M * Received SIGTERM scheduling shutdown...\n1:M # Redis is now ready to exit, bye \
+         bye...\n",
         Some(true)
     )]
     #[case::saved(
-        "1:M * Received SIGTERM scheduling shutdown...\n1:M * Saving the final RDB snapshot before exiting.\n",
+        "1:M * Received SIGTERM scheduling shutdown...\n1:M * Saving the final RDB snapshot \
+         before exiting.\n",
         Some(false)
     )]
     #[case::killed("1:M * Ready to accept connections\n", None)]

@@ -23,11 +23,13 @@ use std::{rc::Rc, time::Duration};
 
 const NO_SENTINEL: &str = "no container runs Sentinel";
 
-/// A Sentinel publishes itself every two seconds, and asks the master for its replicas every ten; each may just have done so.
-/// Source: <https://redis.io/docs/latest/operate/oss_and_stack/management/sentinel/#sentinels-and-replicas-auto-discovery>.
+/// A Sentinel publishes itself every two seconds, and asks the master for its replicas every ten;
+/// each may just have done so. Source:
+/// <https://redis.io/docs/latest/operate/oss_and_stack/management/sentinel/#sentinels-and-replicas-auto-discovery>.
 const SEARCH: Duration = Duration::from_secs(2 * (2 + 10));
 
-/// What the Sentinels reported of the master before any fault. Steps about Sentinels start with this.
+/// What the Sentinels reported of the master before any fault. Steps about Sentinels start with
+/// this.
 pub(in crate::scenario::steps) async fn monitor(world: &mut World) -> Step<Monitor> {
     let roles = world.stage.roles()?;
     let sentinel = &roles.sentinels.first().ok_or_else(|| Failure::absent(NO_SENTINEL))?.server.id;
@@ -49,7 +51,8 @@ pub(in crate::scenario::steps) async fn down_after_time(world: &mut World) -> St
     Ok(Duration::from_millis(monitor(world).await?.down_after_ms))
 }
 
-/// Waits until the pods have started and agree on one master. The Sentinels may still count members that are gone.
+/// Waits until the pods have started and agree on one master. The Sentinels may still count members
+/// that are gone.
 pub(in crate::scenario::steps) async fn agreed(world: &mut World) -> Step<Rc<Run>> {
     let down_after = down_after_time(world).await?;
     agreed_after(world, down_after).await
@@ -57,7 +60,8 @@ pub(in crate::scenario::steps) async fn agreed(world: &mut World) -> Step<Rc<Run
 
 /// Whether the steps expect Sentinels.
 fn is_watched(world: &World) -> Step<bool> {
-    // The built-in documents promise Sentinels, so a set without them must not pass. A team may run plain replicas.
+    // The built-in documents promise Sentinels, so a set without them must not pass. A team may run
+    // plain replicas.
     Ok(world.stage.case.is_built_in() || !world.stage.roles()?.sentinels.is_empty())
 }
 
@@ -85,7 +89,11 @@ async fn all_agree(world: &mut World) -> Step<Rc<Run>> {
             (monitor.replicas, monitor.other_sentinels) != (others(false), others(true))
         });
         Ok(wrong.map_or(Look::Ready(()), |(member, Monitor { replicas, other_sentinels, .. })| {
-            Look::NotYet(format!("the Sentinel of {} counts {replicas} replicas and {other_sentinels} other Sentinels", member.pod))
+            Look::NotYet(format!(
+                "the Sentinel of {} counts {replicas} replicas and {other_sentinels} other \
+                 Sentinels",
+                member.pod
+            ))
         }))
     };
     let wait = Until::within(world.stage.default_timeout()).every(Duration::from_millis(250));
@@ -98,7 +106,8 @@ async fn all_agree(world: &mut World) -> Step<Rc<Run>> {
     Err(diagnose::miscounted(world, &run, failure).await)
 }
 
-/// Compares the ledger with each Redis, once the replicas have caught up. One that was cut off counts as linked before that.
+/// Compares the ledger with each Redis, once the replicas have caught up. One that was cut off
+/// counts as linked before that.
 pub(in crate::scenario::steps) async fn each_has(
     world: &mut World,
     run: &Run,
@@ -147,7 +156,8 @@ pub(in crate::scenario::steps) async fn each_has(
 }
 
 declare!(one_is_master: IgnoresData);
-/// Waits until there is one master with this many connected replicas. If there are Sentinels, each must know all of them.
+/// Waits until there is one master with this many connected replicas. If there are Sentinels, each
+/// must know all of them.
 #[given(expr = "there is one master with {int} replicas")]
 #[then(expr = "there is one master with {int} replicas")]
 async fn one_is_master(world: &mut World, replicas: u64) -> Step {
@@ -189,27 +199,31 @@ async fn one_is_master(world: &mut World, replicas: u64) -> Step {
 }
 
 declare!(every_sentinel_names_the_same: IgnoresData);
-/// Waits until all Sentinels report one master with the right number of replicas and other Sentinels.
+/// Waits until all Sentinels report one master with the right number of replicas and other
+/// Sentinels.
 #[then("all Sentinels agree on the master and know each other")]
 async fn every_sentinel_names_the_same(world: &mut World) -> Step {
     all_agree(world).await.map(drop)
 }
 
 declare!(master_and_replicas_have_every_write: ChecksWrites);
-/// Waits until the replicas are up to date and then reads back all acknowledged writes from each Redis.
+/// Waits until the replicas are up to date and then reads back all acknowledged writes from each
+/// Redis.
 #[then("master and replicas have every acknowledged write")]
 async fn master_and_replicas_have_every_write(world: &mut World) -> Step {
     let ledger = world.ledger().await?;
     if world.run().await?.view().topology() == Topology::Cluster {
         return Err(Failure::skipped(
-            "each master of a Redis Cluster has only its own keys; write: no acknowledged writes are lost",
+            "each master of a Redis Cluster has only its own keys; write: no acknowledged writes \
+             are lost",
         ));
     }
 
     let settling = settled(world).await.map(drop);
     let run = world.run().await?;
     if let Err(failure) = settling {
-        // Sentinels that disagree lose no data. The built-in runbooks rely on this step to show that the whole set is healthy.
+        // Sentinels that disagree lose no data. The built-in runbooks rely on this step to show
+        // that the whole set is healthy.
         if world.stage.case.is_built_in() || !all_follow_one_master(&run) {
             return Err(failure);
         }
@@ -238,7 +252,8 @@ async fn a_snapshot_takes_seconds(world: &mut World, seconds: u64) -> Step {
     world.in_database(0, &["CONFIG", "SET", "rdb-key-save-delay", &delay]).await.map(drop)
 }
 
-/// The `quorum` of each Sentinel must be more than half of them, and at most all. A built-in system needs the smallest majority.
+/// The `quorum` of each Sentinel must be more than half of them, and at most all. A built-in system
+/// needs the smallest majority.
 #[then("the quorum is a majority of the Sentinels")]
 async fn their_quorum_is_a_majority(world: &mut World) -> Step {
     let mut failures = Vec::new();
@@ -296,7 +311,8 @@ async fn every_redis_has_version(world: &mut World, wanted: String) -> Step {
         .str_at(&format!("{}/image", id.pointer))
         .unwrap_or_default()
         .to_owned();
-    // A program of this machine may run in place of the image, with another version. One that the user chose is judged as it is.
+    // A program of this machine may run in place of the image, with another version. One that the
+    // user chose is judged as it is.
     let is_chosen = Programs::is_configured(&world.stage.case.subject.config.images, &image);
     let applied = world.stage.applied()?;
     let is_redis = id.image.base() == "redis";

@@ -34,7 +34,8 @@ fn files(set: &mut ManifestSet) -> impl Iterator<Item = &mut Value> {
     maps.filter_map(|object| object.json["data"].as_object_mut()).flat_map(|data| data.values_mut())
 }
 
-/// Puts each line in the place of the one that sets the same, in any file of a ConfigMap. A setting that no file has becomes an option.
+/// Puts each line in the place of the one that sets the same, in any file of a ConfigMap. A setting
+/// that no file has becomes an option.
 fn paste(set: &mut ManifestSet, text: &str) -> Step {
     for line in text.lines().filter(|line| !line.is_empty()) {
         let name = line.split(' ').next().unwrap_or_default();
@@ -85,7 +86,8 @@ fn override_flags(set: &mut ManifestSet, line: &str) -> Step {
 }
 
 impl World {
-    /// Skips the scenario unless every Redis runs with these settings: a start script may override them.
+    /// Skips the scenario unless every Redis runs with these settings: a start script may override
+    /// them.
     pub(in crate::scenario::steps) async fn confirm_settings(
         &mut self,
         settings: &[(&str, &str)],
@@ -163,7 +165,8 @@ fn is_comparable(name: &str, value: &str) -> bool {
     is_plain && !mentions(name, &[Kind::Password, Kind::Auth])
 }
 
-/// Waits for Redis and confirms the settings that the step quotes: a start script may override them.
+/// Waits for Redis and confirms the settings that the step quotes: a start script may override
+/// them.
 async fn runs_with_settings(world: &mut World, step: &gherkin::Step) -> Step {
     world.redis_becomes_ready(None).await?;
     world.confirm_variant().await?;
@@ -210,14 +213,16 @@ fn without_effect(name: &str, wanted: &str, pod: &str, found: &str) -> String {
 }
 
 declare!(applied_with_these_settings: AppliesManifests);
-/// Replaces lines of the Redis configuration by those below the step and applies the manifests, without waiting for Redis.
+/// Replaces lines of the Redis configuration by those below the step and applies the manifests,
+/// without waiting for Redis.
 #[when("the manifests are applied with these settings")]
 async fn applied_with_these_settings(world: &mut World, step: &gherkin::Step) -> Step {
     apply_with(world, ".", step).await
 }
 
 declare!(redis_runs_with_these_settings: StartsRedis);
-/// Replaces lines of the Redis configuration by those below the step and waits until Redis is ready.
+/// Replaces lines of the Redis configuration by those below the step and waits until Redis is
+/// ready.
 #[given("Redis runs with these settings")]
 async fn redis_runs_with_these_settings(world: &mut World, step: &gherkin::Step) -> Step {
     apply_with(world, ".", step).await?;
@@ -237,7 +242,8 @@ async fn redis_runs_from_the_variant_with_these_settings(
 }
 
 declare!(its_container_may_have: Implies("the setting 'maxmemory' of each master is present"));
-/// Compares the container's memory limit with `maxmemory`. With 300, the limit is three times as high.
+/// Compares the container's memory limit with `maxmemory`. With 300, the limit is three times as
+/// high.
 #[then(expr = "its container may have {int} percent of maxmemory")]
 async fn its_container_may_have(world: &mut World, percent: u64) -> Step {
     let (object, redis, place) = (
@@ -265,9 +271,10 @@ async fn its_container_may_have(world: &mut World, percent: u64) -> Step {
 }
 
 declare!(maxmemory_is_below_the_limit: Implies("the setting 'maxmemory' of each master is present"));
-/// If the container has a memory limit, `maxmemory` must be set and below it. Otherwise Redis is killed before it evicts keys.
-/// Unsafe fix without `maxmemory`: Set `maxmemory` to at most two thirds of the memory limit.
-/// Fix otherwise: Raise the memory limit to at least 1.5 times `maxmemory`.
+/// If the container has a memory limit, `maxmemory` must be set and below it. Otherwise Redis is
+/// killed before it evicts keys. Unsafe fix without `maxmemory`: Set `maxmemory` to at most two
+/// thirds of the memory limit. Fix otherwise: Raise the memory limit to at least 1.5 times
+/// `maxmemory`.
 #[then("maxmemory is below the memory limit of its container")]
 async fn maxmemory_is_below_the_limit(world: &mut World) -> Step {
     let redis = world.stage.redis()?.role;
@@ -352,7 +359,8 @@ mod tests {
 
     #[test]
     fn a_line_takes_the_place_of_the_one_that_sets_the_same() {
-        let text = "apiVersion: v1\nkind: ConfigMap\nmetadata: { name: a }\ndata: { redis.conf: \"maxmemory 1gb\\nmaxmemory-policy noeviction\\n\" }\n";
+        let text = "apiVersion: v1\nkind: ConfigMap\nmetadata: { name: a }\ndata: { redis.conf: \
+                    \"maxmemory 1gb\\nmaxmemory-policy noeviction\\n\" }\n";
         let mut set = ManifestSet::parse(text, std::path::Path::new("a.yaml")).expect("manifests");
         paste(&mut set, "\nmaxmemory 4gb  # more\n").unwrap_or_else(|failure| panic!("{failure}"));
         assert_eq!(

@@ -28,7 +28,8 @@ pub(super) struct Receivers {
     pub(super) missing: Option<String>,
 }
 
-/// Waits up to `patience` until all of them answer. What a lasting fault holds is not part of "each".
+/// Waits up to `patience` until all of them answer. What a lasting fault holds is not part of
+/// "each".
 pub(super) async fn receivers(
     world: &mut World,
     to: &Addressee,
@@ -153,7 +154,8 @@ fn members(run: &Run, view: &View, to: &Addressee) -> Step<(Vec<Member>, Option<
         }
         Addressee::Service(name) => {
             return Err(Failure::broken(format!(
-                "the Service {name} may lead to any of its pods; name a workload, or write: each Redis"
+                "the Service {name} may lead to any of its pods; name a workload, or write: each \
+                 Redis"
             )));
         }
     };
@@ -191,7 +193,8 @@ async fn run_with(world: &mut World, name: &str) -> Step<Rc<Run>> {
     run_of(world, |server| server.id.workload == key).await
 }
 
-/// The scenario's run, or else one for another Redis of the manifests, which has a login of its own.
+/// The scenario's run, or else one for another Redis of the manifests, which has a login of its
+/// own.
 async fn run_of(world: &mut World, is_meant: impl Fn(&roles::Server) -> bool) -> Step<Rc<Run>> {
     let (run, roles) = (world.run().await?, world.stage.roles()?);
     let has_it =

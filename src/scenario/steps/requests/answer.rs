@@ -138,16 +138,19 @@ impl Status {
         match origin {
             ErrorOrigin::Request => None,
             ErrorOrigin::Connection => Some(
-                "the connection was refused, so the command was not tried; if that is meant, write: is the error \"…\"",
+                "the connection was refused, so the command was not tried; if that is meant, \
+                 write: is the error \"…\"",
             ),
             ErrorOrigin::Login => Some(
-                "the login failed, so the command was not tried; correct it, or write: is the error \"WRONGPASS\"",
+                "the login failed, so the command was not tried; correct it, or write: is the \
+                 error \"WRONGPASS\"",
             ),
             ErrorOrigin::Syntax => {
                 Some("Redis refuses these arguments, not the command; correct them")
             }
             ErrorOrigin::Execution => Some(
-                "Redis accepted the command, and then it failed; if that is meant, write: is the error \"…\"",
+                "Redis accepted the command, and then it failed; if that is meant, write: is the \
+                 error \"…\"",
             ),
             ErrorOrigin::Name => Some("no Redis has a command of this name; correct it"),
         }
@@ -274,7 +277,8 @@ impl Origin {
         })
     }
 
-    /// The answer to a Redis command. That to `CONFIG GET` is the value, and that to `SCAN` the items.
+    /// The answer to a Redis command. That to `CONFIG GET` is the value, and that to `SCAN` the
+    /// items.
     pub(super) fn reply(&self, command: &Command, tree: &Tree) -> Answer {
         let page = if let (Tree::List(parts), Some(_)) = (tree, command.cursor()) {
             &parts[..]
@@ -314,7 +318,8 @@ impl Origin {
         }
         let is_whole =
             command.begins_at_first_page() && cursor.flat().text().as_deref() == Some("0");
-        let gap = "this is only a part of the scan; begin at the cursor 0, and narrow it with MATCH or raise its COUNT";
+        let gap = "this is only a part of the scan; begin at the cursor 0, and narrow it with \
+                   MATCH or raise its COUNT";
         Answer { gap: (!is_whole).then(|| gap.into()), ..self.typed(value) }
     }
 
@@ -375,7 +380,8 @@ fn gap_in_output(script: &str, output: &str) -> Option<&'static str> {
             Some("the middle of this long output was not kept; narrow it, for example with grep")
         }
         Some(command) if command.scope() == Some(Scope::LastWrite) => Some(
-            "each redis-cli has a new connection, so it waits for no write; send both commands with: is sent to Redis",
+            "each redis-cli has a new connection, so it waits for no write; send both commands \
+             with: is sent to Redis",
         ),
         Some(command) if command.cursor().is_some() && !output.starts_with("0\n") => {
             Some("this is only a part of the scan; send the command with: is sent to Redis")

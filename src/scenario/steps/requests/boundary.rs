@@ -1,4 +1,5 @@
-//! Whether a text that was found is the thing itself. `ann` is no item of a list with `joanna`, and `10` is not in `100`.
+//! Whether a text that was found is the thing itself. `ann` is no item of a list with `joanna`, and
+//! `10` is not in `100`.
 
 use super::{answer::Kind, part::Seen, truth::Truth, typed::Shape};
 use crate::base::products::mentions_redis_with;
@@ -21,7 +22,8 @@ pub(super) fn stands_alone(text: &str, wanted: &str, seen: &Seen, kind: &Kind) -
         || [seen.name.as_str(), wanted]
             .iter()
             .any(|text| text.contains("version") || mentions_redis_with(text, ":"));
-    // In a body or a log, a denial may mean lone digits as a part of a number, such as that of a card.
+    // In a body or a log, a denial may mean lone digits as a part of a number, such as that of a
+    // card.
     let has_numbers = is_collection || kind.setting().is_some() || wanted.contains([':', '=', ' ']);
     // `loading:0` is not about `async_loading` if there is a `loading`.
     let has_own_field =
@@ -44,11 +46,13 @@ pub(super) fn stands_alone(text: &str, wanted: &str, seen: &Seen, kind: &Kind) -
         let is_other_item = is_collection && hit.is_in_longer_item();
         truth = if hit.is_negated() {
             Truth::unknown(
-                "it has this word only as a part of its opposite; compare the whole value, or write the whole word",
+                "it has this word only as a part of its opposite; compare the whole value, or \
+                 write the whole word",
             )
         } else if is_other_item || is_name && hit.is_in_longer_name() {
             Truth::unknown(
-                "it has this text only as a part of a longer item; write the whole item, or a prefix such as \"user:\"",
+                "it has this text only as a part of a longer item; write the whole item, or a \
+                 prefix such as \"user:\"",
             )
         } else {
             return Truth::Yes;

@@ -1,4 +1,5 @@
-//! Lets a step write `client-output-buffer-limit` as a config file does. Redis reports all classes at once, in bytes.
+//! Lets a step write `client-output-buffer-limit` as a config file does. Redis reports all classes
+//! at once, in bytes.
 
 use super::{part::Seen, typed::Typed};
 use crate::{

@@ -25,10 +25,12 @@ use std::time::{Duration, Instant};
 
 /// The shortest time between two repetitions.
 const EVERY: Duration = Duration::from_millis(100);
-const SELF_FULFILLING: &str = "`within` repeated a command that changes its own answer; wait with one that only reads, such as GET or LLEN";
+const SELF_FULFILLING: &str = "`within` repeated a command that changes its own answer; wait with \
+                               one that only reads, such as GET or LLEN";
 
 declare!(check: Lasts);
-/// Checks the answers to the last request, or a setting, a log, an object or a file. An error fits only if a step expects it.
+/// Checks the answers to the last request, or a setting, a log, an object or a file. An error fits
+/// only if a step expects it.
 #[given(expr = "{part}{subject} {comparison}{wait}")]
 #[then(expr = "{part}{subject} {comparison}{wait}")]
 async fn check(
@@ -92,7 +94,8 @@ async fn check(
     Ok(())
 }
 
-/// The exchange of the last `Given` or `When`. An answer from before a restart says nothing about the time after it.
+/// The exchange of the last `Given` or `When`. An answer from before a restart says nothing about
+/// the time after it.
 pub(super) fn last(world: &World, which: Which) -> Step<Exchange> {
     let steps = &world.stage.case.scenario.steps;
     let is_current = |exchange: &Exchange| {
@@ -105,7 +108,8 @@ pub(super) fn last(world: &World, which: Which) -> Step<Exchange> {
     Ok(exchange)
 }
 
-/// Whether the request alone would make the check true in the end: `LPOP` empties a list, and `INCR` reaches any number.
+/// Whether the request alone would make the check true in the end: `LPOP` empties a list, and
+/// `INCR` reaches any number.
 fn works_towards(check: &Check, answer: &Answer) -> bool {
     const COUNTING: &str = "APPEND HINCRBY INCR INCRBY LPUSH RPUSH ZINCRBY";
     let commands = match &check.comparison {
@@ -131,7 +135,8 @@ impl Exchange {
         judge(check, &mut self.answers, round, world.evidence().redactor())
     }
 
-    /// The limit covers the outage of the fault before the request. After a rollout, the new pods must give the answer too.
+    /// The limit covers the outage of the fault before the request. After a rollout, the new pods
+    /// must give the answer too.
     async fn holds_within(
         &mut self,
         check: &Check,
@@ -158,7 +163,8 @@ impl Exchange {
         Ok(seen)
     }
 
-    /// Sends the request again until the check holds. An answer that comes after the limit does not count.
+    /// Sends the request again until the check holds. An answer that comes after the limit does not
+    /// count.
     async fn repeat_until(
         &mut self,
         check: &Check,

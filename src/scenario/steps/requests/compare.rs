@@ -1,4 +1,5 @@
-//! What each comparison means for each type of value. A pair without a meaning is unknown, and names the wording that works.
+//! What each comparison means for each type of value. A pair without a meaning is unknown, and
+//! names the wording that works.
 
 use super::{
     answer::{Answer, Kind},
@@ -51,7 +52,8 @@ fn compare_values(comparison: &Comparison, seen: &Seen, answer: &Answer) -> Trut
             if !high.text.starts_with('-') && high.text != "0" && may_mean_no_limit(seen, kind) =>
         {
             Truth::unknown(
-                "this number may mean that there is no limit; send the plain command to Redis, or write: is between",
+                "this number may mean that there is no limit; send the plain command to Redis, or \
+                 write: is between",
             )
         }
         Comparison::Range(low, high) => is_within(low.as_ref(), high.as_ref(), &seen.value, seen),
@@ -253,7 +255,8 @@ fn is_within(low: Option<&Value>, high: Option<&Value>, value: &Typed, seen: &Se
     }
 }
 
-/// Whether it is only the frame of what a reader means: `resources: {}`, an empty password, a channel with 0 subscribers.
+/// Whether it is only the frame of what a reader means: `resources: {}`, an empty password, a
+/// channel with 0 subscribers.
 fn is_hollow(seen: &Seen, kind: &Kind) -> bool {
     let value = &seen.value;
     let is_empty = ["", "{}", "[]"].contains(&value.text.as_str());

@@ -1,4 +1,5 @@
-//! The cookies of a scenario's HTTP requests. All are stored, so that a refusal can be traced to one that was not sent.
+//! The cookies of a scenario's HTTP requests. All are stored, so that a refusal can be traced to
+//! one that was not sent.
 
 use crate::{
     base::{
@@ -22,7 +23,8 @@ const SAME_HOST: &str =
     "if both Services are behind one host name, give both requests the same Host header";
 
 declare!(the_client_keeps_cookies: OnlyReads);
-/// HTTP requests send the cookies of earlier answers, as a browser does. A `Cookie` header in a table replaces them.
+/// HTTP requests send the cookies of earlier answers, as a browser does. A `Cookie` header in a
+/// table replaces them.
 #[given(expr = "the client keeps cookies")]
 async fn the_client_keeps_cookies(world: &mut World) -> Step {
     Cookies::of(world).jar().sends_cookies = true;
@@ -51,7 +53,8 @@ impl Cookies {
     }
 }
 
-/// Says on the tick that a cookie stayed behind. Any status may follow from that, such as 200 with an empty cart.
+/// Says on the tick that a cookie stayed behind. Any status may follow from that, such as 200 with
+/// an empty cart.
 pub(super) fn qualify_pass(world: &mut World) {
     let answer = Cookies::of(world).jar().doubtful.clone();
     if let Some(answer) = answer {
@@ -196,7 +199,8 @@ impl Address {
 struct StoredCookie {
     name: String,
     value: String,
-    /// `None` for a cookie with a `Domain`. That is a name of production, so it goes to every Service.
+    /// `None` for a cookie with a `Domain`. That is a name of production, so it goes to every
+    /// Service.
     host: Option<String>,
     path: String,
     /// In milliseconds since 1970.

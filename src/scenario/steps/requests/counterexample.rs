@@ -39,7 +39,8 @@ enum Change {
 }
 
 impl Counterexample {
-    /// `request` is the last step before it that sent one. `None` if the step checks no setting and no field.
+    /// `request` is the last step before it that sent one. `None` if the step checks no setting and
+    /// no field.
     pub(crate) fn of(step: &Step, request: Option<&Step>) -> Option<Self> {
         let mut check =
             Check::of_step(&Property::implied_by(step).unwrap_or_else(|| step.value.clone()))?;
@@ -206,8 +207,9 @@ mod tests {
     use rstest::rstest;
     use serde_json::{Value, json};
 
-    const POD: &str = "{apiVersion: v1, kind: Pod, metadata: {name: kv}, spec: {containers: [{name: kv, image: 'redis:7', \
-        args: [--appendonly, 'yes'], resources: {limits: {memory: 1Gi}}, readinessProbe: {tcpSocket: {port: 6379}}}]}}";
+    const POD: &str = "{apiVersion: v1, kind: Pod, metadata: {name: kv}, spec: {containers: \
+                       [{name: kv, image: 'redis:7', args: [--appendonly, 'yes'], resources: \
+                       {limits: {memory: 1Gi}}, readinessProbe: {tcpSocket: {port: 6379}}}]}}";
 
     fn step(ty: StepType, text: &str) -> Step {
         Step::builder().keyword(String::new()).ty(ty).value(text.into()).build()

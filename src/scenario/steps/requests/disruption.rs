@@ -12,13 +12,15 @@ use crate::scenario::steps::{
 use cucumber::gherkin::StepType;
 use std::time::Duration;
 
-/// The commands before which the run prepares as for a fault. What any command did is found by watching.
-const DISRUPTIVE: &str = "CLIENT|KILL CLIENT|PAUSE CLUSTER|FAILOVER DEBUG|RESTART DEBUG|SEGFAULT DEBUG|SLEEP FAILOVER REPLICAOF \
-    SENTINEL|FAILOVER SHUTDOWN SLAVEOF";
+/// The commands before which the run prepares as for a fault. What any command did is found by
+/// watching.
+const DISRUPTIVE: &str = "CLIENT|KILL CLIENT|PAUSE CLUSTER|FAILOVER DEBUG|RESTART DEBUG|SEGFAULT \
+                          DEBUG|SLEEP FAILOVER REPLICAOF SENTINEL|FAILOVER SHUTDOWN SLAVEOF";
 /// The exit code of a command whose container has ended.
 const KILLED: i32 = 137;
 
-/// Whether the request is sent for its effect on the deployment. `check` is the next step, if that checks its answer.
+/// Whether the request is sent for its effect on the deployment. `check` is the next step, if that
+/// checks its answer.
 pub(super) fn is_operation(world: &World, action: &Action, check: Option<&Check>) -> bool {
     let is_when = world
         .stage
@@ -78,7 +80,8 @@ fn downtime_of(world: &World, request: &Request, downtime: &Downtime) -> Duratio
     }
 }
 
-/// Holds the limit of `within` against an outage that the repeated request did not see, and the time that it `took` itself.
+/// Holds the limit of `within` against an outage that the repeated request did not see, and the
+/// time that it `took` itself.
 pub(super) fn count_downtime(
     world: &mut World,
     request: &Request,

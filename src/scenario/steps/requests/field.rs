@@ -1,4 +1,5 @@
-//! Finds a field in a list or a map, by JSON pointer or by name. If there is none, it says whether that proves its absence.
+//! Finds a field in a list or a map, by JSON pointer or by name. If there is none, it says whether
+//! that proves its absence.
 
 use super::{
     spelling::is_alike,
@@ -59,7 +60,8 @@ fn descend(
 impl DeadEnd {
     /// Whether the field is present. `is_in_schema` says that its names are spelled right.
     pub(super) fn presence(&self, is_in_schema: bool) -> Truth {
-        const PARENTS: &str = "its parents are missing too; correct the pointer, or check the first part that is missing";
+        const PARENTS: &str = "its parents are missing too; correct the pointer, or check the \
+                               first part that is missing";
         let (first, depth) = (&self.missing[0], self.missing.len());
         match &self.parent.shape {
             Shape::Flag | Shape::Number | Shape::Text => Truth::vacuous(format!(
@@ -67,7 +69,8 @@ impl DeadEnd {
             )),
             Shape::List(_) | Shape::Set(_) if first.parse::<usize>().is_err() => {
                 Truth::unknown(format!(
-                    "a list has no field {first}; write the number of an item, from 0, or write: contains"
+                    "a list has no field {first}; write the number of an item, from 0, or write: \
+                     contains"
                 ))
             }
             Shape::List(_) | Shape::Set(_) if depth > 1 => Truth::vacuous(PARENTS),
@@ -87,7 +90,8 @@ impl DeadEnd {
     }
 }
 
-/// Every value of this name: in a map, in each entry of a list, or at a path with dots. The error says whether it is present.
+/// Every value of this name: in a map, in each entry of a list, or at a path with dots. The error
+/// says whether it is present.
 pub(super) fn named(root: &Typed, name: &str) -> Result<Vec<Typed>, Truth> {
     let found = values(root, name);
     if !found.is_empty() {
@@ -103,14 +107,16 @@ pub(super) fn named(root: &Typed, name: &str) -> Result<Vec<Typed>, Truth> {
     match descend(root, None, &path, false) {
         Ok(found) if last != name => Ok(vec![found.value]),
         _ if has_name(root, last) => Err(Truth::unknown(format!(
-            "it has {last} elsewhere or in another spelling; write the JSON pointer, such as /user/name"
+            "it has {last} elsewhere or in another spelling; write the JSON pointer, such as \
+             /user/name"
         ))),
         _ if name.contains('*') => {
             Err(Truth::unknown("a name has no wildcards; write the whole name, or write: contains"))
         }
         _ if root.items().is_some_and(|items| !items.is_empty()) && !has_map(root) => {
             Err(Truth::unknown(
-                "a list has no fields; write the pointer of an item, such as /0, or write: contains",
+                "a list has no fields; write the pointer of an item, such as /0, or write: \
+                 contains",
             ))
         }
         _ => Err(Truth::No),

@@ -1,4 +1,5 @@
-//! The mistakes in requests and checks that show in their text. A run and a dry run refuse them alike.
+//! The mistakes in requests and checks that show in their text. A run and a dry run refuse them
+//! alike.
 
 use super::placeholders;
 use crate::{
@@ -87,8 +88,9 @@ pub(super) fn no_answer(action: Option<&gherkin::Step>) -> Failure {
         Property::RunsDocString.is_of(step) || Property::RunsRunbook.is_of(step)
     }) {
         return Failure::broken(
-            "there is no answer to check after a block of commands; to check the output of `kubectl exec` or `docker exec`, \
-             write its command like: When the command \"redis-cli ping\" is run in the master",
+            "there is no answer to check after a block of commands; to check the output of \
+             `kubectl exec` or `docker exec`, write its command like: When the command \
+             \"redis-cli ping\" is run in the master",
         );
     }
     Failure::broken("there is no answer to check: the last Given or When must be a request")
@@ -96,8 +98,8 @@ pub(super) fn no_answer(action: Option<&gherkin::Step>) -> Failure {
 
 pub(super) fn no_write_before(command: &Command) -> Failure {
     Failure::broken(format!(
-        "{} counts the writes of its own connection, and there is none; send a write to the same addressee in the step before it, \
-         and from Rust in the same call of `step`",
+        "{} counts the writes of its own connection, and there is none; send a write to the same \
+         addressee in the step before it, and from Rust in the same call of `step`",
         command.name()
     ))
 }

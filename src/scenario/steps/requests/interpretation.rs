@@ -57,7 +57,8 @@ fn of_number(comparison: &Comparison, seen: &Seen) -> Option<Assumption> {
     if let Some(unit) = assumed_unit(comparison, seen) {
         let name = if seen.name.is_empty() { "the number" } else { &seen.name };
         let text = format!(
-            "{name} has no known unit and was read as {unit}; if it has another, write the limit without a unit"
+            "{name} has no known unit and was read as {unit}; if it has another, write the limit \
+             without a unit"
         );
         return Some(record(&format!("that {name} counts {unit}"), &text));
     }
@@ -67,7 +68,8 @@ fn of_number(comparison: &Comparison, seen: &Seen) -> Option<Assumption> {
         && ["-1", "-2"].contains(&number)
     {
         let text = format!(
-            "{number} was compared as a number, but may mean that there is no limit; if it is expected, write: is {number}"
+            "{number} was compared as a number, but may mean that there is no limit; if it is \
+             expected, write: is {number}"
         );
         return Some(record(&format!("that {number} is an amount"), &text));
     }

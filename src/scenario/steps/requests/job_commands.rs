@@ -69,7 +69,8 @@ impl JobCommands {
             counts.iter().find(|(_, count)| count.failed > 0 && count.succeeded == 0)
         {
             let reason = format!(
-                "{job} exits with 0, and Redis answered each {name} with an error meanwhile; call `redis-cli -e`"
+                "{job} exits with 0, and Redis answered each {name} with an error meanwhile; call \
+                 `redis-cli -e`"
             );
             caveat::add(world, format!("although Redis refused {name}"), reason);
         } else if counts.iter().all(|(_, count)| count.succeeded == 0) {

@@ -21,8 +21,10 @@ use crate::{
 /// The most answers that one failure lists.
 const LISTED: usize = 5;
 /// Commands whose items could be taken for answers.
-const LISTINGS: &str = "ACL|LIST ACL|LOG ACL|USERS CLIENT|LIST HGETALL HKEYS HSCAN HVALS KEYS LRANGE MGET PUBSUB|CHANNELS SCAN SLOWLOG|GET \
-    SMEMBERS SSCAN XINFO|CONSUMERS XINFO|GROUPS XPENDING XRANGE XREVRANGE ZRANGE ZRANGEBYSCORE ZREVRANGE ZSCAN";
+const LISTINGS: &str = "ACL|LIST ACL|LOG ACL|USERS CLIENT|LIST HGETALL HKEYS HSCAN HVALS KEYS \
+                        LRANGE MGET PUBSUB|CHANNELS SCAN SLOWLOG|GET SMEMBERS SSCAN \
+                        XINFO|CONSUMERS XINFO|GROUPS XPENDING XRANGE XREVRANGE ZRANGE \
+                        ZRANGEBYSCORE ZREVRANGE ZSCAN";
 
 /// What one answer gives.
 struct Fit<'a> {
@@ -30,11 +32,13 @@ struct Fit<'a> {
     truth: Truth,
     /// The value that decided, if there is one.
     seen: Option<Seen>,
-    /// It is an error that no step expected. Such an answer often quotes what was asked for, so its text proves nothing.
+    /// It is an error that no step expected. Such an answer often quotes what was asked for, so its
+    /// text proves nothing.
     is_unusable: bool,
 }
 
-/// Says what was seen, or fails unless the selected answers fit. `round` is the number of answers to one repetition of the request.
+/// Says what was seen, or fails unless the selected answers fit. `round` is the number of answers
+/// to one repetition of the request.
 pub(super) fn judge(
     check: &Check,
     answers: &mut [Answer],
@@ -276,7 +280,8 @@ fn has_status(check: &Check, answer: &Answer) -> Truth {
     }
 }
 
-/// Whether the part of the answer fits a comparison that is no denial, and the value that shows why the check may fail.
+/// Whether the part of the answer fits a comparison that is no denial, and the value that shows why
+/// the check may fail.
 fn has_value(
     comparison: &Comparison,
     is_denied: bool,
@@ -329,7 +334,8 @@ fn has_value(
     (truth, seen)
 }
 
-/// A length that is exactly that of the raw reply, as `redis-cli` numbers it, need not be a fault of the manifests.
+/// A length that is exactly that of the raw reply, as `redis-cli` numbers it, need not be a fault
+/// of the manifests.
 fn doubt_about_length(comparison: &Comparison, seen: &Seen, answer: &Answer) -> Option<Truth> {
     let is_scan = answer.origin.kind.command()?.cursor().is_some();
     let (wanted, counted) = match (&answer.value.shape, comparison) {
@@ -351,7 +357,8 @@ fn doubt_about_length(comparison: &Comparison, seen: &Seen, answer: &Answer) -> 
 
     let length = &seen.value.text;
     Some(Truth::unknown(format!(
-        "the length counts {counted}; if nothing is missing, write: the length of the answer is {length}, or count with HLEN, ZCARD or KEYS"
+        "the length counts {counted}; if nothing is missing, write: the length of the answer is \
+         {length}, or count with HLEN, ZCARD or KEYS"
     )))
 }
 
@@ -454,7 +461,8 @@ mod tests {
     )]
     #[case(
         pages(),
-        "the last answer has status 429; the header \"Retry-After\" of the last answer is at least 1 minute",
+        "the last answer has status 429; the header \"Retry-After\" of the last answer is at \
+         least 1 minute",
         ""
     )]
     #[case(pages(), "the last answer contains \"tea\"", "status 429: tea; expected a success")]

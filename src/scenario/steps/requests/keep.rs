@@ -21,7 +21,8 @@ use crate::{
 use cucumber::{given, then, when};
 
 declare!(the_answer_is_kept: KeepsAnswer);
-/// Later paths, headers, bodies, commands and checks of the scenario can use it: `${order}` for the name `order`.
+/// Later paths, headers, bodies, commands and checks of the scenario can use it: `${order}` for the
+/// name `order`.
 #[given(expr = "{part}the answer is kept as {string}")]
 #[when(expr = "{part}the answer is kept as {string}")]
 #[then(expr = "{part}the answer is kept as {string}")]

@@ -1,4 +1,5 @@
-//! Remembers the keys that a scenario has written or found. Redis answers for a drained list as for a mistyped one.
+//! Remembers the keys that a scenario has written or found. Redis answers for a drained list as for
+//! a mistyped one.
 
 use super::{
     answer::{Answer, Kind},
@@ -78,7 +79,8 @@ fn names(command: &Command) -> Vec<String> {
         return parts.iter().map(|part| format!("{key} {part}")).chain([key.clone()]).collect();
     }
 
-    let has_one_name = command.is("APPEND GETEX GETSET JSON.GET LINDEX LPOP LPUSH PSETEX RPOP RPUSH SET SETEX SETNX SPOP XADD");
+    let has_one_name = command.is("APPEND GETEX GETSET JSON.GET LINDEX LPOP LPUSH PSETEX RPOP \
+                                   RPUSH SET SETEX SETNX SPOP XADD");
     command.words().into_iter().skip(1).take(if has_one_name { 1 } else { usize::MAX }).collect()
 }
 

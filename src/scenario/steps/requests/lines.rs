@@ -1,23 +1,27 @@
-//! Finds a field by its name in lines of text: `INFO`, `CLIENT LIST`, a `redis.conf`, or the metrics of Prometheus.
+//! Finds a field by its name in lines of text: `INFO`, `CLIENT LIST`, a `redis.conf`, or the
+//! metrics of Prometheus.
 
 use super::{spelling, truth::Truth};
 use crate::scenario::steps::words::Command;
 use regex::Regex;
 use std::sync::LazyLock;
 
-/// The fields that `INFO` has only at times, with their section. A `#` is a number, and a `*` any text.
+/// The fields that `INFO` has only at times, with their section. A `#` is a number, and a `*` any
+/// text.
 const OPTIONAL: [(&str, &str); 6] = [
     ("cmdstat_*", "Commandstats"),
     ("errorstat_*", "Errorstats"),
     ("latency_percentiles_usec_*", "Latencystats"),
     ("db#", "Keyspace"),
     (
-        "slave# master_host master_port master_link_status master_link_down_since_seconds master_last_io_seconds_ago master_sync_* \
-         slave_priority slave_read_only slave_repl_offset min_slaves_good_slaves",
+        "slave# master_host master_port master_link_status master_link_down_since_seconds \
+         master_last_io_seconds_ago master_sync_* slave_priority slave_read_only \
+         slave_repl_offset min_slaves_good_slaves",
         "Replication",
     ),
     (
-        "aof_base_size aof_buffer_length aof_current_size aof_delayed_fsync aof_pending_* loading_*",
+        "aof_base_size aof_buffer_length aof_current_size aof_delayed_fsync aof_pending_* \
+         loading_*",
         "Persistence",
     ),
 ];
@@ -40,7 +44,8 @@ fn lines(text: &str) -> impl Iterator<Item = &str> {
     text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'))
 }
 
-/// `role:master`, `db0:keys=3,expires=1` as `db0.keys`, `redis_up{job="a"} 1`, `maxmemory 1gb`, or `id=3 name=web`.
+/// `role:master`, `db0:keys=3,expires=1` as `db0.keys`, `redis_up{job="a"} 1`, `maxmemory 1gb`, or
+/// `id=3 name=web`.
 fn in_line<'l>(line: &'l str, name: &str) -> Option<&'l str> {
     if let Some(value) =
         line.strip_prefix(name).and_then(|rest| rest.strip_prefix([':', ' ', '\t']))
@@ -193,7 +198,9 @@ mod tests {
     use proptest::prelude::*;
     use rstest::rstest;
 
-    const TEXT: &str = "# role of it\r\nrole:master\r\nrole_of:x\r\ndb0:keys=3,expires=1\r\nup{db=\"0\",job=\"a\"} 1 170\nup{db=\"1\",job=\"a\"} 0\nid=7 name=web\nsave 900 1";
+    const TEXT: &str = "# role of it\r\nrole:master\r\nrole_of:x\r\ndb0:keys=3,expires=1\r\
+                        \nup{db=\"0\",job=\"a\"} 1 170\nup{db=\"1\",job=\"a\"} 0\nid=7 \
+                        name=web\nsave 900 1";
 
     #[rstest]
     #[case("role", &["master"])]

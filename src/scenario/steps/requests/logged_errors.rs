@@ -1,4 +1,5 @@
-//! Finds the errors of Redis in the log of a job. `redis-cli` prints them and exits with 0, so the job succeeds.
+//! Finds the errors of Redis in the log of a job. `redis-cli` prints them and exits with 0, so the
+//! job succeeds.
 
 use super::{
     answer::{Answer, ErrorOrigin, Status, shown},

@@ -41,7 +41,8 @@ pub(super) fn said(
         }
         (Kind::Object(_), Part::Field(name), None) => {
             return format!(
-                "{title} has nothing at {name} (the step reads the files, without the defaults of Kubernetes)"
+                "{title} has nothing at {name} (the step reads the files, without the defaults of \
+                 Kubernetes)"
             );
         }
         (Kind::Object(_) | Kind::File(Some(_)), Part::Field(name), _) => {

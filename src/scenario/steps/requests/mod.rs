@@ -1,4 +1,5 @@
-//! The general steps: a request goes to an addressee, perhaps several times, and one check judges the answers.
+//! The general steps: a request goes to an addressee, perhaps several times, and one check judges
+//! the answers.
 
 mod addressee;
 mod answer;
@@ -69,7 +70,8 @@ use send::{Action, Call, Leg, Request};
 use serde_json::{Value, json};
 use std::{sync::Arc, time::Duration};
 
-/// How long a request waits for a connection that is not expected to open: a Service learns of a ready pod with a delay.
+/// How long a request waits for a connection that is not expected to open: a Service learns of a
+/// ready pod with a delay.
 const ENDPOINT_DELAY: Duration = Duration::from_secs(3);
 /// The most answers of one request that the timeline holds.
 const RECORDED: usize = 50;
@@ -87,12 +89,14 @@ struct Exchange {
     answers: Vec<Answer>,
     /// The index of the last step that sent or checked it.
     step: usize,
-    /// A step in Rust came next, which hides what is checked. So the request has waited through any outage.
+    /// A step in Rust came next, which hides what is checked. So the request has waited through any
+    /// outage.
     was_sent_alone: bool,
 }
 
 declare!(a_command_is_sent: SendsRequest, SendsRedisCommand);
-/// Sends a Redis command, each time on a new connection. With `for each key`, the key replaces `$KEY` in the command.
+/// Sends a Redis command, each time on a new connection. With `for each key`, the key replaces
+/// `$KEY` in the command.
 #[given(expr = "{string} is sent to {addressee}{login}{repetition}")]
 #[when(expr = "{string} is sent to {addressee}{login}{repetition}")]
 async fn a_command_is_sent(
@@ -121,7 +125,8 @@ pub(super) async fn ask_master(world: &mut World, command: &str) -> Step<Vec<Ans
 }
 
 declare!(a_request_is_sent: SendsRequest, SendsHttpRequest, NeedsApplications, Names(3, "Service"));
-/// Sends an HTTP request with this method and path. A text below the step is the body, and a table has headers.
+/// Sends an HTTP request with this method and path. A text below the step is the body, and a table
+/// has headers.
 #[given(expr = "{word} {string} is sent to the Service {string}{repetition}")]
 #[when(expr = "{word} {string} is sent to the Service {string}{repetition}")]
 async fn a_request_is_sent(
@@ -143,7 +148,8 @@ async fn a_request_is_sent(
 }
 
 declare!(a_tool_is_called: SendsRequest, NeedsApplications, Names(3, "Service"));
-/// Calls a tool of the MCP server at this path. A text below the step has the arguments as JSON, and a table has headers.
+/// Calls a tool of the MCP server at this path. A text below the step has the arguments as JSON,
+/// and a table has headers.
 #[given(expr = "the tool {string} is called at {string} of the Service {string}{repetition}")]
 #[when(expr = "the tool {string} is called at {string} of the Service {string}{repetition}")]
 async fn a_tool_is_called(
@@ -171,7 +177,8 @@ async fn a_tool_is_called(
 }
 
 declare!(a_command_is_run: SendsRequest);
-/// Runs a command with `sh -c` in each container of Redis that is meant, or in the first pod of a workload. Its output is the answer.
+/// Runs a command with `sh -c` in each container of Redis that is meant, or in the first pod of a
+/// workload. Its output is the answer.
 #[given(expr = "the command {string} is run in {addressee}{repetition}")]
 #[when(expr = "the command {string} is run in {addressee}{repetition}")]
 async fn a_command_is_run(
@@ -184,7 +191,8 @@ async fn a_command_is_run(
 }
 
 declare!(a_command_is_run_here: SendsRequest, MayAddPods, RunsLocalCommand);
-/// Runs a command with bash in the repository's root. `REDIS_URL` leads to the master, and the output is the answer.
+/// Runs a command with bash in the repository's root. `REDIS_URL` leads to the master, and the
+/// output is the answer.
 #[given(expr = "the command {string} is run on this machine{repetition}")]
 #[when(expr = "the command {string} is run on this machine{repetition}")]
 async fn a_command_is_run_here(
@@ -204,7 +212,8 @@ async fn a_command_is_run_here(
 }
 
 declare!(a_job_is_run: SendsRequest, RunsJob, Names(1, "Job"));
-/// Starts a new Job from it and waits for the end. The log is the answer, and the exit code the status. A Compose service works too.
+/// Starts a new Job from it and waits for the end. The log is the answer, and the exit code the
+/// status. A Compose service works too.
 #[given(expr = "the Job {string} is run{repetition}")]
 #[when(expr = "the Job {string} is run{repetition}")]
 #[given(expr = "the CronJob {string} is run{repetition}")]
@@ -295,7 +304,8 @@ fn next_check(world: &World) -> Option<Check> {
     Check::of_step(&next.value).filter(|check| matches!(check.subject, Subject::Answers(_)))
 }
 
-/// How long a request waits for a connection. A check with a time must not have an outage hidden from it.
+/// How long a request waits for a connection. A check with a time must not have an outage hidden
+/// from it.
 fn patience(world: &World, check: Option<&Check>) -> Duration {
     match check {
         Some(Check { wait: Wait::Within(_), .. }) => Duration::ZERO,
@@ -310,7 +320,8 @@ impl Exchange {
         match (&self.request.repetition, self.answers.is_empty()) {
             (_, false) => Ok(()),
             (Repetition::EachKey(pattern), true) => Err(Failure::broken(format!(
-                "no key matches \"{pattern}\"; let an earlier step write such keys, or correct the pattern"
+                "no key matches \"{pattern}\"; let an earlier step write such keys, or correct \
+                 the pattern"
             ))),
             (_, true) => Err(Failure::broken("the request went to no one")),
         }
@@ -333,7 +344,8 @@ impl Exchange {
     }
 }
 
-/// The text below a step. The parser keeps the rest of the opening line, such as the `json` of `"""json`.
+/// The text below a step. The parser keeps the rest of the opening line, such as the `json` of
+/// `"""json`.
 fn body(step: &gherkin::Step) -> &str {
     let text = step.docstring.as_deref().unwrap_or_default();
     text.split_once('\n').map_or(text, |(_, below)| below).trim()

@@ -1,4 +1,5 @@
-//! An object of the manifests as its author sees it: with the API server's defaults, and with a Secret's data decoded.
+//! An object of the manifests as its author sees it: with the API server's defaults, and with a
+//! Secret's data decoded.
 
 use super::{
     spelling,
@@ -73,7 +74,8 @@ pub(super) fn doubt_about_name(set: &ManifestSet, name: &str) -> Option<String> 
         let elsewhere = kind.map(|kind| format!("{kind}/{own}"));
         if elsewhere.is_none_or(|name| set.objects.iter().any(|object| object.is_called(&name))) {
             return Some(format!(
-                "{unknown} is no known kind, and no namespace of the manifests; correct it, or leave it out"
+                "{unknown} is no known kind, and no namespace of the manifests; correct it, or \
+                 leave it out"
             ));
         }
     }

@@ -28,7 +28,8 @@ pub(super) struct Seen {
     pub(super) is_whole: bool,
 }
 
-/// The values of the part, each of which must fit. If there is none, the error says whether the part is present.
+/// The values of the part, each of which must fit. If there is none, the error says whether the
+/// part is present.
 pub(super) type Selected = Result<Vec<Seen>, Truth>;
 
 /// The comparison is no denial.
@@ -113,7 +114,8 @@ fn length(answer: &Answer, comparison: &Comparison) -> Selected {
             if answer.origin.kind.command().is_some_and(|command| command.has_envelope()) =>
         {
             return Err(Truth::unknown(
-                "the items of this reply are not its entries; compare a field of it, or send XLEN or XRANGE",
+                "the items of this reply are not its entries; compare a field of it, or send XLEN \
+                 or XRANGE",
             ));
         }
         Shape::List(items)
@@ -136,7 +138,8 @@ fn length(answer: &Answer, comparison: &Comparison) -> Selected {
         }
         Shape::Text if answer.value.opened().is_some_and(|inner| inner.items().is_some()) => {
             return Err(Truth::unknown(
-                "this text holds a list of JSON; send STRLEN for its size, or check that a field such as /2 is present",
+                "this text holds a list of JSON; send STRLEN for its size, or check that a field \
+                 such as /2 is present",
             ));
         }
         Shape::Text if is_in_bytes => (answer.value.text.len(), Unit::Size(1.0)),
@@ -161,7 +164,8 @@ fn of_field(answer: &Answer, mut value: Typed, name: &str) -> Seen {
     let meaning = match (&report, kind) {
         (Some(command), _) => Meaning::of_report(&command.name(), name),
         (None, Kind::Object(_) | Kind::File(Some(_))) => Meaning::of_resource(name),
-        // A `redis.conf`, the metrics of an exporter, or fields of `INFO` that an application passes on.
+        // A `redis.conf`, the metrics of an exporter, or fields of `INFO` that an application
+        // passes on.
         (None, Kind::File(None)) => Meaning { choices: "", ..Meaning::of_report("", name) },
         _ if ["redis_", "maxmemory", "used_memory"].iter().any(|start| name.starts_with(start)) => {
             Meaning::of_report("", name)
@@ -190,7 +194,8 @@ fn at_pointer(answer: &Answer, pointer: &str) -> Selected {
     match field::at_pointer(root, pointer, answer.reply.is_some()) {
         Ok(found) => Ok(vec![of_found(answer, found)]),
         Err(_) if has_only_lines && !root.has_parts() => Err(Truth::unknown(
-            "it is not one document of YAML or JSON; name the object instead, or the field without a /",
+            "it is not one document of YAML or JSON; name the object instead, or the field \
+             without a /",
         )),
         Err(_) if is_missing_key(answer) => Err(Truth::vacuous(NOTHING_SEARCHED)),
         Err(_) if answer.origin.kind.is("CONFIG|GET") => {

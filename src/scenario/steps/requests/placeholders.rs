@@ -29,7 +29,8 @@ fn is_name(name: &str) -> bool {
 pub(super) fn require_name(name: &str) -> Step {
     if !is_name(name) {
         return Err(Failure::broken(format!(
-            "{name:?} is no name for a value; begin with a small letter, and use letters, digits and _"
+            "{name:?} is no name for a value; begin with a small letter, and use letters, digits \
+             and _"
         )));
     }
     Ok(())
@@ -68,7 +69,8 @@ fn fill_step(
         return Ok(filled);
     }
 
-    // In a scenario that keeps nothing, `${name}` is an ordinary text. The end of a range cannot be one.
+    // In a scenario that keeps nothing, `${name}` is an ordinary text. The end of a range cannot be
+    // one.
     let is_range = Check::of_step(&step.value)
         .is_some_and(|check| matches!(check.comparison, Comparison::Range(..)));
     if !keeps_values && !is_range {
@@ -147,7 +149,8 @@ impl Position {
         };
         match wrong {
             Some(letter) => Err(Failure::broken(format!(
-                "${{{name}}} contains {letter:?}, which would change the command; keep a smaller part"
+                "${{{name}}} contains {letter:?}, which would change the command; keep a smaller \
+                 part"
             ))),
             None => Ok(value.to_owned()),
         }

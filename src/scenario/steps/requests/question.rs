@@ -1,4 +1,5 @@
-//! Finds whether a request and its check ask a server for its version or for a limit of the kernel. The wording of the step does not count.
+//! Finds whether a request and its check ask a server for its version or for a limit of the kernel.
+//! The wording of the step does not count.
 
 use super::answer::Kind;
 use crate::{

@@ -29,7 +29,8 @@ use std::{io::ErrorKind, path::Path, sync::Arc, time::Duration};
 /// What Redis logs at each start.
 const BANNER: &str = " is starting oO0Oo";
 
-/// Unless the check is about existence, an object or a file that does not exist is taken for a mistyped name.
+/// Unless the check is about existence, an object or a file that does not exist is taken for a
+/// mistyped name.
 pub(super) async fn read(
     world: &mut World,
     reading: &Reading,
@@ -166,7 +167,8 @@ fn doubt_about_file(path: &Path) -> Option<String> {
     spelling::doubt(first_missing.file_name()?.to_str()?, names.iter().map(String::as_str))
 }
 
-/// The followed logs of its pod, and of the pods of its workload that were replaced under another name.
+/// The followed logs of its pod, and of the pods of its workload that were replaced under another
+/// name.
 async fn runs_of(world: &mut World, instance: &Instance) -> Step<Vec<Log>> {
     let workload = &instance.server.id.workload;
     let mut others = pods_of(world.stage.target().await?.as_ref(), workload).await?;
@@ -218,7 +220,12 @@ async fn log_of_redis(world: &mut World, instance: &Instance, runs: usize) -> St
         Some(read) => {
             let text = output + &String::from_utf8_lossy(&read.stdout);
             let is_partial = runs > text.matches(BANNER).count().max(1);
-            let gap = is_partial.then(|| format!("{file} did not outlive the restart; check the log before it, or set `logfile \"\"`"));
+            let gap = is_partial.then(|| {
+                format!(
+                    "{file} did not outlive the restart; check the log before it, or set `logfile \
+                     \"\"`"
+                )
+            });
             Answer { gap, ..origin.answer(Status::Result, &text) }
         }
         None => {

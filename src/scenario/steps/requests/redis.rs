@@ -1,4 +1,5 @@
-//! Sends a Redis command: finds who gets it, on which connection, and what its reply or its error is.
+//! Sends a Redis command: finds who gets it, on which connection, and what its reply or its error
+//! is.
 
 use super::{
     addressee::{Receivers, receivers, service},
@@ -285,14 +286,16 @@ impl RedisRequest {
         } else {
             None
         };
-        // Without flags it may be a write: `COMMAND` is refused, or only the subcommands have flags.
+        // Without flags it may be a write: `COMMAND` is refused, or only the subcommands have
+        // flags.
         let may_write =
             flags.is_none_or(|flags| flags.is_empty() || flags.contains(&"write".into()));
         let is_write = self.command.is(SCRIPTS) || may_write && !self.command.is_report();
         Ok(if is_write { Connection::ForWait(self.record_write(world)) } else { Connection::New })
     }
 
-    /// A `WAIT` ends a series of writes, and so does a fault, after which another Redis may be master.
+    /// A `WAIT` ends a series of writes, and so does a fault, after which another Redis may be
+    /// master.
     fn record_write(&self, world: &mut World) -> Written {
         let mut earlier =
             world.state.get_mut::<LastWrite>().0.take().filter(|writes| writes.to == self.to);
@@ -388,7 +391,8 @@ impl RedisCall {
         }
     }
 
-    /// The connections are all open before the first command is sent, and until the last answer has come.
+    /// The connections are all open before the first command is sent, and until the last answer has
+    /// come.
     pub(super) async fn send(&self, connections: usize) -> Step<Vec<Answer>> {
         let began = Instant::now();
         let outcomes = self.ask(&self.receiver, connections).await?;

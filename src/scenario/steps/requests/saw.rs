@@ -81,7 +81,8 @@ fn described(check: &Check, answer: &Answer, seen: Option<&Seen>) -> String {
         };
     };
     let (shape, text) = (&seen.value.shape, &seen.value.text);
-    // Files, objects and headers may hold secrets that no name gives away. Only a value that the step names is safe.
+    // Files, objects and headers may hold secrets that no name gives away. Only a value that the
+    // step names is safe.
     let is_named = matches!(
         check.comparison,
         Comparison::Is(_) | Comparison::HasAt(..) | Comparison::Range(..)

@@ -1,4 +1,5 @@
-//! `contains` and `matches`. A search that finds nothing is a plain no only if it could have found something.
+//! `contains` and `matches`. A search that finds nothing is a plain no only if it could have found
+//! something.
 
 use super::{
     answer::{Answer, Kind, Status},
@@ -105,7 +106,8 @@ fn without_syntax(text: &str) -> String {
     text.split(is_syntax).filter(|word| !["", "-"].contains(word)).collect::<Vec<_>>().join(" ")
 }
 
-/// Without what people often write differently: capitals, quotes, and the spaces and signs between a name and its value.
+/// Without what people often write differently: capitals, quotes, and the spaces and signs between
+/// a name and its value.
 fn normalized(text: &str) -> String {
     let text = text.to_lowercase().replace(['"', '\''], "").replace('=', ":");
     text.split_whitespace().collect::<Vec<_>>().join(" ").replace(": ", ":")
@@ -143,7 +145,8 @@ fn not_found(wanted: &str, seen: &Seen, answer: &Answer) -> Truth {
     }
     if answer.standard_error.contains(wanted) {
         return Truth::unknown(
-            "standard error has this text, and is no part of the answer; end the command with 2>&1 or 2>/dev/null",
+            "standard error has this text, and is no part of the answer; end the command with \
+             2>&1 or 2>/dev/null",
         );
     }
     if is_bare && begins_a_word(&normalized(text), &normalized(wanted)) {
@@ -171,7 +174,8 @@ fn not_found(wanted: &str, seen: &Seen, answer: &Answer) -> Truth {
     Truth::No
 }
 
-/// Why there was nothing to search. An empty list of keys, an empty setting and an empty output are answers.
+/// Why there was nothing to search. An empty list of keys, an empty setting and an empty output are
+/// answers.
 fn emptiness(seen: &Seen, answer: &Answer) -> Option<Truth> {
     match (&answer.origin.kind, answer.status) {
         _ if !seen.is_whole || !answer.value.text.is_empty() => None,

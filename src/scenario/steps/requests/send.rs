@@ -36,7 +36,8 @@ use std::{
 
 /// The most processes or pods that one step starts.
 const MOST_PROCESSES: usize = 100;
-/// For a request that is repeated: a packet to a pod that has gone gets no answer, and the next attempt may reach the new one.
+/// For a request that is repeated: a packet to a pod that has gone gets no answer, and the next
+/// attempt may reach the new one.
 const QUICK_CONNECT_MS: u64 = 2000;
 /// A repeated request ends after so many timeouts in a row.
 const MOST_TIMEOUTS: usize = 10;
@@ -88,7 +89,8 @@ pub(super) enum Call {
 }
 
 impl Request {
-    /// Gives an answer for each receiver and repetition. The first request to each waits up to `patience` for a connection.
+    /// Gives an answer for each receiver and repetition. The first request to each waits up to
+    /// `patience` for a connection.
     pub(super) async fn send(&self, world: &mut World, patience: Duration) -> Step<Vec<Answer>> {
         let (mut legs, workloads) = match &self.action {
             Action::Reading { reading, check } => {
@@ -150,7 +152,8 @@ impl Request {
         Ok(answers)
     }
 
-    /// Any command or program may turn out to be a fault. A check that repeats it begins no new one.
+    /// Any command or program may turn out to be a fault. A check that repeats it begins no new
+    /// one.
     async fn watch_effect(&self, world: &mut World, legs: &[Leg]) {
         let step = world
             .stage
@@ -227,7 +230,8 @@ impl Request {
         for round in 0..rounds {
             for leg in legs {
                 let waits = round == 0 && !matches!(leg.call, Call::Missing(_));
-                // Connections to Redis must be open together. Any other request waits for its own connection.
+                // Connections to Redis must be open together. Any other request waits for its own
+                // connection.
                 let (batches, size) =
                     if matches!(leg.call, Call::Redis(_)) { (1, at_once) } else { (at_once, 1) };
                 let until = if waits { began + patience } else { began };

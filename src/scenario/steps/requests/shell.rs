@@ -1,15 +1,19 @@
-//! Finds the errors that a shell command hides: `redis-cli KEYS * | wc -l` counts the lines of `NOAUTH`, and exits with 0.
+//! Finds the errors that a shell command hides: `redis-cli KEYS * | wc -l` counts the lines of
+//! `NOAUTH`, and exits with 0.
 
 use crate::{base::products::FORKS, scenario::steps::words::Command};
 
 /// How the errors of Redis begin. `redis-cli` prints them, and exits with 0.
-const ERROR_CODES: &str = "BUSY BUSYGROUP CLUSTERDOWN CROSSSLOT DENIED ERR EXECABORT LOADING MASTERDOWN MISCONF MOVED NOAUTH NOGROUP \
-    NOPERM NOQUORUM NOREPLICAS NOSCRIPT OOM READONLY TRYAGAIN WRONGPASS WRONGTYPE";
-/// Begins each line that the watcher adds to standard error. An error, an exit code, or nothing for an empty reply follows.
+const ERROR_CODES: &str = "BUSY BUSYGROUP CLUSTERDOWN CROSSSLOT DENIED ERR EXECABORT LOADING \
+                           MASTERDOWN MISCONF MOVED NOAUTH NOGROUP NOPERM NOQUORUM NOREPLICAS \
+                           NOSCRIPT OOM READONLY TRYAGAIN WRONGPASS WRONGTYPE";
+/// Begins each line that the watcher adds to standard error. An error, an exit code, or nothing for
+/// an empty reply follows.
 const MARK: &str = "redis-conformance-saw:";
 /// Follows the mark if the container lacks the tools of the watcher.
 const UNWATCHED: &str = "unwatched";
-/// Runs its arguments, and passes on their output and their exit code. It reports to descriptor 9. 141 is a closed pipe.
+/// Runs its arguments, and passes on their output and their exit code. It reports to descriptor 9.
+/// 141 is a closed pipe.
 const WATCHER: &str = r#"exec 6>&1; code=$({ { { "$@"; echo $? >&7; } | tee /dev/fd/8 | LC_ALL=C sed -n -E -e "1s/^\$/MARK/p" -e "s/^(.error. |error:.|ERROR,.)?((CODES) )/MARK\2/p" >&9; } 8>&1 | cat >&6; } 7>&1); case $code in 0|141) ;; *) echo "MARK$code" >&9 ;; esac; exit $code"#;
 /// With one of these, `redis-cli` runs until `timeout` stops it.
 const ENDLESS: [&str; 8] = [
@@ -77,7 +81,8 @@ fn may_be_of_an_error(script: &str, output: &str) -> bool {
     has_pipe(script) && !awaits_success && (is_count_of_error || ["", "0"].contains(&output.trim()))
 }
 
-/// The line to run before the script, which puts the watcher around each call of `redis-cli`. It is empty if none is needed.
+/// The line to run before the script, which puts the watcher around each call of `redis-cli`. It is
+/// empty if none is needed.
 pub(super) fn prelude(script: &str) -> String {
     if !needs_watcher(script) {
         return String::new();
@@ -98,7 +103,8 @@ pub(super) fn prelude(script: &str) -> String {
     let has_tools =
         "[ \"$({ echo a | tee /dev/fd/8 8>&1 >/dev/null | sed -E s/a/b/ | cat; } 2>&1)\" = b ]";
     format!(
-        "exec 9>&2; _watcher='{watcher}'; shopt -s expand_aliases 2>/dev/null || :; if {has_tools}; then alias {}; else echo {MARK}{UNWATCHED} >&2; fi\n",
+        "exec 9>&2; _watcher='{watcher}'; shopt -s expand_aliases 2>/dev/null || :; if \
+         {has_tools}; then alias {}; else echo {MARK}{UNWATCHED} >&2; fi\n",
         aliases.join(" ")
     )
 }
@@ -128,7 +134,12 @@ pub(super) fn hidden_error(
     let complaint =
         lines.find(|line| COMPLAINTS.iter().any(|complaint| line.contains(complaint)))?;
     let is_empty = ["", "0"].contains(&output.trim());
-    is_empty.then(|| format!("a part of the command failed with `{complaint}`; correct it, or add 2>/dev/null if that is meant"))
+    is_empty.then(|| {
+        format!(
+            "a part of the command failed with `{complaint}`; correct it, or add 2>/dev/null if \
+             that is meant"
+        )
+    })
 }
 
 fn problem_of(report: &str, script: &str, code: i32, output: &str) -> Option<String> {

@@ -1,4 +1,5 @@
-//! Records the answers that a stand-in cannot give for its image: those that depend on its version, its modules or the kernel.
+//! Records the answers that a stand-in cannot give for its image: those that depend on its version,
+//! its modules or the kernel.
 
 use super::{
     answer::{Answer, Kind as Request},

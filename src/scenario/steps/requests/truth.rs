@@ -1,4 +1,5 @@
-//! Whether an answer fits a comparison. There are more outcomes than yes and no, because a denial needs more than a failed search.
+//! Whether an answer fits a comparison. There are more outcomes than yes and no, because a denial
+//! needs more than a failed search.
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Truth {
@@ -6,7 +7,8 @@ pub(super) enum Truth {
     No,
     /// The comparison is false, and so is its denial: only some items match, or a `TTL` is -1.
     Neither,
-    /// The comparison is false, but it could hardly have been true, so its denial proves nothing. With the reason and the remedy.
+    /// The comparison is false, but it could hardly have been true, so its denial proves nothing.
+    /// With the reason and the remedy.
     Vacuous(String),
     /// It cannot be told. With the reason and the remedy.
     Unknown(String),

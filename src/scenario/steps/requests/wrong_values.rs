@@ -1,4 +1,5 @@
-//! Values that a check may refuse, the most realistic first. The check itself decides which of them it does refuse.
+//! Values that a check may refuse, the most realistic first. The check itself decides which of them
+//! it does refuse.
 
 use crate::scenario::steps::words::{Comparison, Meaning, Nothing, Unit, Units, Value};
 use serde_json::{Value as Json, json};

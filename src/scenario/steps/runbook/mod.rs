@@ -41,7 +41,8 @@ const LIMIT: Duration = Duration::from_secs(300);
 const SHOWN_CHARACTERS: usize = 300;
 
 declare!(the_runbook_is_carried_out: MayAddPods, MayAddObjects, RunsRunbook);
-/// Runs the block of commands in the manifests' `README.md` whose first line is `# runbook: ` and this name.
+/// Runs the block of commands in the manifests' `README.md` whose first line is `# runbook: ` and
+/// this name.
 #[given(expr = "the runbook's {string} procedure has been run")]
 #[when(expr = "the runbook's {string} procedure is run")]
 pub(super) async fn the_runbook_is_carried_out(world: &mut World, id: String) -> Step {
@@ -66,7 +67,8 @@ pub(super) async fn the_runbook_is_carried_out(world: &mut World, id: String) ->
             .map_err(|error| Failure::broken(error.to_string()))?;
         world.stage.mutated = true;
     }
-    // Files that the runbook makes stay with the evidence of this scenario and out of the user's tree.
+    // Files that the runbook makes stay with the evidence of this scenario and out of the user's
+    // tree.
     let backup = world.stage.evidence().folder().join("redis-backup.rdb").display().to_string();
     // Keys are no evidence: they go at once, and what is needed of them is in the cluster.
     let keys = tempfile::tempdir()
@@ -88,7 +90,8 @@ async fn the_runbook_is_carried_out_in_a_copy(world: &mut World, id: String) -> 
 }
 
 declare!(the_document_s_commands_are_carried_out: MayAddPods, MayAddObjects, RunsDocString);
-/// Runs the shell commands below the step. In them, `kubectl` and `docker` act on this scenario, and `$REPOSITORY_ROOT` is set.
+/// Runs the shell commands below the step. In them, `kubectl` and `docker` act on this scenario,
+/// and `$REPOSITORY_ROOT` is set.
 #[when("the document's commands are run")]
 async fn the_document_s_commands_are_carried_out(world: &mut World, step: &gherkin::Step) -> Step {
     let (block, line) = (quoted_block(world, step)?, step.position.line);
@@ -114,7 +117,8 @@ async fn the_document_s_commands_are_carried_out(world: &mut World, step: &gherk
 }
 
 impl Stage {
-    /// Fails if a command names a workload that the config file does not let start. Its failure then says nothing about the runbook.
+    /// Fails if a command names a workload that the config file does not let start. Its failure
+    /// then says nothing about the runbook.
     fn starts_what_is_named(&self, command: &[String]) -> Step {
         let not_started = self.not_started_by_config();
         for pair in command
@@ -131,7 +135,8 @@ impl Stage {
         Ok(())
     }
 
-    /// Speaks from now on of what was applied, if Redis is in it: a runbook may apply a pod of its own as well.
+    /// Speaks from now on of what was applied, if Redis is in it: a runbook may apply a pod of its
+    /// own as well.
     async fn runs_from(&mut self, folder: &Path) -> Step {
         let Ok(redis) = self.redis() else { return Ok(()) };
         let set = self.set_of(folder).await?;
@@ -152,8 +157,8 @@ fn quoted_block(world: &World, step: &gherkin::Step) -> Step<Block> {
     Ok(Block { place, heading: String::new(), id: None, text, edits: Vec::new() })
 }
 
-/// Waits, before the first fault, until the master is done with the snapshot for its replicas. It notices the end of that later than
-/// they do, and refuses `BGSAVE` meanwhile.
+/// Waits, before the first fault, until the master is done with the snapshot for its replicas. It
+/// notices the end of that later than they do, and refuses `BGSAVE` meanwhile.
 async fn first_sync_is_over(world: &mut World) -> Step {
     let run = world.steady_run().await?;
     if run.has_faults() || run.view().replicas().next().is_none() {
@@ -169,7 +174,8 @@ async fn first_sync_is_over(world: &mut World) -> Step {
     .await
 }
 
-/// Runs a block, which must succeed. Where Sentinels watch a master it may give its place to another.
+/// Runs a block, which must succeed. Where Sentinels watch a master it may give its place to
+/// another.
 pub(super) async fn run_block(
     world: &mut World,
     what: &str,
@@ -236,7 +242,8 @@ pub(super) async fn run_block(
     slow_snapshots.end(world).await?;
     for file in project_before.iter().filter(|file| content_of(&file.path) != file.content) {
         let text = format!(
-            "{what} changed the files of the Compose project, which the run does not read again; apply a variant instead"
+            "{what} changed the files of the Compose project, which the run does not read again; \
+             apply a variant instead"
         );
         world.stage.assumed.add(
             Assumption::new(Kind::Ignored, Effect::Decides, "a change of the Compose file", text)
@@ -398,7 +405,8 @@ async fn is_kept_away(world: &mut World) -> Step<bool> {
     Ok(run.has_stopped_pods() || workload.is_none_or(|workload| workload["spec"]["replicas"] == 0))
 }
 
-/// A block applies the user's own files, with the faults that the run has repaired or left out. It then ends with that fault as its cause.
+/// A block applies the user's own files, with the faults that the run has repaired or left out. It
+/// then ends with that fault as its cause.
 async fn unless_known_fault_returns<T>(
     world: &mut World,
     block: &Block,
@@ -427,7 +435,8 @@ async fn unless_known_fault_returns<T>(
     })
 }
 
-/// Whether a script has a path in this folder of the machine. Other absolute paths, and those after `SERVICE:`, are a container's.
+/// Whether a script has a path in this folder of the machine. Other absolute paths, and those after
+/// `SERVICE:`, are a container's.
 fn names_folder(script: &str, folder: &Path) -> bool {
     let script = script.replace(['"', '\''], "");
     let commands = script.lines().filter(|line| !line.trim_start().starts_with('#'));
@@ -452,8 +461,8 @@ fn record_stops(run: &Run, call: &KubectlCall) {
     call.lifecycle.started.iter().for_each(|container| run.record_stop(container, false));
 }
 
-/// The container that was not started and that a command speaks of: beside Redis by its own name (`-c exporter`), elsewhere by its workload's
-/// (`deployment/shop`, `app=shop`).
+/// The container that was not started and that a command speaks of: beside Redis by its own name
+/// (`-c exporter`), elsewhere by its workload's (`deployment/shop`, `app=shop`).
 fn left_out_of<'a>(
     command: &[String],
     applied: &'a Applied,
@@ -467,8 +476,9 @@ fn left_out_of<'a>(
     applied.without_program.iter().find(|without| names.contains(&name(without).as_str()))
 }
 
-/// The block with its hosts as they are called where it runs: a namespace may have another name there, and a certificate must have the true
-/// one. In commands `kubectl` takes the names that the manifests have.
+/// The block with its hosts as they are called where it runs: a namespace may have another name
+/// there, and a certificate must have the true one. In commands `kubectl` takes the names that the
+/// manifests have.
 fn with_target_hosts(block: &Block, target: &dyn Target) -> Block {
     let mut named = block.clone();
     for namespace in namespaces_in_hosts(&block.text) {
@@ -523,13 +533,15 @@ async fn everything_is_deleted(world: &mut World) -> Step {
 }
 
 declare!(the_dump_is_laid_into_the_data_directory: InjectsFault);
-/// Saves the data with `redis-cli --rdb`, deletes all keys and puts the saved file where Redis loads it at its next start.
+/// Saves the data with `redis-cli --rdb`, deletes all keys and puts the saved file where Redis
+/// loads it at its next start.
 #[when("the data is backed up and deleted, and the dump is copied into the data directory")]
 async fn the_dump_is_laid_into_the_data_directory(world: &mut World) -> Step {
     let container: ContainerRef = world.stage.redis_container().await?;
     let directory = world.setting("dir").await?;
     let file = world.setting("dbfilename").await?;
-    // The document's own command: where it fails the document's backup does, a folder that may not be written to among the causes.
+    // The document's own command: where it fails the document's backup does, a folder that may not
+    // be written to among the causes.
     let login = world.endpoint(0).await?;
     let command = format!(
         "exec redis-cli {} \"$@\" --rdb /tmp/dump.rdb",
@@ -574,7 +586,8 @@ mod tests {
 
     #[test]
     fn the_namespaces_of_hosts_are_found() {
-        let text = "N='DNS:*.redis-headless.ai-kernel.svc.cluster.local,DNS:redis.ai-kernel.svc,DNS:localhost'\nkubectl apply -f a.svc.yaml -n mcp\nx.b.svc";
+        let text = "N='DNS:*.redis-headless.ai-kernel.svc.cluster.local,DNS:redis.ai-kernel.svc,\
+                    DNS:localhost'\nkubectl apply -f a.svc.yaml -n mcp\nx.b.svc";
         assert_eq!(
             namespaces_in_hosts(text).into_iter().collect::<Vec<_>>(),
             ["a", "ai-kernel", "b"]

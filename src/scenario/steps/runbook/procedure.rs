@@ -1,4 +1,5 @@
-//! Steps that run a document's own procedures on any manifests, and check the backups that they make.
+//! Steps that run a document's own procedures on any manifests, and check the backups that they
+//! make.
 
 use crate::{
     base::wait::{Look, Until},
@@ -32,7 +33,8 @@ pub(super) fn cli_flags(server: &Server, port: u16) -> String {
 }
 
 declare!(the_procedure_is_carried_out: MayAddPods, MayAddObjects, RunsDocString);
-/// Runs the commands below with variables for the names in these manifests, such as `$NAMESPACE` and `$REDIS_POD`.
+/// Runs the commands below with variables for the names in these manifests, such as `$NAMESPACE`
+/// and `$REDIS_POD`.
 #[when("the document's procedure is run")]
 async fn the_procedure_is_carried_out(world: &mut World, step: &gherkin::Step) -> Step {
     let mut block = quoted_block(world, step)?;
@@ -94,7 +96,8 @@ async fn the_procedure_is_carried_out(world: &mut World, step: &gherkin::Step) -
 }
 
 declare!(a_new_redis_has_every_write: ChecksBackup);
-/// Starts a separate Redis of the same image from this backup file, and reads back all acknowledged writes there.
+/// Starts a separate Redis of the same image from this backup file, and reads back all acknowledged
+/// writes there.
 #[then(expr = "a new Redis that loads {string} has every acknowledged write")]
 async fn a_new_redis_has_every_write(world: &mut World, file: String) -> Step {
     if world.stage.trust().is_confined() && file.contains('/') {
@@ -107,7 +110,8 @@ async fn a_new_redis_has_every_write(world: &mut World, file: String) -> Step {
     })?;
     let (redis, object, target) =
         (world.stage.redis()?, world.stage.redis_object()?, world.stage.target().await?);
-    let start = "until [ -f /backup/dump.rdb ]; do sleep 0.1; done; exec redis-server --dir /backup --protected-mode no";
+    let start = "until [ -f /backup/dump.rdb ]; do sleep 0.1; done; exec redis-server --dir \
+                 /backup --protected-mode no";
     let container = json!({
         "name": "redis", "image": object.at(&format!("{}/image", redis.container_pointer())), "command": ["sh", "-c", start],
         "volumeMounts": [{ "name": "backup", "mountPath": "/backup" }],
@@ -155,25 +159,29 @@ async fn a_new_redis_has_every_write(world: &mut World, file: String) -> Step {
 }
 
 declare!(the_restore_works: ChecksRestore);
-/// Reads back all acknowledged writes after a restore. If the data was neither deleted nor replaced, the scenario is not tested.
+/// Reads back all acknowledged writes after a restore. If the data was neither deleted nor
+/// replaced, the scenario is not tested.
 #[then("the restore brings back every acknowledged write")]
 async fn the_restore_works(world: &mut World) -> Step {
     check_restore(world, None).await
 }
 
 declare!(the_restore_works_or_is_ignored: ChecksRestore);
-/// For a document that gives no restore. If no write is back, the scenario is not tested; if only some are, it fails.
+/// For a document that gives no restore. If no write is back, the scenario is not tested; if only
+/// some are, it fails.
 #[then("the restore brings back every acknowledged write, or Redis ignores the file")]
 async fn the_restore_works_or_is_ignored(world: &mut World) -> Step {
     let reason = format!(
-        "{IGNORED}; add your own procedures to README.md as the blocks `# runbook: backup` and `# runbook: restore`"
+        "{IGNORED}; add your own procedures to README.md as the blocks `# runbook: backup` and `# \
+         runbook: restore`"
     );
     check_restore(world, Some(Failure::unsupported(Capability::Field("restore".into()), reason)))
         .await
 }
 
-const IGNORED: &str = "copying dump.rdb into the pod and restarting it restores nothing: Redis overwrites the file when it stops, \
-    and prefers its append-only file or its master's data when it starts";
+const IGNORED: &str = "copying dump.rdb into the pod and restarting it restores nothing: Redis \
+                       overwrites the file when it stops, and prefers its append-only file or its \
+                       master's data when it starts";
 
 impl World {
     /// Starts clients if the next check is that of a restore, and no step has deleted the data.

@@ -1,4 +1,5 @@
-//! Explains a restore that brought nothing back, from the commands of its procedures and the settings of Redis.
+//! Explains a restore that brought nothing back, from the commands of its procedures and the
+//! settings of Redis.
 
 use crate::scenario::steps::{Failure, World};
 
@@ -30,29 +31,28 @@ pub(super) async fn nothing_restored(world: &mut World) -> Failure {
     let file = world.setting("dbfilename").await.unwrap_or_default();
     let snapshot = format!("{directory}/{file}").to_lowercase();
 
-    let (cause, change) = match obstacle(
-        &world.state.get::<Procedures>().0,
-        &snapshot,
-        is_append_only,
-        saves,
-    ) {
-        None => return Failure::violated(NOTHING),
-        Some(Obstacle::AppendOnlyFile) => (
-            "Redis loads its append-only file and ignores the snapshot",
-            "Stop Redis and its replicas, copy the snapshot, and start Redis with `appendonly no`. \
-            Then run `CONFIG SET appendonly yes`, and let the rewrite finish before the next restart.",
-        ),
-        Some(Obstacle::SaveAtShutdown) => (
-            "Redis overwrites the snapshot when it stops",
-            "Stop Redis and its replicas before you copy the snapshot, so that nothing overwrites it.",
-        ),
-    };
+    let (cause, change) =
+        match obstacle(&world.state.get::<Procedures>().0, &snapshot, is_append_only, saves) {
+            None => return Failure::violated(NOTHING),
+            Some(Obstacle::AppendOnlyFile) => (
+                "Redis loads its append-only file and ignores the snapshot",
+                "Stop Redis and its replicas, copy the snapshot, and start Redis with `appendonly \
+                 no`. Then run `CONFIG SET appendonly yes`, and let the rewrite finish before the \
+                 next restart.",
+            ),
+            Some(Obstacle::SaveAtShutdown) => (
+                "Redis overwrites the snapshot when it stops",
+                "Stop Redis and its replicas before you copy the snapshot, so that nothing \
+                 overwrites it.",
+            ),
+        };
     Failure::violated(format!("{NOTHING}; {cause}"))
         .titled(&format!("the restore brings nothing back: {cause}"))
         .fixed_by(change)
 }
 
-/// Whether a command names another snapshot and then the one that Redis loads, which a built-in procedure calls `$DUMP`.
+/// Whether a command names another snapshot and then the one that Redis loads, which a built-in
+/// procedure calls `$DUMP`.
 fn copies_to(command: &str, snapshot: &str) -> bool {
     let mut after_source =
         command.split_whitespace().skip_while(|word| !word.contains(".rdb")).skip(1);

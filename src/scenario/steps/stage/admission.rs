@@ -1,4 +1,5 @@
-//! How clients of scenarios get past the manifests' network policies: by policies of their own, since policies add up.
+//! How clients of scenarios get past the manifests' network policies: by policies of their own,
+//! since policies add up.
 
 use crate::{
     manifest::{Object, Place, json, network_policy::Direction},
@@ -10,8 +11,8 @@ use serde_json::{Value, json};
 /// The end of our policies' names, each of which stands beside one of the manifests.
 const OURS: &str = "redis-conformance-client";
 
-/// Lets the client pod of the namespace out, and in to whom policies isolate there. Who else may connect is as the manifests say.
-/// Tells whether there was a policy to get past.
+/// Lets the client pod of the namespace out, and in to whom policies isolate there. Who else may
+/// connect is as the manifests say. Tells whether there was a policy to get past.
 pub(in crate::scenario::steps) async fn admit_clients(
     target: &dyn Target,
     namespace: &str,
@@ -32,7 +33,8 @@ pub(in crate::scenario::steps) async fn admit_clients(
     Ok(!theirs.is_empty())
 }
 
-/// Opens the way to a pod of ours with these labels. It plays a service outside the cluster, about which the policies say nothing.
+/// Opens the way to a pod of ours with these labels. It plays a service outside the cluster, about
+/// which the policies say nothing.
 pub(crate) async fn admit_to(
     target: &dyn Target,
     namespace: &str,

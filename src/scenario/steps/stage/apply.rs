@@ -14,8 +14,8 @@ use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
 impl Stage {
-    /// Applies objects, and before them the namespaces and storage classes that they use and that nothing makes; in a place that others
-    /// share once for all of them.
+    /// Applies objects, and before them the namespaces and storage classes that they use and that
+    /// nothing makes; in a place that others share once for all of them.
     pub(crate) async fn apply(&mut self, objects: &[Object]) -> Step {
         if self.set.is_some() {
             self.needs_real_configuration()?;
@@ -41,7 +41,8 @@ impl Stage {
                     .eq(objects.iter().map(|object| &object.json))
                 {
                     return Err(Failure::broken(
-                        "scenarios that are tagged @shared apply the same manifests, and this one others",
+                        "scenarios that are tagged @shared apply the same manifests, and this one \
+                         others",
                     ));
                 }
                 applied.clone()
@@ -63,14 +64,16 @@ impl Stage {
         self.remark_on(&applied, &all);
         for WithoutProgram { owner, container, .. } in &crashing {
             self.case.subject.remark(format!(
-                "{owner}, container {container}, does not start and was left out to test the rest; on a cluster it keeps its pod from being ready"
+                "{owner}, container {container}, does not start and was left out to test the \
+                 rest; on a cluster it keeps its pod from being ready"
             ));
         }
         applied.without_program.extend(crashing);
         Ok(applied)
     }
 
-    /// Applies objects as `kubectl` does, which goes on when one is refused. Only the refusal of `required` is a failure.
+    /// Applies objects as `kubectl` does, which goes on when one is refused. Only the refusal of
+    /// `required` is a failure.
     pub(in crate::scenario::steps) async fn apply_what_is_accepted(
         &mut self,
         objects: &[Object],
@@ -134,7 +137,10 @@ impl Stage {
                 continue;
             }
             let reason = reason.clone().unwrap_or_else(|| {
-                format!("nothing here stands for its image; in redis-conformance.yaml:  images: {{ \"{image}\": /path/to/program }}")
+                format!(
+                    "nothing here stands for its image; in redis-conformance.yaml:  images: {{ \
+                     \"{image}\": /path/to/program }}"
+                )
             });
             self.case
                 .subject
@@ -160,10 +166,12 @@ impl Stage {
         Ok(objects)
     }
 
-    /// Whether a step names a workload or sends to a Service. That application may need any other, so all start with Redis.
+    /// Whether a step names a workload or sends to a Service. That application may need any other,
+    /// so all start with Redis.
     fn names_an_application(&self) -> bool {
         let names_one = self.case.scenario.steps.iter().any(needs_applications);
-        // The steps of a built-in system start its example servers when they need them. A team's steps cannot.
+        // The steps of a built-in system start its example servers when they need them. A team's
+        // steps cannot.
         !self.case.is_built_in() && (names_one || self.has_own_code())
     }
 

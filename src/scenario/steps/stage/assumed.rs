@@ -1,4 +1,5 @@
-//! Collects what a scenario assumed, and what its verdict depends on. `base::assumption` decides what follows.
+//! Collects what a scenario assumed, and what its verdict depends on. `base::assumption` decides
+//! what follows.
 
 use crate::{
     base::assumption::{Assumption, Claim, Effect, Kind, Topic, hold},
@@ -73,7 +74,8 @@ pub(crate) fn records(stage: &Stage) -> Vec<Assumption> {
     if let Some((namespace, place)) = stage.set.as_ref().and_then(|set| set.inferred_namespace()) {
         let of_host = || {
             format!(
-                "the objects name no namespace, and ran in {namespace}, as the host name at {place} suggests"
+                "the objects name no namespace, and ran in {namespace}, as the host name at \
+                 {place} suggests"
             )
         };
         let text =
@@ -98,7 +100,8 @@ pub(crate) fn records(stage: &Stage) -> Vec<Assumption> {
     all
 }
 
-/// What limits the tick of a scenario whose steps have passed. A failure means that there is no tick.
+/// What limits the tick of a scenario whose steps have passed. A failure means that there is no
+/// tick.
 pub(crate) fn hold_pass(stage: &Stage) -> Step<Vec<Qualifier>> {
     let mut topics = topics_of_steps(stage);
     topics.push(Topic::Start);
@@ -150,7 +153,8 @@ pub(crate) fn is_stand_in(stage: &Stage, applied: &Applied, image: &str) -> bool
         && !Programs::is_configured(&stage.case.subject.config.images, image)
 }
 
-/// A record for each setting on which the image of a server would exit, and with which a stand-in starts.
+/// A record for each setting on which the image of a server would exit, and with which a stand-in
+/// starts.
 pub(crate) fn of_later_settings(image: &str, server: &Server) -> Vec<Assumption> {
     let config = &server.config;
     let settings = config.names().filter(|name| config.unknown(name).is_none());
@@ -165,7 +169,8 @@ pub(crate) fn of_later_settings(image: &str, server: &Server) -> Vec<Assumption>
     {
         let place = server.place_of_setting(name);
         let text = format!(
-            "{image} is too old for `{name}` ({place}), and only its stand-in starts with it; remove it, or use a later image"
+            "{image} is too old for `{name}` ({place}), and only its stand-in starts with it; \
+             remove it, or use a later image"
         );
         records.push(Assumption::new(Kind::OtherVersion, Effect::Decides, name, text));
     }
@@ -237,7 +242,8 @@ pub(crate) fn of_applied(stage: &Stage, applied: &Applied, objects: &[Object]) -
         && is_stand_in(stage, applied, image)
     {
         let text = format!(
-            "the root is read-only, and the run assumes that {image} declares /data as a volume; mount a volume there"
+            "the root is read-only, and the run assumes that {image} declares /data as a volume; \
+             mount a volume there"
         );
         records.push(Assumption::new(
             Kind::StandIn,
@@ -276,7 +282,8 @@ fn of_image(stage: &Stage, applied: &Applied, container: &Container<'_>) -> Opti
         }
         let name = BuiltImage::of(image).map_or_else(|| image.to_owned(), |built| built.name());
         let text = format!(
-            "the image {name} may be older than its sources; run `docker compose build` after each change"
+            "the image {name} may be older than its sources; run `docker compose build` after \
+             each change"
         );
         let record = Assumption::new(
             Kind::Caveat,
@@ -296,7 +303,8 @@ fn without_dockerfile(stage: &Stage, service: &Object, image: &str) -> Assumptio
     let name = service.written_name();
     let phrase = format!("without the Dockerfile of {name}");
     let text = format!(
-        "a stand-in for {image} ran {phrase}; run `docker compose build {name}`, and let the run use Docker's images"
+        "a stand-in for {image} ran {phrase}; run `docker compose build {name}`, and let the run \
+         use Docker's images"
     );
     if stage
         .roles()

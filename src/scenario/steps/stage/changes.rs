@@ -1,4 +1,5 @@
-//! Finds what a run changed in the manifests, by comparing the objects that it read with those that it applies.
+//! Finds what a run changed in the manifests, by comparing the objects that it read with those that
+//! it applies.
 
 use crate::{
     base::assumption::{Assumption, Effect, Kind},
@@ -52,7 +53,8 @@ pub(super) fn between(read: &ManifestSet, applied: &[Object]) -> Vec<Assumption>
     records
 }
 
-/// One record for each object that was made or changed to fit the cluster. `invented` says where that can decide a verdict.
+/// One record for each object that was made or changed to fit the cluster. `invented` says where
+/// that can decide a verdict.
 pub(super) fn stand_ins(written: &ManifestSet, completed: &ManifestSet) -> Vec<Assumption> {
     let written = Index::of(written);
     let mut records = Vec::new();
@@ -118,7 +120,8 @@ fn of_settings(read: &ManifestSet, changed: &ManifestSet) -> Vec<Assumption> {
 
 fn without_min_replicas(written: &str) -> Assumption {
     let text = format!(
-        "the run turned `{MIN_REPLICAS} {written}` off: with it, a Redis without replicas refuses every write"
+        "the run turned `{MIN_REPLICAS} {written}` off: with it, a Redis without replicas refuses \
+         every write"
     );
     Assumption::new(Kind::Caveat, Effect::Helps, format!("with `{MIN_REPLICAS}` turned off"), text)
 }
@@ -158,7 +161,8 @@ fn name(difference: &Difference) -> &str {
 mod tests {
     use super::*;
 
-    const POD: &str = "{apiVersion: v1, kind: Pod, metadata: {name: a}, spec: {hostname: a, containers: [{name: a, image: redis, args: [--hz, '5']}]}}";
+    const POD: &str = "{apiVersion: v1, kind: Pod, metadata: {name: a}, spec: {hostname: a, \
+                       containers: [{name: a, image: redis, args: [--hz, '5']}]}}";
 
     #[rstest::rstest]
     #[case("'5'", "'5'", &[])]

@@ -1,4 +1,5 @@
-//! Watches containers while they start, and turns the diagnosis of one that does not into the failure of a step.
+//! Watches containers while they start, and turns the diagnosis of one that does not into the
+//! failure of a step.
 
 use crate::{
     base::{
@@ -71,7 +72,8 @@ impl Stage {
         Err(self.not_started(object, &pod, &obstacle).await)
     }
 
-    /// A wait that ends when a start script of these workloads keeps calling a tool that the stand-in for its image lacks.
+    /// A wait that ends when a start script of these workloads keeps calling a tool that the
+    /// stand-in for its image lacks.
     pub(in crate::scenario::steps) async fn missing_tool(
         &mut self,
         workloads: BTreeSet<ObjectKey>,
@@ -143,7 +145,8 @@ impl Stage {
             Diagnosis::Runtime(text) => Failure::broken(text),
             Diagnosis::StandIn { lack, place } => needs_image(lack, &place),
             Diagnosis::NoTools { image, place } => needs_tools(&image, &place),
-            // A complete set has stand-ins for what it needs from outside, so there a missing object is a mistake.
+            // A complete set has stand-ins for what it needs from outside, so there a missing
+            // object is a mistake.
             Diagnosis::NotCreated { cause, place } if obstacle.missing && !self.is_complete => {
                 let text =
                     format!("{}, at {place}; add what is missing to the manifests", cause.text);

@@ -1,4 +1,5 @@
-//! Says what a team must supply for steps that drive an application through the HTTP API of an example server.
+//! Says what a team must supply for steps that drive an application through the HTTP API of an
+//! example server.
 
 use super::{
     Stage,
@@ -28,7 +29,8 @@ pub(crate) struct ExampleApi {
 }
 
 impl ExampleApi {
-    /// Fails without a wait if nothing runs in the container, or the example does and cannot work there.
+    /// Fails without a wait if nothing runs in the container, or the example does and cannot work
+    /// there.
     pub(crate) fn require(&self, stage: &mut Stage, id: &ContainerId) -> Step {
         let applied = stage.applied()?;
         let is_example = applied.fixtures.iter().any(|fixture| fixture.owner == id.workload);
@@ -40,7 +42,8 @@ impl ExampleApi {
             let why = without.reason.as_deref().unwrap_or("no program here stands for it");
             let entry = format!("images: {{ \"{}\": /path/to/program }}", without.image);
             let reason = format!(
-                "{why}; {}. In {FILE}, list it under `exempt`, or name a program with that API:  {entry}",
+                "{why}; {}. In {FILE}, list it under `exempt`, or name a program with that API:  \
+                 {entry}",
                 self.need()
             );
             return Err(Failure::unsupported(Capability::Program(without.image.clone()), reason));
@@ -62,7 +65,8 @@ impl ExampleApi {
         }
     }
 
-    /// The scenario is not tested, because the application lacks this API. That is no fault of the manifests.
+    /// The scenario is not tested, because the application lacks this API. That is no fault of the
+    /// manifests.
     pub(crate) fn missing(&self, seen: &str) -> Failure {
         let entries: Vec<String> = self
             .guarantees
@@ -70,8 +74,8 @@ impl ExampleApi {
             .map(|id| format!("      {id}: our application has another API"))
             .collect();
         Failure::skipped(format!(
-            "{}; {}. In {FILE}, name a program with that API under `images`, or exempt the guarantee:\n\
-            systems:\n  {}:\n    exempt:\n{}",
+            "{}; {}. In {FILE}, name a program with that API under `images`, or exempt the \
+             guarantee:\nsystems:\n  {}:\n    exempt:\n{}",
             self.need(),
             seen.replace('\n', " "),
             self.system,

@@ -1,4 +1,5 @@
-//! Leaves out an exporter that crashes. It keeps the pods of Redis from being ready, and would hide every other fault.
+//! Leaves out an exporter that crashes. It keeps the pods of Redis from being ready, and would hide
+//! every other fault.
 
 use crate::{
     manifest::{Object, Workload},
@@ -22,8 +23,8 @@ impl From<Crash> for Failure {
 }
 
 impl Stage {
-    /// The exporters that crashed in another scenario with the same manifests. A scenario about deploying them keeps them, unless it shares
-    /// its deployment.
+    /// The exporters that crashed in another scenario with the same manifests. A scenario about
+    /// deploying them keeps them, unless it shares its deployment.
     pub(super) fn exporters_to_leave_out(&self) -> Vec<WithoutProgram> {
         let mut crashes = self.case.subject.crashes();
         let keeps_them = self.case.is_tagged(DEPLOYS) && self.case.manner() != Manner::Looks;
@@ -44,7 +45,8 @@ impl Stage {
         crashes
     }
 
-    /// Records the exporters that crash beside a Redis or a Sentinel. Returns whether another attempt would leave out one that ran here.
+    /// Records the exporters that crash beside a Redis or a Sentinel. Returns whether another
+    /// attempt would leave out one that ran here.
     pub(in crate::scenario::steps) async fn find_crashing_exporters(&mut self) -> Step<bool> {
         if self.is_complete || self.case.mutant.is_some() || self.applied.is_none() {
             return Ok(false);
@@ -92,7 +94,8 @@ impl Stage {
             .any(|exporter| !applied.without_program.contains(exporter)))
     }
 
-    /// A step that needs an exporter which was left out fails by its crash; the target lacks nothing.
+    /// A step that needs an exporter which was left out fails by its crash; the target lacks
+    /// nothing.
     pub(in crate::scenario::steps) fn blame_exporter(&self, failure: Failure) -> Failure {
         match self
             .left_out_exporters()

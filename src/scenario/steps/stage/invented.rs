@@ -1,4 +1,5 @@
-//! Keeps the invented values of stand-ins from deciding a guarantee. Any password will do; a setting must be the user's.
+//! Keeps the invented values of stand-ins from deciding a guarantee. Any password will do; a
+//! setting must be the user's.
 
 use crate::{
     base::{
@@ -29,7 +30,8 @@ pub(crate) fn supply(key: &ObjectKey) -> String {
     format!("{key} is in no file: supply it by --with FILE")
 }
 
-/// Why a server cannot be tested whose config file is in no manifest. `written` are the roles without the stand-ins.
+/// Why a server cannot be tested whose config file is in no manifest. `written` are the roles
+/// without the stand-ins.
 pub(crate) fn invented_config(written: &Roles, server: &Server) -> Option<String> {
     let known = written.servers().find(|known| {
         (&known.id.workload, &known.id.name) == (&server.id.workload, &server.id.name)
@@ -53,7 +55,8 @@ fn words(line: &str) -> impl Iterator<Item = &str> {
     line.split(|letter: char| letter.is_whitespace() || "'\":,()".contains(letter))
 }
 
-/// The file that a container misses on a volume which its owner may have filled. A run has only an empty one.
+/// The file that a container misses on a volume which its owner may have filled. A run has only an
+/// empty one.
 fn missing_on_volume(
     written: &ManifestSet,
     workload: &ObjectKey,
@@ -84,7 +87,8 @@ fn missing_in(service: &Object) -> Option<Assumption> {
     }
     if let Some(folder) = service.partly_bound_folders().next() {
         let text = format!(
-            "it got only the top-level files of the folder that is bound at {folder}; put the others into its image"
+            "it got only the top-level files of the folder that is bound at {folder}; put the \
+             others into its image"
         );
         return Some(Assumption::hindering(Kind::Ignored, service.subject(), text));
     }
@@ -100,7 +104,8 @@ impl Stage {
             .collect())
     }
 
-    /// Skips the scenario if a variable that `matters`, given its container's name and its own, has an invented value.
+    /// Skips the scenario if a variable that `matters`, given its container's name and its own, has
+    /// an invented value.
     pub(crate) fn needs_real_variables(
         &self,
         workload: &ObjectKey,
@@ -143,7 +148,8 @@ impl Stage {
         Ok(())
     }
 
-    /// Skips the scenario if an application's settings for Redis are invented, other than its address and its credentials.
+    /// Skips the scenario if an application's settings for Redis are invented, other than its
+    /// address and its credentials.
     pub(super) fn needs_real_settings(&mut self, application: &ObjectKey) -> Step {
         self.needs_real_variables(application, |_, name| {
             has_any(name, &["REDIS"]) && !is_of_login(name) && !has_any(name, &ADDRESSES)
@@ -195,7 +201,8 @@ impl Stage {
             .map(invented)
     }
 
-    /// The stand-in that may be why a workload crashes. Redis takes any password; an application may check its credentials.
+    /// The stand-in that may be why a workload crashes. Redis takes any password; an application
+    /// may check its credentials.
     pub(super) fn record_of_crash(&self, workload: &ObjectKey) -> Step<Option<Assumption>> {
         let (set, is_redis) =
             (self.set()?, self.roles()?.servers().any(|server| server.id.workload == *workload));

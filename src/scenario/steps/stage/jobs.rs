@@ -49,7 +49,8 @@ pub(in crate::scenario::steps) struct Job {
     stand_ins: BTreeSet<String>,
 }
 
-/// The Job, CronJob or Compose service of this name. A service that Docker always restarts is no job.
+/// The Job, CronJob or Compose service of this name. A service that Docker always restarts is no
+/// job.
 pub(in crate::scenario::steps) fn find<'s>(set: &'s ManifestSet, name: &str) -> Step<&'s Object> {
     let ends = |workload: &Workload<'_>| {
         !workload.lasts()
@@ -62,7 +63,8 @@ pub(in crate::scenario::steps) fn find<'s>(set: &'s ManifestSet, name: &str) -> 
     )
 }
 
-/// Finds the job, and checks that the target can run it. What it refers to was applied with the manifests.
+/// Finds the job, and checks that the target can run it. What it refers to was applied with the
+/// manifests.
 pub(in crate::scenario::steps) async fn prepare(world: &mut World, name: &str) -> Step<Job> {
     let stage = &mut world.stage;
     let (set, key) = (stage.set()?, find(stage.written()?.as_ref(), name)?.key());
@@ -136,7 +138,8 @@ impl Job {
         job
     }
 
-    /// Runs it once, without retries. Returns the exit code and the log of the container that failed, or else 0 and all logs.
+    /// Runs it once, without retries. Returns the exit code and the log of the container that
+    /// failed, or else 0 and all logs.
     pub(in crate::scenario::steps) async fn run(&self, target: &dyn Target) -> Step<(i32, String)> {
         let job = self.instance();
         target.apply(std::slice::from_ref(&job)).await?;
@@ -232,7 +235,8 @@ fn failed_container(pod: &Value) -> Option<ContainerStatus<'_>> {
 }
 
 impl Stage {
-    /// The Compose services that a step of the scenario runs as a job. Started with the others, they would run before their step.
+    /// The Compose services that a step of the scenario runs as a job. Started with the others,
+    /// they would run before their step.
     pub(super) fn services_run_as_jobs(&self) -> Step<Vec<ObjectKey>> {
         let (set, roles) = (self.set()?, self.roles()?);
         let names = self.case.scenario.steps.arguments(Property::RunsJob);

@@ -1,4 +1,5 @@
-//! Holds a job back until network policies know its pod. A second attempt would not help: its pod is new again.
+//! Holds a job back until network policies know its pod. A second attempt would not help: its pod
+//! is new again.
 
 use super::live::{describe, pods_of};
 use crate::{
@@ -34,7 +35,8 @@ pub(super) fn add(job: &mut Object, redis: &Endpoint) {
     pod["initContainers"] = [&[container], list(pod, "/initContainers")].concat().into();
 }
 
-/// Returns when that container has ended, so that its time does not count for the job's deadline. A Job without one returns at once.
+/// Returns when that container has ended, so that its time does not count for the job's deadline. A
+/// Job without one returns at once.
 pub(super) async fn wait(target: &dyn Target, job: &Object) -> Step {
     if job.json["spec"]["template"]["spec"]["initContainers"][0]["name"] != CONTAINER {
         return Ok(());

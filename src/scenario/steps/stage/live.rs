@@ -27,7 +27,8 @@ pub(crate) async fn pods_of(target: &dyn Target, workload: &ObjectKey) -> Step<V
 }
 
 impl Stage {
-    /// Waits until `is_done` accepts the workload's pods and the number that it asks for. A container that cannot start ends the wait.
+    /// Waits until `is_done` accepts the workload's pods and the number that it asks for. A
+    /// container that cannot start ends the wait.
     pub(crate) async fn await_pods(
         &mut self,
         key: &ObjectKey,
@@ -159,7 +160,8 @@ pub(in crate::scenario::steps) fn last_event(events: &[Value], key: &ObjectKey) 
     })
 }
 
-/// The last event about this pod, with its reason, and not about an earlier one of its name, as a StatefulSet makes them.
+/// The last event about this pod, with its reason, and not about an earlier one of its name, as a
+/// StatefulSet makes them.
 pub(in crate::scenario::steps) fn last_event_of(events: &[Value], pod: &Value) -> String {
     last(events, &key_of(pod), |about| about["uid"] == pod["metadata"]["uid"])
 }
@@ -179,7 +181,8 @@ fn words(event: &Value) -> String {
     )
 }
 
-/// Whether an object makes the pods of the workload: it is the workload, or its replica set or job, `name-hash`.
+/// Whether an object makes the pods of the workload: it is the workload, or its replica set or job,
+/// `name-hash`.
 fn makes(workload: &ObjectKey, object: &Value) -> bool {
     let (kind, name) =
         (object["kind"].as_str().unwrap_or_default(), object["name"].as_str().unwrap_or_default());

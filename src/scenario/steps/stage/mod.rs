@@ -183,7 +183,8 @@ impl Stage {
         Ok(applications)
     }
 
-    /// What the applications do with a Redis. A feature says itself what matters, so only a step states a use for it.
+    /// What the applications do with a Redis. A feature says itself what matters, so only a step
+    /// states a use for it.
     pub(in crate::scenario::steps) fn usage(
         &self,
         applications: &Applications,
@@ -223,7 +224,8 @@ impl Stage {
         Ok(target)
     }
 
-    /// The target for the `kubectl` of a runbook. What it applies is changed to fit the cluster, as the manifests were.
+    /// The target for the `kubectl` of a runbook. What it applies is changed to fit the cluster, as
+    /// the manifests were.
     pub(in crate::scenario::steps) async fn target_of_runbooks(&mut self) -> Step<Arc<dyn Target>> {
         let target = self.target().await?;
         let (Some(unrecorded), Some(_)) = (&self.unrecorded, &self.applied) else {

@@ -1,4 +1,5 @@
-//! Resolves the names of workloads and Services in steps: `shop`, `store/shop`, `deployment/shop`, `shop:http`.
+//! Resolves the names of workloads and Services in steps: `shop`, `store/shop`, `deployment/shop`,
+//! `shop:http`.
 
 use crate::{
     manifest::{
@@ -10,7 +11,8 @@ use crate::{
 
 const DEFAULT_CONTAINER: &str = "/metadata/annotations/kubectl.kubernetes.io~1default-container";
 
-/// The workload and the container that `NAME` or `NAME:CONTAINER` means. The default container is that of `kubectl exec`.
+/// The workload and the container that `NAME` or `NAME:CONTAINER` means. The default container is
+/// that of `kubectl exec`.
 pub(in crate::scenario::steps) fn workload<'s>(
     set: &'s ManifestSet,
     name: &str,
@@ -85,7 +87,8 @@ pub(in crate::scenario::steps) fn redis<'s>(
     only("Redis", name, &workloads)
 }
 
-/// The claim template of a StatefulSet that a name means: its own, `data`, or that of a pod's claim, `data-redis-0`.
+/// The claim template of a StatefulSet that a name means: its own, `data`, or that of a pod's
+/// claim, `data-redis-0`.
 pub(in crate::scenario::steps) fn claim_template<'s>(
     stateful_set: &'s Object,
     name: &str,
@@ -139,9 +142,11 @@ mod tests {
     const SET: &str = "
 {apiVersion: v1, kind: Service, metadata: {name: shop, namespace: a}, spec: {ports: [{port: 80}]}}
 ---
-{apiVersion: v1, kind: Service, metadata: {name: shop, namespace: b}, spec: {ports: [{port: 81, name: http}, {port: 82, name: admin}]}}
+{apiVersion: v1, kind: Service, metadata: {name: shop, namespace: b}, spec: {ports: [{port: 81, \
+                       name: http}, {port: 82, name: admin}]}}
 ---
-{apiVersion: batch/v1, kind: Job, metadata: {name: shop}, spec: {template: {spec: {containers: [{name: once}]}}}}
+{apiVersion: batch/v1, kind: Job, metadata: {name: shop}, spec: {template: {spec: {containers: \
+                       [{name: once}]}}}}
 ---
 apiVersion: v1
 kind: Pod

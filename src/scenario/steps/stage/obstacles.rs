@@ -1,4 +1,5 @@
-//! What stands in the way of any set's Redis, read from its manifests before anything is waited for; each with its place.
+//! What stands in the way of any set's Redis, read from its manifests before anything is waited
+//! for; each with its place.
 
 use crate::{
     base::assumption::{Assumption, Kind, Topic},
@@ -38,7 +39,8 @@ pub(in crate::scenario::steps) fn without_redis(set: &ManifestSet) -> String {
     format!("no container of these manifests runs Redis; they hold {}{more}", some.join(", "))
 }
 
-/// Names the first file in the container's command whose ConfigMap or Secret the set lacks. With an empty stand-in, no Redis starts.
+/// Names the first file in the container's command whose ConfigMap or Secret the set lacks. With an
+/// empty stand-in, no Redis starts.
 fn missing_start(set: &ManifestSet, id: &ContainerId) -> Option<String> {
     let object = set.get(&id.workload)?;
     let container =
@@ -117,8 +119,8 @@ impl Stage {
         Ok(names.find_map(|name| applied.left_out(workload, &name)).cloned())
     }
 
-    /// A program must stand for the images of what was applied; where it is a fixture of ours, the verdict says so. `program` is what the
-    /// user's own would be called.
+    /// A program must stand for the images of what was applied; where it is a fixture of ours, the
+    /// verdict says so. `program` is what the user's own would be called.
     pub(crate) fn has_a_program(&mut self, workload: &ObjectKey, program: &str) -> Step {
         self.may_start(workload)?;
         let applied = self.applied()?;
@@ -159,14 +161,18 @@ pub(super) fn needed<'s>(set: &'s ManifestSet, roles: &Roles, redis: &Redis) -> 
         .collect()
 }
 
-/// The failure of a role for whose image there is no program here; `program` is what it would be called.
+/// The failure of a role for whose image there is no program here; `program` is what it would be
+/// called.
 pub(in crate::scenario::steps) fn missing_image(
     without: &WithoutProgram,
     program: &str,
 ) -> Failure {
     let WithoutProgram { image, reason, .. } = without;
     let reason = reason.clone().unwrap_or_else(|| {
-        format!("no program here stands for it; name one in redis-conformance.yaml:  images: {{ \"{image}\": /path/to/{program} }}")
+        format!(
+            "no program here stands for it; name one in redis-conformance.yaml:  images: {{ \
+             \"{image}\": /path/to/{program} }}"
+        )
     });
     Failure::unsupported(Capability::Program(image.clone()), reason)
 }
@@ -187,9 +193,10 @@ mod tests {
 
     #[test]
     fn a_start_script_in_no_file_is_named() {
-        let text =
-            without_redis(&set("{apiVersion: v1, kind: Pod, metadata: {name: r}, spec: {volumes: [{name: c, configMap: {name: c}}],
-  containers: [{name: r, image: 'redis:7', command: [/c/start.sh, redis-server], volumeMounts: [{name: c, mountPath: /c}]}]}}"));
+        let text = without_redis(&set("{apiVersion: v1, kind: Pod, metadata: {name: r}, spec: \
+                                       {volumes: [{name: c, configMap: {name: c}}],
+  containers: [{name: r, image: 'redis:7', command: [/c/start.sh, redis-server], volumeMounts: \
+                                       [{name: c, mountPath: /c}]}]}}"));
         assert!(
             text.starts_with("/c/start.sh (redis.yaml:2:") && text.ends_with("--with FILE"),
             "{text}"

@@ -10,7 +10,8 @@ use crate::{
 };
 
 impl Stage {
-    /// Where the manifests decide on one of these settings: the line that sets it, else the config file or the container of Redis.
+    /// Where the manifests decide on one of these settings: the line that sets it, else the config
+    /// file or the container of Redis.
     pub(crate) fn place_of_setting(&self, names: &[&str]) -> Option<Place> {
         let role = self.redis().ok()?.role;
         let written = names.iter().find(|name| role.server.config.setting(name).is_some());
@@ -22,7 +23,8 @@ impl Stage {
         self.redis().ok().map(|redis| redis.role.data.place)
     }
 
-    /// The failure for data that is gone after a restart, with the line and the fix of the rule that predicts such a loss.
+    /// The failure for data that is gone after a restart, with the line and the fix of the rule
+    /// that predicts such a loss.
     pub(crate) fn blame_persistence(&self, failure: Failure) -> Step<Failure> {
         let set = self.set()?;
         let applications = self.applications()?;
@@ -72,7 +74,8 @@ impl Stage {
         )
     }
 
-    /// The line that sets this option of the Sentinels, or else the one that makes them monitor the master.
+    /// The line that sets this option of the Sentinels, or else the one that makes them monitor the
+    /// master.
     pub(in crate::scenario::steps) fn place_of_sentinel_option(&self, name: &str) -> Option<Place> {
         let read = self
             .roles()
@@ -87,7 +90,8 @@ impl Stage {
             .or_else(|| self.place_of_monitor())
     }
 
-    /// Where a field stands of the first object that belongs to Redis in this way; its workload where there is none.
+    /// Where a field stands of the first object that belongs to Redis in this way; its workload
+    /// where there is none.
     pub(in crate::scenario::steps) fn place_around(
         &self,
         belongs: impl Fn(&Redis) -> Vec<ObjectKey>,

@@ -39,7 +39,8 @@ pub(crate) fn file_near(tree: &Path, name: &str) -> PathBuf {
 }
 
 impl Stage {
-    /// Takes the set of that name, `.` being the system's own, changes it if the case is a mutant's, and keeps it with its stand-ins.
+    /// Takes the set of that name, `.` being the system's own, changes it if the case is a
+    /// mutant's, and keeps it with its stand-ins.
     pub(crate) async fn take_set(&mut self, name: &str) -> Step<Arc<ManifestSet>> {
         let set = self.rendered(name).await?;
         let written = self.mutate(self.case.subject.starts.repaired(set))?;

@@ -1,4 +1,5 @@
-//! Gives the manifests of a system stand-ins for what is outside their files, and remembers what the files said.
+//! Gives the manifests of a system stand-ins for what is outside their files, and remembers what
+//! the files said.
 
 use crate::{
     manifest::{
@@ -36,17 +37,20 @@ pub(super) struct StandIns {
 
 impl StandIns {
     fn complete(&self, objects: Vec<Object>) -> Completed {
-        // A missing class is made when the set is applied, because a scenario may be about its absence.
+        // A missing class is made when the set is applied, because a scenario may be about its
+        // absence.
         let named = classes(&objects)
             .map(|name| json!({ "metadata": { "name": name } }))
             .filter(|_| !self.classes.is_empty());
         let classes: Vec<Value> = self.classes.iter().cloned().chain(named).collect();
-        // Volumes behave as the cluster's own: a guess at a cloud's disks must not decide a guarantee.
+        // Volumes behave as the cluster's own: a guess at a cloud's disks must not decide a
+        // guarantee.
         let surroundings = Surroundings { nodes: &self.nodes, classes: &classes, has_disks: false };
         complete(&ManifestSet { objects, remarks: Vec::new() }, &surroundings)
     }
 
-    /// Objects that a runbook applies over the `written` set, with the same changes as that set got.
+    /// Objects that a runbook applies over the `written` set, with the same changes as that set
+    /// got.
     pub(super) fn fit(&self, written: &[Object], objects: &[Object]) -> Vec<Object> {
         let mut all = by_key(written.iter().chain(objects).cloned());
         all.retain(|key, _| !self.unapplied.contains(key));
@@ -63,7 +67,8 @@ fn by_key(objects: impl IntoIterator<Item = Object>) -> BTreeMap<ObjectKey, Obje
 }
 
 impl Stage {
-    /// The whole set with its stand-ins. Unrelated objects stay in it for checks to read, and `apply` leaves them out.
+    /// The whole set with its stand-ins. Unrelated objects stay in it for checks to read, and
+    /// `apply` leaves them out.
     pub(super) async fn with_stand_ins(
         &mut self,
         written: &Arc<ManifestSet>,
@@ -83,7 +88,8 @@ impl Stage {
             .cloned()
             .collect();
         let mut existing = self.created_by_earlier_steps(written).await?;
-        // `apply` makes missing namespaces. An existing cluster has its own priority classes, and the run may not add any.
+        // `apply` makes missing namespaces. An existing cluster has its own priority classes, and
+        // the run may not add any.
         let mut named: BTreeSet<(&str, &str)> =
             related.iter().map(|object| ("Namespace", object.namespace())).collect();
         if target.capability(Capability::StorageClasses).await.is_err() {
@@ -131,7 +137,8 @@ impl Stage {
         Ok(Arc::new(set))
     }
 
-    /// A user's own features may rely on any object, so only built-in documents have unrelated ones.
+    /// A user's own features may rely on any object, so only built-in documents have unrelated
+    /// ones.
     fn unrelated(&self, written: &ManifestSet) -> Step<BTreeSet<ObjectKey>> {
         let Some(system) = self.case.built_in() else { return Ok(BTreeSet::new()) };
         let (set, roles) = (self.set()?, self.roles()?);
@@ -170,7 +177,8 @@ impl Stage {
         Ok(())
     }
 
-    /// The remarks of a target, with one line in place of those about unrelated objects that were applied for a user's own features.
+    /// The remarks of a target, with one line in place of those about unrelated objects that were
+    /// applied for a user's own features.
     pub(super) fn condensed(&self, remarks: &[String]) -> Vec<String> {
         let mut remarks = remarks.to_vec();
         // Only a team's scenario applies unrelated objects, because its steps may need any.
@@ -221,7 +229,9 @@ mod tests {
 
     #[test]
     fn what_a_runbook_applies_fits_the_nodes_and_replaces_no_secret() {
-        let text = "{ apiVersion: v1, kind: Pod, metadata: { name: a }, spec: { nodeSelector: { pool: db }, containers: [{ name: a, envFrom: [{ secretRef: { name: tls } }] }] } }
+        let text = "{ apiVersion: v1, kind: Pod, metadata: { name: a }, spec: { nodeSelector: { \
+                    pool: db }, containers: [{ name: a, envFrom: [{ secretRef: { name: tls } }] \
+                    }] } }
 ---
 { apiVersion: networking.k8s.io/v1, kind: Ingress, metadata: { name: blog } }";
         let objects = ManifestSet::parse(text, "a.yaml").expect("manifests").objects;

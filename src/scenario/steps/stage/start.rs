@@ -1,4 +1,5 @@
-//! Shares what the first start of a scenario came to with the others: a certain failure is awaited once, and its repair is tried next.
+//! Shares what the first start of a scenario came to with the others: a certain failure is awaited
+//! once, and its repair is tried next.
 
 use crate::{
     base::{wait, wait::Poll},
@@ -27,7 +28,8 @@ const BACK_OFFS: Duration = Duration::from_secs(35);
 const STAYS_UP: Duration = Duration::from_secs(3);
 
 impl World {
-    /// Runs the scenario's first start, unless another scenario shows before it ends that it must fail, or finds a repair.
+    /// Runs the scenario's first start, unless another scenario shows before it ends that it must
+    /// fail, or finds a repair.
     pub(in crate::scenario::steps) async fn first_start_by(
         &mut self,
         start: impl AsyncFnOnce(&mut Self) -> Step,
@@ -88,7 +90,8 @@ impl World {
 }
 
 impl Stage {
-    /// Ends an attempt whose manifests have a fault that another scenario has confirmed. It runs again in the next round.
+    /// Ends an attempt whose manifests have a fault that another scenario has confirmed. It runs
+    /// again in the next round.
     pub(in crate::scenario::steps) fn leave_to_repaired_copy(&mut self) -> Failure {
         self.has_failed_to_start = true;
         Failure::skipped("the manifests did not start for another scenario")
@@ -149,7 +152,8 @@ impl Stage {
         Ok(())
     }
 
-    /// Records an error for each container that crash-loops beside a Redis which runs. Without Redis, its crash may be a consequence.
+    /// Records an error for each container that crash-loops beside a Redis which runs. Without
+    /// Redis, its crash may be a consequence.
     async fn record_crashing_sidecars(&mut self) -> Step {
         let (set, roles) = (self.set()?, self.roles()?);
         for id in roles.redis.iter().map(|redis| &redis.server.id) {
@@ -180,7 +184,8 @@ impl Stage {
         Ok(())
     }
 
-    /// The pods in which this Redis runs, once each sidecar that has exited either crash-loops or stays up.
+    /// The pods in which this Redis runs, once each sidecar that has exited either crash-loops or
+    /// stays up.
     async fn pods_after_restarts(
         &mut self,
         redis: &ContainerId,

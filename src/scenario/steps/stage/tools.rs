@@ -1,4 +1,5 @@
-//! Finds the commands of a container for which a stand-in runs a tool of this machine, where the image has another one or none.
+//! Finds the commands of a container for which a stand-in runs a tool of this machine, where the
+//! image has another one or none.
 
 use crate::{
     base::{
@@ -14,24 +15,31 @@ use crate::{
     targets::image::shell::{self, is_on_machine},
 };
 
-/// Tools that do the same in GNU and BusyBox, each with the letters of the options for which that holds.
-const PORTABLE: &str = "awk:Fv base64:dw basename: cat: chgrp:R chmod:R chown:Rh cp:LRafprv cut:cdf date:u dirname: expr: false: \
-    grep:ABCEFceimnoqsvwx head:cn hostname:fis id:gnu ln:fns ls:Aal md5sum: mkdir:mp mktemp:d mv:f printenv: pwd: rm:Rfrv rmdir: \
-    sed:Eeinr seq: sha1sum: sha256sum: sleep: sort:nru sync: tail:cfn tee:a touch: tr:cds true: uniq:c wc:clw whoami: \
-    flock:nsux readlink:f stat:Lc uname:amnrs xargs:Inr";
+/// Tools that do the same in GNU and BusyBox, each with the letters of the options for which that
+/// holds.
+const PORTABLE: &str = "awk:Fv base64:dw basename: cat: chgrp:R chmod:R chown:Rh cp:LRafprv \
+                        cut:cdf date:u dirname: expr: false: grep:ABCEFceimnoqsvwx head:cn \
+                        hostname:fis id:gnu ln:fns ls:Aal md5sum: mkdir:mp mktemp:d mv:f \
+                        printenv: pwd: rm:Rfrv rmdir: sed:Eeinr seq: sha1sum: sha256sum: sleep: \
+                        sort:nru sync: tail:cfn tee:a touch: tr:cds true: uniq:c wc:clw whoami: \
+                        flock:nsux readlink:f stat:Lc uname:amnrs xargs:Inr";
 /// The shell of BusyBox has these, and that of Debian does not.
 const ONLY_IN_ASH: [&str; 3] = ["[[", "let", "source"];
 /// Besides the portable ones, every Debian has these, from its required packages.
-const IN_DEBIAN: &str = "[ apt apt-get bash chroot cmp comm dash dd df diff du echo egrep env fgrep find fold getconf getent getopt groups \
-    gunzip gzip install join kill mkfifo mountpoint nice nl nohup nproc numfmt od paste perl pidof printf realpath rev setpriv setsid sh \
-    sha512sum shuf split stdbuf su tac tar test timeout truncate unlink which yes zcat";
+const IN_DEBIAN: &str = "[ apt apt-get bash chroot cmp comm dash dd df diff du echo egrep env \
+                         fgrep find fold getconf getent getopt groups gunzip gzip install join \
+                         kill mkfifo mountpoint nice nl nohup nproc numfmt od paste perl pidof \
+                         printf realpath rev setpriv setsid sh sha512sum shuf split stdbuf su tac \
+                         tar test timeout truncate unlink which yes zcat";
 /// Scripts often call these, and the official images on Debian do not have them.
-const NOT_IN_DEBIAN: &str = "curl dig envsubst host ip jq kubectl nc netstat nslookup pgrep ping pkill ps python python3 ss sudo sysctl wget";
+const NOT_IN_DEBIAN: &str = "curl dig envsubst host ip jq kubectl nc netstat nslookup pgrep ping \
+                             pkill ps python python3 ss sudo sysctl wget";
 const NOT_IN_ALPINE: &str = "bash curl dig envsubst jq kubectl perl python python3 sudo";
 /// These install a tool, or ask whether there is one.
 const FINDS_TOOLS: [&str; 6] = ["apk", "apt", "apt-get", "command", "type", "which"];
 
-/// The record for a container that runs on a stand-in; `None` if its commands do the same as in the image.
+/// The record for a container that runs on a stand-in; `None` if its commands do the same as in the
+/// image.
 pub(super) fn record(
     set: &ManifestSet,
     container: &Container<'_>,
@@ -46,7 +54,8 @@ pub(super) fn record(
     let index = Index::of(set);
     if let Some(tool) = missing_at_start(&index, container, is_of_server) {
         let text = format!(
-            "{written} has no {tool}, and its stand-in has; do without it, or run with access to the registry"
+            "{written} has no {tool}, and its stand-in has; do without it, or run with access to \
+             the registry"
         );
         return Some(Assumption::new(Kind::StandIn, Effect::Decides, written, text));
     }
@@ -75,14 +84,16 @@ pub(super) fn record(
         ""
     };
     let text = format!(
-        "{written} may lack {tools} of this machine, or behave differently; {install}run with access to the registry"
+        "{written} may lack {tools} of this machine, or behave differently; {install}run with \
+         access to the registry"
     );
     let record =
         Assumption::new(Kind::StandIn, Effect::Helps, format!("this machine's {tools}"), text);
     Some(if is_of_server { record } else { record.in_application() })
 }
 
-/// A tool of this machine without which the container may not start, and which an official image does not have.
+/// A tool of this machine without which the container may not start, and which an official image
+/// does not have.
 fn missing_at_start(
     set: &Index<'_>,
     container: &Container<'_>,
@@ -143,7 +154,8 @@ fn is_portable(command: &Command) -> bool {
     }
 }
 
-/// A value that only the container knows is shown as the `$(…)` that makes it, whose backslashes are not in the value.
+/// A value that only the container knows is shown as the `$(…)` that makes it, whose backslashes
+/// are not in the value.
 fn has_escape(word: &str) -> bool {
     let Some((before, rest)) = word.split_once("$(") else { return word.contains('\\') };
     before.contains('\\') || rest.rsplit_once(')').is_some_and(|(_, after)| after.contains('\\'))

@@ -1,4 +1,5 @@
-//! The live Redis of a scenario: its pods, its container, whether it is ready, and what stands in its way.
+//! The live Redis of a scenario: its pods, its container, whether it is ready, and what stands in
+//! its way.
 
 use crate::{
     manifest::{
@@ -79,7 +80,8 @@ impl Redis {
                     .collect();
                 // Which of them the document means is not known: none of them was tried.
                 return Err(Failure::skipped(format!(
-                    "{} containers run Redis, and the scenario speaks of one: {}; choose it with `Given Redis \"NAME\" runs`",
+                    "{} containers run Redis, and the scenario speaks of one: {}; choose it with \
+                     `Given Redis \"NAME\" runs`",
                     several.len(),
                     names.join(", ")
                 )));
@@ -130,7 +132,8 @@ impl Stage {
             .ok_or_else(|| Failure::broken(format!("{workload} is not in its set")))
     }
 
-    /// The passwords that any container of this one's pod is given: an init container may write the configuration.
+    /// The passwords that any container of this one's pod is given: an init container may write the
+    /// configuration.
     pub(in crate::scenario::steps) fn passwords_in_pod(
         &self,
         id: &roles::ContainerId,
@@ -204,7 +207,8 @@ spec: {{selector: {{app: {name}}}, ports: [{{port: 6379}}]}}
 apiVersion: v1
 kind: Pod
 metadata: {{name: {name}, namespace: {namespace}, labels: {{app: {name}}}}}
-spec: {{containers: [{{name: redis, image: 'redis:7.0', command: [sh, -c, 'exec redis-server {options}']}}]}}
+spec: {{containers: [{{name: redis, image: 'redis:7.0', command: [sh, -c, 'exec redis-server \
+                 {options}']}}]}}
 "
             )
         });

@@ -19,7 +19,8 @@ async fn redis_is_used_as(world: &mut World, kind: words::Use) -> Step {
     Ok(())
 }
 
-/// Connects as each application of the manifests is configured to: with its address, its login and its labels.
+/// Connects as each application of the manifests is configured to: with its address, its login and
+/// its labels.
 #[then("every application reaches Redis")]
 async fn every_application_reaches_redis(world: &mut World) -> Step {
     let run = recovered_run(world).await?;
@@ -39,7 +40,8 @@ async fn every_application_reaches_redis(world: &mut World) -> Step {
         return Err(Failure::violated(&first.text).with_findings(errors));
     }
     if run.has_faults() || world.fault.has_acted_before(world.step) {
-        let reason = "a test client connected with the settings of each application, which does not show that the application reconnects";
+        let reason = "a test client connected with the settings of each application, which does \
+                      not show that the application reconnects";
         caveat::add(world, "if the applications reconnect", reason);
     }
     let untried = clients_of_other_controllers(world.stage.set()?.as_ref(), &plan.redis.server);
@@ -69,7 +71,8 @@ async fn every_application_reaches_redis(world: &mut World) -> Step {
     }
 }
 
-/// The custom resources, such as a Rollout, whose pods name a Service of this Redis or mention Redis in its namespace.
+/// The custom resources, such as a Rollout, whose pods name a Service of this Redis or mention
+/// Redis in its namespace.
 fn clients_of_other_controllers(set: &ManifestSet, redis: &Server) -> Vec<String> {
     set.objects
         .iter()

@@ -79,7 +79,8 @@ pub(super) async fn deploy_needed(world: &mut World) -> Step {
     deployed
 }
 
-/// Lets the first event of a Redis start alone. Returns how that went, and the lock if this event is the first.
+/// Lets the first event of a Redis start alone. Returns how that went, and the lock if this event
+/// is the first.
 async fn first_start(world: &World) -> (FirstStart, Option<OwnedMutexGuard<FirstStart>>) {
     let case = &world.stage.case;
     // The other events deploy other manifests, or on other volumes.
@@ -196,7 +197,8 @@ pub(super) async fn objects_to_apply(world: &mut World) -> Step<Option<Vec<Objec
         let (key, place) = (object.key(), object.place_of("/spec/replicas"));
         if peers(&roles, &redis.role).iter().any(|(peer, _)| peer.id.workload == key) {
             let reason = format!(
-                "{key} asks for {pods} pods ({place}) and the limit is {MAX_PODS}: supply a smaller copy by --with FILE"
+                "{key} asks for {pods} pods ({place}) and the limit is {MAX_PODS}: supply a \
+                 smaller copy by --with FILE"
             );
             return Err(Failure::skipped(reason).standing_at([place]));
         }

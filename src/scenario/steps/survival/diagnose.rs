@@ -22,7 +22,8 @@ pub(in crate::scenario::steps) fn unless_stalled(run: &Run, failure: Failure) ->
     failure.stalled_if(run.stall().map(|stall| format!("{STALLED} ({stall})")))
 }
 
-/// Whether a single Redis lost writes from before the fault, in a scenario that has only clients that keep writing.
+/// Whether a single Redis lost writes from before the fault, in a scenario that has only clients
+/// that keep writing.
 fn lost_earlier_writes(observation: &Observation, shard: usize) -> bool {
     let (shard, fault_ms) =
         (&observation.shards[shard], observation.faults.first().map_or(0, |fault| fault.at_ms));
@@ -130,7 +131,8 @@ pub(in crate::scenario::steps) async fn lost(
     failure.pointing_to(procedure.or_else(|| world.stage.place_of_data()))
 }
 
-/// Why Redis lost keys that an application wrote. Empty unless it restarted with fewer keys, and its storage could not keep them.
+/// Why Redis lost keys that an application wrote. Empty unless it restarted with fewer keys, and
+/// its storage could not keep them.
 pub(in crate::scenario::steps) async fn causes_of_lost_keys(world: &World) -> Step<Vec<Finding>> {
     let allows_loss = world.grounds.allows_loss || world.grounds.data_was_deleted;
     let Some(run) = world.engine.run.as_ref().filter(|run| run.has_faults() && !allows_loss) else {

@@ -57,7 +57,8 @@ pub(in crate::scenario::steps) async fn record(world: &mut World, run: &Run) {
         if finding.severity == Severity::Error {
             case.subject.starts.record_error(finding, None);
         } else if rules::is_unformed_cluster(&finding) {
-            // The run may be why the set-up failed. Its records decide the verdicts, and this shows the log.
+            // The run may be why the set-up failed. Its records decide the verdicts, and this shows
+            // the log.
             case.subject
                 .starts
                 .record_error(Finding { severity: Severity::Warning, ..finding }, None);
@@ -95,7 +96,8 @@ fn settings_of_later_versions(world: &World, run: &Run) -> Vec<Assumption> {
     records
 }
 
-/// `has_acted` says that a `When` step came before this start. The scenario then tests its own way to deploy.
+/// `has_acted` says that a `When` step came before this start. The scenario then tests its own way
+/// to deploy.
 fn assumptions(case: &Case, observation: &Observation, has_acted: bool) -> Vec<Assumption> {
     let effect = |is_about_it: bool| {
         if is_about_it || case.is_tagged(DEPLOYS) { Effect::Decides } else { Effect::Helps }
@@ -104,7 +106,8 @@ fn assumptions(case: &Case, observation: &Observation, has_acted: bool) -> Vec<A
 
     for start in &observation.early_starts {
         let text = format!(
-            "{} failed at first, and the run started it again after Redis; let its script wait for Redis",
+            "{} failed at first, and the run started it again after Redis; let its script wait \
+             for Redis",
             start.workload
         );
         records.push(Assumption::new(
@@ -117,8 +120,12 @@ fn assumptions(case: &Case, observation: &Observation, has_acted: bool) -> Vec<A
 
     if observation.formed_cluster {
         let text = match &observation.failed_job {
-            Some((name, _)) => format!("{name} did not form the Cluster, so the run did; its log is in the evidence"),
-            None => "the run formed the Cluster, because nothing that ran here does; add a job that forms it".to_owned(),
+            Some((name, _)) => format!(
+                "{name} did not form the Cluster, so the run did; its log is in the evidence"
+            ),
+            None => "the run formed the Cluster, because nothing that ran here does; add a job \
+                     that forms it"
+                .to_owned(),
         };
         let is_about_it =
             !case.is_generic() && (has_acted || may_be_about_forming(case, observation));
@@ -132,7 +139,8 @@ fn assumptions(case: &Case, observation: &Observation, has_acted: bool) -> Vec<A
     records
 }
 
-/// Without a fault, a scenario checks what the start has left. After a failed set-up, that is the work of the run.
+/// Without a fault, a scenario checks what the start has left. After a failed set-up, that is the
+/// work of the run.
 fn may_be_about_forming(case: &Case, observation: &Observation) -> bool {
     let steps = &case.scenario.steps;
     if steps.have(Property::InjectsFault) {

@@ -1,4 +1,5 @@
-//! Passes an observation to the checker and the rules, and turns their answer into the scenario's result.
+//! Passes an observation to the checker and the rules, and turns their answer into the scenario's
+//! result.
 
 use crate::{
     base::{assumption::Assumption, open_files},
@@ -93,7 +94,8 @@ impl World {
         }
     }
 
-    /// The commands of Docker Compose that do what the event does. In a set they name the service, or they would hit all of it.
+    /// The commands of Docker Compose that do what the event does. In a set they name the service,
+    /// or they would hit all of it.
     fn compose_commands(&self, event: Event, redis: &Redis) -> Option<String> {
         let commands = event
             .traits()
@@ -131,7 +133,8 @@ impl World {
     }
 }
 
-/// Adds to the observation why containers do not start, and returns the first reason. Fails if that is a stand-in and not the manifests.
+/// Adds to the observation why containers do not start, and returns the first reason. Fails if that
+/// is a stand-in and not the manifests.
 pub(in crate::scenario::steps) async fn explain_crashes(
     world: &mut World,
     run: &Run,
@@ -259,7 +262,8 @@ pub(in crate::scenario::steps) async fn judge(world: &mut World, run: &Run) -> S
         let errors = findings.iter().filter(|finding| finding.severity == Severity::Error);
         return verdict.map_err(|failure| failure.with_findings(errors.cloned().collect()));
     };
-    // A target that cannot keep addresses over `down` and `up` cannot show that a Compose set fails there.
+    // A target that cannot keep addresses over `down` and `up` cannot show that a Compose set fails
+    // there.
     if verdict.is_err()
         && world.stage.case.is_generic()
         && let Some(record) = run.addresses_after_down().filter(Assumption::explains_failure)
@@ -314,7 +318,8 @@ pub(in crate::scenario::steps) async fn judge(world: &mut World, run: &Run) -> S
     verdict
 }
 
-/// Discards the result if the run or a container ran into a limit of this machine, and returns that limit.
+/// Discards the result if the run or a container ran into a limit of this machine, and returns that
+/// limit.
 pub(crate) async fn discard_if_limited(world: &mut World, outcome: &Outcome) -> Option<Failure> {
     let limit = world.stage.limit_hit().await.or_else(|| lacks_files(outcome))?;
     discard_event(world);
@@ -377,7 +382,8 @@ fn lacks_files(outcome: &Outcome) -> Option<Failure> {
     open_files::as_cause(message).map(|doubt| Failure::broken(format!("{doubt}. Seen: {message}")))
 }
 
-/// Moves an error to the refused object that it misses. What is written twice in its file becomes its evidence.
+/// Moves an error to the refused object that it misses. What is written twice in its file becomes
+/// its evidence.
 fn blame_remarks(error: &mut Finding, refused: &[Refusal], remarks: &[String]) {
     let is_unexplained = rules::is_unexplained(error);
     let is_missed = |Refusal { key, place, .. }: &&Refusal| {
@@ -413,7 +419,8 @@ fn blame_remarks(error: &mut Finding, refused: &[Refusal], remarks: &[String]) {
     error.evidence.extend(twice);
 }
 
-/// Fails if a start script called a tool that the stand-in for its image lacks. It may then have chosen the wrong role.
+/// Fails if a start script called a tool that the stand-in for its image lacks. It may then have
+/// chosen the wrong role.
 pub(super) fn needs_all_tools(observation: &Observation, plan: &Plan) -> Step {
     for server in plan.roles.servers() {
         for container in plan

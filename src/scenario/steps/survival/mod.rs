@@ -53,7 +53,8 @@ pub(super) struct Engine {
 }
 
 impl Engine {
-    /// Stops the clients that a scenario has left running, and keeps their records. Returns their run.
+    /// Stops the clients that a scenario has left running, and keeps their records. Returns their
+    /// run.
     pub(super) async fn stop(&mut self, evidence: &Evidence) -> Option<Rc<Run>> {
         let run = self.run.take()?;
         match run.stop_clients().await.and(run.stop_observing().await) {
@@ -104,7 +105,8 @@ async fn inject_faults(world: &mut World, event: Event, faults: Inject) -> Step 
     let run = upgrade::follow(world, run);
     world.record_faults(&run);
     world.engine.is_after_event = true;
-    // The table of `verify PATH` has a row for an event that cannot happen. A guarantee of the user's must not pass without it.
+    // The table of `verify PATH` has a row for an event that cannot happen. A guarantee of the
+    // user's must not pass without it.
     match &run.observation.borrow().skipped {
         Some(reason) if world.stage.case.tagged_event().is_none() => {
             Err(Failure::skipped(format!("{event} cannot happen: {reason}")))
@@ -124,14 +126,16 @@ impl From<survival::Error> for Failure {
 }
 
 declare!(redis_runs_with_only_what_it_needs: StartsRedis, DeploysOneRedis);
-/// Applies only what Redis needs and waits until it has settled. Works for every topology; the scenario runs once for each Redis workload.
+/// Applies only what Redis needs and waits until it has settled. Works for every topology; the
+/// scenario runs once for each Redis workload.
 #[given("Redis runs with only what it needs")]
 async fn redis_runs_with_only_what_it_needs(world: &mut World) -> Step {
     deploy::deploy_needed(world).await
 }
 
 declare!(it_happens: InjectsFault, InjectsEvent);
-/// Injects an event, such as `pod-deleted` or `failover`, while a client writes. `verify --help` lists all events.
+/// Injects an event, such as `pod-deleted` or `failover`, while a client writes. `verify --help`
+/// lists all events.
 #[when(expr = "{string} happens to it")]
 async fn it_happens(world: &mut World, event: String) -> Step {
     let event: Event = event.parse().map_err(Failure::broken)?;
@@ -139,7 +143,8 @@ async fn it_happens(world: &mut World, event: String) -> Step {
 }
 
 declare!(its_last_fault_happens: InjectsFault, InjectsEndOfEvent);
-/// Injects only the last fault of an event that has several, so that it meets the pods of the first start: of `failover`, the freeze.
+/// Injects only the last fault of an event that has several, so that it meets the pods of the first
+/// start: of `failover`, the freeze.
 #[when(expr = "the last fault of {string} happens to it")]
 async fn its_last_fault_happens(world: &mut World, event: String) -> Step {
     let event: Event = event.parse().map_err(Failure::broken)?;
@@ -151,7 +156,8 @@ async fn its_last_fault_happens(world: &mut World, event: String) -> Step {
     }
 }
 
-/// Reads back all acknowledged writes. A loss fails only if the manifests promise to keep the data. After an event, Redis must also recover.
+/// Reads back all acknowledged writes. A loss fails only if the manifests promise to keep the data.
+/// After an event, Redis must also recover.
 #[then("what was acknowledged is kept as far as the manifests promise")]
 async fn kept_as_far_as_promised(world: &mut World) -> Step {
     if world.engine.impossible.is_some() {
@@ -170,7 +176,8 @@ async fn kept_as_far_as_promised(world: &mut World) -> Step {
 }
 
 declare!(no_write_is_lost: ChecksWrites);
-/// Fails if Redis does not recover from the event or loses any acknowledged write, even one that its settings allow it to lose.
+/// Fails if Redis does not recover from the event or loses any acknowledged write, even one that
+/// its settings allow it to lose.
 #[then("no write that was acknowledged before or during the event is lost")]
 async fn no_write_is_lost(world: &mut World) -> Step {
     let run = world.engine.run.clone().filter(|run| run.observation.borrow().event.is_some());

@@ -62,7 +62,8 @@ impl World {
             .flatten()
         {
             let text = format!(
-                "only one version has the values of {key}: the upgrade assumes that they stay the same"
+                "only one version has the values of {key}: the upgrade assumes that they stay the \
+                 same"
             );
             assumed::announce(
                 &mut self.stage,

@@ -1,4 +1,5 @@
-//! Gives findings about a Helm chart their values, and moves them from its templates to the user's files.
+//! Gives findings about a Helm chart their values, and moves them from its templates to the user's
+//! files.
 
 use crate::{
     manifest::{Index, Place, Releases, Roles, addressed},
@@ -8,7 +9,8 @@ use crate::{
     verdicts::finding::Finding,
 };
 
-/// Where each finding points if places are the addresses of fields. The rules are pure, so they find the same again.
+/// Where each finding points if places are the addresses of fields. The rules are pure, so they
+/// find the same again.
 pub(super) fn addresses(plan: &Plan, observation: &Observation, symptoms: &[Symptom]) -> Diagnosis {
     let set = addressed(&plan.set);
     let roles = Roles::of(&set);

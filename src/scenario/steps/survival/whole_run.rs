@@ -1,4 +1,5 @@
-//! Judges all that a scenario has observed by the checks and rules of `verify PATH`, whatever its steps asked for.
+//! Judges all that a scenario has observed by the checks and rules of `verify PATH`, whatever its
+//! steps asked for.
 
 use crate::{
     base::assumption::Assumption,
@@ -20,7 +21,8 @@ use crate::{
 use cucumber::gherkin;
 use std::{sync::Arc, time::Duration};
 
-/// Completes the observation, and returns what it proves or cannot refute. These are warnings: no step has failed by them.
+/// Completes the observation, and returns what it proves or cannot refute. These are warnings: no
+/// step has failed by them.
 pub(crate) async fn warnings_of_run(world: &mut World) -> Step<Vec<Finding>> {
     // The last step of such a scenario is this judgement.
     let is_judged = world.stage.case.tagged_event().is_some();
@@ -74,11 +76,13 @@ pub(crate) async fn warnings_of_run(world: &mut World) -> Step<Vec<Finding>> {
 pub(crate) enum Writes {
     Kept,
     Lost(String),
-    /// They could not be read back after a fault, or only a step that did not run could judge their loss.
+    /// They could not be read back after a fault, or only a step that did not run could judge their
+    /// loss.
     Unknown(Doubt),
 }
 
-/// A loss that the settings allow counts too if it exceeds the bound of a step that is left, or `max_loss` for the name of its Redis.
+/// A loss that the settings allow counts too if it exceeds the bound of a step that is left, or
+/// `max_loss` for the name of its Redis.
 pub(crate) async fn check_writes(
     world: &World,
     max_loss: impl Fn(&str) -> Option<Duration>,
@@ -99,7 +103,8 @@ pub(crate) async fn check_writes(
     }
     let observed = || writes_of(run.observation.borrow().clone(), &left);
     let so_far = observed();
-    // An event reads its writes back itself, and a second reading would replace a loss that is known.
+    // An event reads its writes back itself, and a second reading would replace a loss that is
+    // known.
     if is_event || matches!(so_far, Writes::Lost(_) | Writes::Unknown(Doubt::UnjudgedLoss)) {
         return so_far;
     }
@@ -215,7 +220,8 @@ fn has_writes(shard: &Shard) -> bool {
 
 fn symptoms_of(observation: &mut Observation, allows_loss: bool) -> Vec<Symptom> {
     let mut symptoms = check(observation).symptoms;
-    // A procedure is no event. It may end Redis without grace, so it must keep what a forced deletion keeps.
+    // A procedure is no event. It may end Redis without grace, so it must keep what a forced
+    // deletion keeps.
     if observation.event.is_none() && !allows_loss {
         observation.event = Some(Event::PodForceDeleted);
         let is_due = |symptom: &Symptom| {
@@ -228,7 +234,8 @@ fn symptoms_of(observation: &mut Observation, allows_loss: bool) -> Vec<Symptom>
     symptoms
 }
 
-/// Whether it is a loss that the scenario or the settings allow. The checker makes a warning of the latter.
+/// Whether it is a loss that the scenario or the settings allow. The checker makes a warning of the
+/// latter.
 fn is_allowed_loss(symptom: &Symptom, scenario_allows_loss: bool) -> bool {
     symptom.kind.is_loss() && (scenario_allows_loss || symptom.severity == Severity::Warning)
 }

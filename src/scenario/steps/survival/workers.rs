@@ -33,11 +33,10 @@ async fn start_applications(world: &mut World, run: &Run) -> Step<Vec<Listener>>
     let (workers, set) = (world.stage.case.subject.workers().await, world.stage.set()?);
     let own = || workers.of(&run.plan.redis.server.id.workload);
     for key in own().flat_map(|worker| &worker.forbidden) {
-        world
-            .stage
-            .case
-            .subject
-            .remark(format!("{key} was not started, because pods reach the network here: add it to --run-applications"));
+        world.stage.case.subject.remark(format!(
+            "{key} was not started, because pods reach the network here: add it to \
+             --run-applications"
+        ));
     }
     let applied: BTreeSet<ObjectKey> = world.engine.objects.iter().map(Object::key).collect();
     let others: Vec<Object> = set
@@ -113,7 +112,8 @@ async fn apply_application(world: &mut World, mut object: Object) -> Step<Option
 
 /// The workload that a step names.
 fn listener_named(world: &World, name: &str) -> Step<ObjectKey> {
-    // A team knows the names in its manifests. A built-in guarantee runs on any, and means the workload that runs its example server.
+    // A team knows the names in its manifests. A built-in guarantee runs on any, and means the
+    // workload that runs its example server.
     if world.stage.case.is_built_in() {
         let example =
             world.stage.applied()?.fixtures.iter().find(|fixture| fixture.program == name);
@@ -143,7 +143,8 @@ pub(crate) async fn watch_listeners(world: &mut World) -> Step {
 async fn watch_listeners_again(world: &mut World, run: &Run, limit: Option<Duration>) -> Step {
     if run.observation.borrow().listening.is_none() || world.fault.began().is_none() {
         return Err(Failure::broken(
-            "this step needs a fault of Redis, such as: When Redis refuses connections for 10 seconds",
+            "this step needs a fault of Redis, such as: When Redis refuses connections for 10 \
+             seconds",
         ));
     }
     let settling = if run.has_lasting_fault() {
@@ -234,7 +235,8 @@ fn verdict(findings: &[Finding]) -> Step {
 }
 
 declare!(its_applications_run: StartsApplications);
-/// With `--run-applications`, starts the workloads that use this Redis and what they need, and waits until they listen.
+/// With `--run-applications`, starts the workloads that use this Redis and what they need, and
+/// waits until they listen.
 #[given("its applications run")]
 async fn its_applications_run(world: &mut World) -> Step {
     if world.stage.case.subject.workers().await.is_empty() {
@@ -284,7 +286,8 @@ async fn its_applications_run(world: &mut World) -> Step {
 }
 
 declare!(the_workload_listens_again: NeedsApplications, ChecksListener, Names(1, "workload"));
-/// It is blocked and subscribed as before the first fault, and stays so for 5 s. The time counts once Redis has recovered.
+/// It is blocked and subscribed as before the first fault, and stays so for 5 s. The time counts
+/// once Redis has recovered.
 #[then(expr = "the workload {string} listens again within {duration}")]
 async fn the_workload_listens_again(
     world: &mut World,
@@ -307,7 +310,8 @@ async fn the_workload_listens_again(
     judge_listeners(world, &run, Some(&key))
 }
 
-/// Says so if the workload waits for jobs only in a database for which no other application is configured.
+/// Says so if the workload waits for jobs only in a database for which no other application is
+/// configured.
 fn qualify_lone_database(world: &mut World, run: &Run, key: &ObjectKey) -> Step {
     let observation = run.observation.borrow();
     let mut listeners = observation.listening.iter().flat_map(|listening| &listening.workloads);
@@ -330,14 +334,16 @@ fn qualify_lone_database(world: &mut World, run: &Run, key: &ObjectKey) -> Step 
         && own.is_disjoint(&used)
     {
         let reason = format!(
-            "{subject} waits for jobs in database {database}, and the other applications are configured for {other}"
+            "{subject} waits for jobs in database {database}, and the other applications are \
+             configured for {other}"
         );
         caveat::add(world, format!("alone in database {database}"), reason);
     }
     Ok(())
 }
 
-/// Each workload of `its applications run` is blocked and subscribed as before. It has 30 s, and more if it restarts.
+/// Each workload of `its applications run` is blocked and subscribed as before. It has 30 s, and
+/// more if it restarts.
 #[then("every worker listens again")]
 async fn every_worker_listens_again(world: &mut World) -> Step {
     if world.engine.impossible.is_some() {

@@ -3,7 +3,8 @@
 use super::grammar::unquoted;
 use std::{cmp::Ordering, fmt, str::FromStr};
 
-/// Whose suffixes a number has. `512m` is 512 million for Redis, 512 MiB for Compose, and 0.512 for Kubernetes.
+/// Whose suffixes a number has. `512m` is 512 million for Redis, 512 MiB for Compose, and 0.512 for
+/// Kubernetes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::scenario::steps) enum Units {
     Redis,
@@ -202,7 +203,8 @@ impl Value {
         split(&self.text).is_some_and(|(_, unit)| !unit.is_empty())
     }
 
-    /// The amount as Redis or Kubernetes takes it in a value with this unit. `None` unless that is a whole number.
+    /// The amount as Redis or Kubernetes takes it in a value with this unit. `None` unless that is
+    /// a whole number.
     pub(in crate::scenario::steps) fn spelled(&self, unit: Unit, units: Units) -> Option<String> {
         match (
             Quantity::of(&self.text, units, matches!(unit, Unit::Time(_) | Unit::UnknownTime))?,
@@ -245,7 +247,8 @@ impl Value {
         }
     }
 
-    /// How what was seen stands to this value. The error says why the two cannot be compared, and what to write.
+    /// How what was seen stands to this value. The error says why the two cannot be compared, and
+    /// what to write.
     pub(in crate::scenario::steps) fn compare(
         &self,
         seen: &str,

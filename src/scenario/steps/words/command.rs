@@ -28,14 +28,15 @@ pub(in crate::scenario::steps) enum Scope {
 const SCOPES: &[(&str, Scope)] = &[
     ("AUTH HELLO MULTI SELECT WATCH", Scope::Prelude),
     (
-        "ASKING DISCARD EXEC MONITOR PSUBSCRIBE PUNSUBSCRIBE READONLY READWRITE RESET SSUBSCRIBE SUBSCRIBE SUNSUBSCRIBE UNSUBSCRIBE UNWATCH \
-         CLIENT|CACHING CLIENT|NO-EVICT CLIENT|NO-TOUCH CLIENT|REPLY CLIENT|SETINFO CLIENT|SETNAME CLIENT|TRACKING",
+        "ASKING DISCARD EXEC MONITOR PSUBSCRIBE PUNSUBSCRIBE READONLY READWRITE RESET SSUBSCRIBE \
+         SUBSCRIBE SUNSUBSCRIBE UNSUBSCRIBE UNWATCH CLIENT|CACHING CLIENT|NO-EVICT \
+         CLIENT|NO-TOUCH CLIENT|REPLY CLIENT|SETINFO CLIENT|SETNAME CLIENT|TRACKING",
         Scope::Connection,
     ),
     ("WAIT WAITAOF", Scope::LastWrite),
     (
-        "ACL BGREWRITEAOF BGSAVE CLIENT CLUSTER CONFIG FLUSHALL FLUSHDB FUNCTION INFO LASTSAVE LATENCY MODULE PING ROLE SAVE SCRIPT SLOWLOG \
-         MEMORY|DOCTOR MEMORY|PURGE MEMORY|STATS",
+        "ACL BGREWRITEAOF BGSAVE CLIENT CLUSTER CONFIG FLUSHALL FLUSHDB FUNCTION INFO LASTSAVE \
+         LATENCY MODULE PING ROLE SAVE SCRIPT SLOWLOG MEMORY|DOCTOR MEMORY|PURGE MEMORY|STATS",
         Scope::Server,
     ),
     ("DBSIZE KEYS PUBSUB RANDOMKEY SCAN", Scope::Shard),
@@ -67,14 +68,16 @@ const LAYOUTS: &[(&str, Layout)] = &[
 
 /// The position of the cursor among the words.
 const CURSORS: &[(&str, usize)] = &[("SCAN", 1), ("HSCAN SSCAN ZSCAN", 2)];
-const FLAT_LISTS: &str = "ACL|LIST ACL|USERS HGETALL HKEYS HMGET HPTTL HTTL HVALS KEYS LRANGE MGET ROLE SDIFF SINTER SMEMBERS SMISMEMBER SUNION \
-    ZRANGE ZRANGEBYSCORE ZREVRANGE";
+const FLAT_LISTS: &str = "ACL|LIST ACL|USERS HGETALL HKEYS HMGET HPTTL HTTL HVALS KEYS LRANGE \
+                          MGET ROLE SDIFF SINTER SMEMBERS SMISMEMBER SUNION ZRANGE ZRANGEBYSCORE \
+                          ZREVRANGE";
 /// With 0 they say that they did nothing.
 const CONDITIONAL: &str =
     "COPY EXPIRE EXPIREAT HSETNX LPUSHX MOVE MSETNX PEXPIRE PEXPIREAT RENAMENX RPUSHX SETNX SMOVE";
 /// Redis names the fields of their replies; an application names those of any other.
 const REPORTS: &str = "ACL CLIENT CLUSTER CONFIG INFO MEMORY SENTINEL XINFO";
-/// The commands of Redis 8.2 and its Sentinel. A server says "unknown command" to a disabled one as to a mistyped one.
+/// The commands of Redis 8.2 and its Sentinel. A server says "unknown command" to a disabled one as
+/// to a mistyped one.
 const NAMES: &str = include_str!("command_names.txt");
 
 /// At least one word.
@@ -199,8 +202,9 @@ impl Command {
     /// Why a command that changes its connection is refused.
     pub(in crate::scenario::steps) fn does_not_last(&self) -> String {
         format!(
-            "{} would not last until the next step; write `in database 1` or `with the password \"…\"` after the addressee, or use: \
-             When the command \"…\" is run in the workload \"…\"",
+            "{} would not last until the next step; write `in database 1` or `with the password \
+             \"…\"` after the addressee, or use: When the command \"…\" is run in the workload \
+             \"…\"",
             self.name()
         )
     }

@@ -26,9 +26,8 @@ fn quoted<'l>(quote: u8, mut rest: &'l [u8], word: &mut Vec<u8>) -> Result<&'l [
         let (byte, taken) = match rest {
             [] => return Err("close its quotes"),
             [first, next, ..] if *first == quote && !next.is_ascii_whitespace() => {
-                return Err(
-                    "a closing quote must end its argument; put an argument with quotes, such as JSON, in single quotes",
-                );
+                return Err("a closing quote must end its argument; put an argument with quotes, \
+                            such as JSON, in single quotes");
             }
             [first, after @ ..] if *first == quote => return Ok(after),
             [b'\\', letter, after @ ..] if quote == b'"' => escaped(*letter, after),

@@ -1,4 +1,5 @@
-//! Parameters that have several forms, such as `each Redis` and `the Service {string}`. One table gives the pattern, the parser and the help.
+//! Parameters that have several forms, such as `each Redis` and `the Service {string}`. One table
+//! gives the pattern, the parser and the help.
 
 use cucumber::codegen::Regex;
 use std::{
@@ -12,7 +13,8 @@ use std::{
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Type {
     pub(crate) name: &'static str,
-    /// Cucumber expressions; an empty one makes the parameter optional. A type without forms has a `pattern`.
+    /// Cucumber expressions; an empty one makes the parameter optional. A type without forms has a
+    /// `pattern`.
     pub(crate) forms: &'static [&'static str],
     /// The forms whose string names something, each with its kind, such as `Service`.
     pub(super) named: &'static [(&'static str, &'static str)],
@@ -88,7 +90,8 @@ impl Grammar {
         self.arguments(form, text).map(|arguments| Arguments(arguments.into_iter()))
     }
 
-    /// Each `{string}` within the form of a parameter, with the kind that it names. Fails if any parameter of the text is not valid.
+    /// Each `{string}` within the form of a parameter, with the kind that it names. Fails if any
+    /// parameter of the text is not valid.
     pub(crate) fn strings_in_forms(
         self,
         expression: &str,
@@ -123,7 +126,8 @@ impl Grammar {
             .zip(self.arguments(expression, text).unwrap_or_default())
     }
 
-    /// The expression with a form in place of each parameter that has forms. `choose` gets the parameter's number and its forms.
+    /// The expression with a form in place of each parameter that has forms. `choose` gets the
+    /// parameter's number and its forms.
     pub(crate) fn spelled(
         self,
         expression: &str,

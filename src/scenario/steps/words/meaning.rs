@@ -1,4 +1,5 @@
-//! What the values of a command, a setting or a field mean: their unit, their "nothing" and their special values.
+//! What the values of a command, a setting or a field mean: their unit, their "nothing" and their
+//! special values.
 
 use super::amount::Unit;
 
@@ -53,7 +54,8 @@ const LIMIT: Meaning = Meaning {
 };
 const SWITCH: Meaning = Meaning { specials: &[("0", "it is off")], ..LIMIT };
 const ROLES: &str = "master slave sentinel";
-const POLICIES: &str = "noeviction allkeys-lru allkeys-lfu allkeys-lrm allkeys-random volatile-lru volatile-lfu volatile-lrm volatile-random volatile-ttl";
+const POLICIES: &str = "noeviction allkeys-lru allkeys-lfu allkeys-lrm allkeys-random \
+                        volatile-lru volatile-lfu volatile-lrm volatile-random volatile-ttl";
 
 const COMMANDS: &[(&str, Meaning)] = &[
     (
@@ -85,10 +87,11 @@ const COMMANDS: &[(&str, Meaning)] = &[
 /// Settings, and the fields of `INFO`, `SENTINEL`, `XINFO` and `CLIENT`. A `-` also stands for `_`.
 const NAMES: &[(&str, Meaning)] = &[
     (
-        "aclfile bind cluster-announce-hostname cluster-announce-ip logfile masterauth masteruser notify-keyspace-events pidfile primaryauth \
-         primaryuser replica-announce-ip replicaof requirepass save slave-announce-ip slaveof tls-ca-cert-dir tls-ca-cert-file tls-cert-file \
-         tls-ciphers tls-ciphersuites tls-client-cert-file tls-client-key-file tls-key-file tls-protocols unixsocket announce-ip sentinel-pass \
-         sentinel-user",
+        "aclfile bind cluster-announce-hostname cluster-announce-ip logfile masterauth masteruser \
+         notify-keyspace-events pidfile primaryauth primaryuser replica-announce-ip replicaof \
+         requirepass save slave-announce-ip slaveof tls-ca-cert-dir tls-ca-cert-file \
+         tls-cert-file tls-ciphers tls-ciphersuites tls-client-cert-file tls-client-key-file \
+         tls-key-file tls-protocols unixsocket announce-ip sentinel-pass sentinel-user",
         Meaning { nothing: Nothing::Unset(""), ..VALUE },
     ),
     (
@@ -128,21 +131,24 @@ const NAMES: &[(&str, Meaning)] = &[
         },
     ),
     (
-        "cluster-node-timeout failover-timeout inactive info-refresh last-hello-message last-ok-ping-reply last-ping-reply last-ping-sent \
-         master-link-down-time role-reported-time",
+        "cluster-node-timeout failover-timeout inactive info-refresh last-hello-message \
+         last-ok-ping-reply last-ping-reply last-ping-sent master-link-down-time \
+         role-reported-time",
         Meaning { unit: MILLISECONDS, ..SETTING },
     ),
     (
-        "age idle lag repl-diskless-sync-delay repl-ping-replica-period repl-ping-slave-period repl-timeout shutdown-timeout \
-         tls-session-cache-timeout used-cpu-sys used-cpu-user",
+        "age idle lag repl-diskless-sync-delay repl-ping-replica-period repl-ping-slave-period \
+         repl-timeout shutdown-timeout tls-session-cache-timeout used-cpu-sys used-cpu-user",
         Meaning { unit: SECONDS, ..SETTING },
     ),
     ("rdb-last-save-time", Meaning { unit: Unit::Plain, ..SETTING }),
     ("lfu-decay-time", Meaning { unit: Unit::Time(60.0), ..SWITCH }),
     (
-        "aof-base-size aof-buffer-length aof-current-size aof-last-cow-size auto-aof-rewrite-min-size client-query-buffer-limit \
-         client-recent-max-input-buffer client-recent-max-output-buffer hash-max-listpack-value omem proto-max-bulk-len qbuf \
-         rdb-last-cow-size repl-backlog-histlen repl-backlog-size peak.allocated total.allocated overhead.total",
+        "aof-base-size aof-buffer-length aof-current-size aof-last-cow-size \
+         auto-aof-rewrite-min-size client-query-buffer-limit client-recent-max-input-buffer \
+         client-recent-max-output-buffer hash-max-listpack-value omem proto-max-bulk-len qbuf \
+         rdb-last-cow-size repl-backlog-histlen repl-backlog-size peak.allocated total.allocated \
+         overhead.total",
         Meaning { unit: BYTES, ..SETTING },
     ),
     ("maxmemory-policy", Meaning { choices: POLICIES, ..SETTING }),

@@ -39,7 +39,8 @@ pub(crate) static GRAMMAR: Grammar = Grammar(&[
         "value",
         concat!(
             quoted!(),
-            "|-?[0-9][0-9.]*(?:[A-Za-z%]*| (?:ms|s|seconds?|minutes?|hours?|days?|bytes?|percent|[kKmMgGtT]i?[bB]))"
+            "|-?[0-9][0-9.]*(?:[A-Za-z%]*| \
+             (?:ms|s|seconds?|minutes?|hours?|days?|bytes?|percent|[kKmMgGtT]i?[bB]))"
         ),
     ),
     Victim::TYPE,
@@ -72,7 +73,8 @@ const fn plain<T: FromStr<Err: ToString>>(name: &'static str, pattern: &'static 
 pub(super) const STREAMS: run::Data = run::Data { kind: Kind::Streams, keys: &[(0, "stream:")] };
 
 /// Makes a type a parameter with these forms. `$next` yields the parameters within a form.
-/// `names "file"` behind a form says what its string names, for the dry run, `gate` and the start of applications.
+/// `names "file"` behind a form says what its string names, for the dry run, `gate` and the start
+/// of applications.
 macro_rules! forms {
     ($name:ident = $id:literal, $next:ident { $($form:literal $(names $kind:literal)? => $value:expr,)* }) => {
         impl $name {
@@ -336,7 +338,9 @@ impl Comparison {
 
 fn searched(text: String) -> Result<String, String> {
     if text.is_empty() {
-        Err("every text contains \"\", so this check cannot fail or cannot pass; name the text to look for".into())
+        Err("every text contains \"\", so this check cannot fail or cannot pass; name the text to \
+             look for"
+            .into())
     } else {
         Ok(text)
     }
@@ -415,7 +419,8 @@ impl Check {
         let has_pointer = matches!(self.looks_at(), Part::Field(name) if name.starts_with('/'));
         let problem = match (&self.part, &self.comparison) {
             _ if self.subject == Subject::Reading(Reading::Container) && !has_pointer => {
-                "name a field by its JSON pointer, such as: the field \"/image\" of the Redis container"
+                "name a field by its JSON pointer, such as: the field \"/image\" of the Redis \
+                 container"
             }
             (Part::Header(_) | Part::Duration, _) if !is_of_answers => {
                 "only an answer has a header or a duration"

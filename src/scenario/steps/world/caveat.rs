@@ -3,7 +3,8 @@
 use super::World;
 use crate::base::assumption::{Assumption, Effect, Kind};
 
-/// `phrase` stands beside the tick, such as `apart by chance`. `reason` is a sentence without a full stop.
+/// `phrase` stands beside the tick, such as `apart by chance`. `reason` is a sentence without a
+/// full stop.
 pub(in crate::scenario::steps) fn add(
     world: &mut World,
     phrase: impl Into<String>,

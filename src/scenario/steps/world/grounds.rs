@@ -1,4 +1,5 @@
-//! What the steps of a scenario say about the grounds of their checks. The runner reads it before the scenario passes.
+//! What the steps of a scenario say about the grounds of their checks. The runner reads it before
+//! the scenario passes.
 
 use super::World;
 use crate::{
@@ -32,21 +33,25 @@ impl Premise {
     /// Why a scenario without it is not tested.
     pub(crate) fn reason(&self) -> String {
         match self {
-            Self::Failover => {
-                "no other Redis became master, so no failover was tried; keep the master away with: When the master is stopped".into()
-            }
-            Self::DataGone => "the data was never gone, so its presence proves no restore; delete it between backup and restore".into(),
-            Self::Change => "nothing happened to Redis before the check; add a step such as: When Redis is killed".into(),
-            Self::Fault => {
-                "Redis had nothing to recover from: no Redis ended or changed its role; check that the step before hits its pods".into()
-            }
-            Self::ActionSucceeded => {
-                "the last When step failed, so it may have done nothing; run one that succeeds before the check".into()
-            }
+            Self::Failover => "no other Redis became master, so no failover was tried; keep the \
+                               master away with: When the master is stopped"
+                .into(),
+            Self::DataGone => "the data was never gone, so its presence proves no restore; delete \
+                               it between backup and restore"
+                .into(),
+            Self::Change => "nothing happened to Redis before the check; add a step such as: When \
+                             Redis is killed"
+                .into(),
+            Self::Fault => "Redis had nothing to recover from: no Redis ended or changed its \
+                            role; check that the step before hits its pods"
+                .into(),
+            Self::ActionSucceeded => "the last When step failed, so it may have done nothing; run \
+                                      one that succeeds before the check"
+                .into(),
             Self::AtLeastOne(what) => format!("there was no {what} to check"),
-            Self::Reached => {
-                "your own code never reached the deployment; connect to REDIS_URL in a command, or to deployment.redis() in Rust".into()
-            }
+            Self::Reached => "your own code never reached the deployment; connect to REDIS_URL in \
+                              a command, or to deployment.redis() in Rust"
+                .into(),
         }
     }
 }
@@ -64,7 +69,8 @@ pub(crate) struct Grounds {
     pub(in crate::scenario::steps) block_flushes: bool,
     /// A step allows a loss of writes, or may have caused one on purpose.
     pub(in crate::scenario::steps) allows_loss: bool,
-    /// Whether the team's own code has opened a connection or called `kubectl`; `None` if the scenario has run none.
+    /// Whether the team's own code has opened a connection or called `kubectl`; `None` if the
+    /// scenario has run none.
     pub(in crate::scenario::steps) reached: Option<Arc<AtomicBool>>,
     /// A step in Rust has run a step or read an answer.
     pub(in crate::scenario::steps) has_asked: bool,
@@ -73,14 +79,16 @@ pub(crate) struct Grounds {
 }
 
 impl World {
-    /// States what the team's own code rests on, once all of it has run. A step that Rust code ran says nothing about where a command went.
+    /// States what the team's own code rests on, once all of it has run. A step that Rust code ran
+    /// says nothing about where a command went.
     pub(crate) fn premise_of_own_code(&mut self) {
         let Grounds { reached, has_asked, has_commands, .. } = &self.grounds;
         let has_connected = reached.as_ref().is_none_or(|reached| reached.load(Ordering::Relaxed));
         self.premise(Premise::Reached, has_connected || *has_asked && !has_commands);
     }
 
-    /// States what a check rests on. If that did not occur, the scenario goes on and may still fail, but it cannot pass.
+    /// States what a check rests on. If that did not occur, the scenario goes on and may still
+    /// fail, but it cannot pass.
     pub(crate) fn premise(&mut self, premise: Premise, occurred: bool) {
         if occurred {
             return;
@@ -98,7 +106,8 @@ impl World {
         self.premise(Premise::ActionSucceeded, !self.fault.has_failed_before(self.step));
     }
 
-    /// States that a check left out a member, such as `alert RedisDown`. `why` completes a sentence that begins with the member.
+    /// States that a check left out a member, such as `alert RedisDown`. `why` completes a sentence
+    /// that begins with the member.
     pub(crate) fn not_asked(&mut self, member: String, why: &str) {
         if self.recommendations.is_beyond_the_guarantee() {
             return self.stage.note(format!("a recommendation was tested in part: {member} {why}"));
@@ -106,7 +115,8 @@ impl World {
         self.stage.assumed.add(Assumption::not_asked(member, why));
     }
 
-    /// The other workloads of the deployment that run Redis. There are none if the scenario has chosen one workload.
+    /// The other workloads of the deployment that run Redis. There are none if the scenario has
+    /// chosen one workload.
     pub(in crate::scenario::steps) fn other_redis(&self) -> Step<Vec<ObjectKey>> {
         if self.stage.case.redis.is_some() {
             return Ok(Vec::new());

@@ -1,4 +1,5 @@
-//! Puts together what was seen over time of a scenario in which something was broken; it judges none of it.
+//! Puts together what was seen over time of a scenario in which something was broken; it judges
+//! none of it.
 
 use crate::{
     report::evidence::Clock,
@@ -132,7 +133,8 @@ fn outages_since(world: &World, run: &Run, faults_unix_ns: &[u64]) -> Vec<Outage
         .collect()
 }
 
-/// Keeps the outages for the history. If the run skipped a probe's delay, the pod counts as ready only after it.
+/// Keeps the outages for the history. If the run skipped a probe's delay, the pod counts as ready
+/// only after it.
 pub(super) fn record_outages(world: &mut World, run: &Run) {
     world.engine.outages = outages_of_run(world, run);
     let Some(at) =
@@ -321,7 +323,8 @@ impl Seen<'_> {
         writes
     }
 
-    /// How many of the times are before the span, and how many are in each of its bins; none at all is an empty list.
+    /// How many of the times are before the span, and how many are in each of its bins; none at all
+    /// is an empty list.
     fn count(
         &self,
         times: &mut dyn Iterator<Item = u64>,
@@ -449,7 +452,8 @@ fn agreement(message: &str, master: &str) -> String {
     }
 }
 
-/// When each server began to accept writes after the fault. Its state at the first poll does not count.
+/// When each server began to accept writes after the fault. Its state at the first poll does not
+/// count.
 fn began_to_write(
     servers: &[Server],
     broken: Duration,
@@ -466,7 +470,8 @@ fn began_to_write(
 fn joined(mut all: Vec<Stood>) -> Vec<Stood> {
     all.sort_by_key(|stood| stood.span.from);
     for next in 1..all.len() {
-        // Silence is known only when a question has waited for its answer: it began when the last one had come.
+        // Silence is known only when a question has waited for its answer: it began when the last
+        // one had come.
         if all[next].state == State::Silent {
             all[next].span.from = all[next - 1].span.until;
         } else {
@@ -521,7 +526,8 @@ mod tests {
         Event { at: ms(at_ms), kind: EventKind::Fault, what: "redis-0 is killed".into() }
     }
 
-    /// A write each `every` milliseconds; those from 2000 to 2500 are refused, by a Redis that is another one afterwards.
+    /// A write each `every` milliseconds; those from 2000 to 2500 are refused, by a Redis that is
+    /// another one afterwards.
     fn ledger(clock: Clock, every: usize) -> Ledger {
         let write = |at: u64| {
             let is_away = (2000..2500).contains(&at);

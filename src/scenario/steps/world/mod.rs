@@ -165,7 +165,8 @@ impl World {
         self.stage.down().await
     }
 
-    /// Takes the target down, and keeps the outcome unless that fails; what went wrong before counts more.
+    /// Takes the target down, and keeps the outcome unless that fails; what went wrong before
+    /// counts more.
     pub async fn leave(&mut self, outcome: Outcome) -> Outcome {
         match (self.down().await, &outcome) {
             (

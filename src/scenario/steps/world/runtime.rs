@@ -1,4 +1,5 @@
-//! Gives every step the scenario's one [`Run`], which knows the deployment, its login and its health.
+//! Gives every step the scenario's one [`Run`], which knows the deployment, its login and its
+//! health.
 
 use crate::{
     base::wait::{Look, Until},
@@ -66,7 +67,8 @@ impl Instance {
 }
 
 impl World {
-    /// The run for the applied manifests, started at the first call. Fails if no master accepts writes by then.
+    /// The run for the applied manifests, started at the first call. Fails if no master accepts
+    /// writes by then.
     pub(in crate::scenario::steps) async fn run(&mut self) -> Step<Rc<Run>> {
         let Some(mut run) = self.engine.run.clone() else {
             let limit = if self.stage.case.tests_one_redis() {
@@ -94,7 +96,8 @@ impl World {
         Ok(reloaded.map(|()| run)?)
     }
 
-    /// Waits until every Redis pod is ready and Redis answers through its Service; by default for as long as the manifests allow.
+    /// Waits until every Redis pod is ready and Redis answers through its Service; by default for
+    /// as long as the manifests allow.
     pub(crate) async fn redis_becomes_ready(&mut self, limit: Option<Duration>) -> Step {
         if self.engine.run.is_some() {
             return await_ready(self, limit).await;
@@ -135,7 +138,8 @@ impl World {
             .await
     }
 
-    /// The run, once the servers of a set that can fail over know each other. An earlier fault would say nothing about the set.
+    /// The run, once the servers of a set that can fail over know each other. An earlier fault
+    /// would say nothing about the set.
     pub(in crate::scenario::steps) async fn steady_run(&mut self) -> Step<Rc<Run>> {
         let run = self.run().await?;
         if !run.has_faults()

@@ -1,4 +1,5 @@
-//! Reads a setting of a running Redis or Sentinel: by `CONFIG GET`, else from `INFO`, else from the manifests.
+//! Reads a setting of a running Redis or Sentinel: by `CONFIG GET`, else from `INFO`, else from the
+//! manifests.
 
 use super::{World, runtime::Instance};
 use crate::{
@@ -41,7 +42,8 @@ const DEFAULTS: [(&str, &str); 17] = [
 ];
 
 impl World {
-    /// `None` if its version has no setting of that name. A value that cannot be found out gives no verdict.
+    /// `None` if its version has no setting of that name. A value that cannot be found out gives no
+    /// verdict.
     pub(in crate::scenario::steps) async fn setting_of(
         &mut self,
         instance: &Instance,

@@ -2,7 +2,8 @@
 
 use std::{any::Any, cell::OnceCell};
 
-/// A list that grows by a default value at the first use of a type, so that reading needs no `&mut`.
+/// A list that grows by a default value at the first use of a type, so that reading needs no
+/// `&mut`.
 #[derive(Default)]
 pub(crate) struct State(OnceCell<(Box<dyn Any + Send>, Box<Self>)>);
 

@@ -1,4 +1,5 @@
-//! Judges whether a workload listens again: it must be blocked and subscribed as before the fault, and stay so.
+//! Judges whether a workload listens again: it must be blocked and subscribed as before the fault,
+//! and stay so.
 
 #[cfg(test)]
 mod tests;
@@ -87,7 +88,8 @@ fn last(samples: &[Sample], ms: u64) -> Option<&[Sample]> {
     Some(&samples[first.min(samples.len().checked_sub(FEWEST_SAMPLES)?)..])
 }
 
-/// What four in five of the last samples reach. A worker is not blocked between two of its commands.
+/// What four in five of the last samples reach. A worker is not blocked between two of its
+/// commands.
 pub(crate) fn usual_level(samples: &[Sample]) -> Level {
     let usual = |count: fn(&Sample) -> u64| {
         let mut counts: Vec<u64> =
@@ -136,7 +138,8 @@ impl Listener {
             .map_or(0, |(after, before)| after.restarts.saturating_sub(before.restarts))
     }
 
-    /// It ran before the fault, has failed since, and nothing restarts it. Whether it blocked or polled, it takes no more jobs.
+    /// It ran before the fault, has failed since, and nothing restarts it. Whether it blocked or
+    /// polled, it takes no more jobs.
     fn fatal_exit(&self) -> Option<Listens> {
         let was_up = self.obstacle.is_none()
             && self.before.last().is_some_and(|end| end.pods >= Pods::Running && end.restarts == 0);
@@ -198,7 +201,8 @@ impl Listening {
             ),
             (_, _, Some(address)) if end.connections == 0 => {
                 format!(
-                    "Redis sees a listener at {address} and none at its pods; a proxy may hide their addresses"
+                    "Redis sees a listener at {address} and none at its pods; a proxy may hide \
+                     their addresses"
                 )
             }
             _ if listener.takes_jobs()

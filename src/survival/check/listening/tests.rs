@@ -5,7 +5,8 @@ use crate::manifest::compose::Restart;
 use rstest::rstest;
 use std::{collections::BTreeMap, fs};
 
-/// One sample a second: `b`locked, `2` blocked, `s`ubscribed, `B`oth, `p`opping, `P`opping and subscribed, blocked after a `r`estart, `d`own.
+/// One sample a second: `b`locked, `2` blocked, `s`ubscribed, `B`oth, `p`opping, `P`opping and
+/// subscribed, blocked after a `r`estart, `d`own.
 fn samples(letters: &str) -> Vec<Sample> {
     let sample = |(letter, second): (char, u64)| Sample {
         at_ms: second * 1000,

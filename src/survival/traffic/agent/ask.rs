@@ -1,4 +1,5 @@
-//! Sends the command of a feature: with types, through all pages, and perhaps on the connection of an earlier write.
+//! Sends the command of a feature: with types, through all pages, and perhaps on the connection of
+//! an earlier write.
 
 use super::{
     connection::{Connection, Lost},

@@ -19,7 +19,8 @@ const UNANSWERED: &str = "no connection within";
 /// Begins the reason why a connection to Redis did not open.
 const NOT_SENT: &str = "cannot connect to";
 
-/// Whether a command or an HTTP request failed before it left. The agent's protocol carries reasons as text.
+/// Whether a command or an HTTP request failed before it left. The agent's protocol carries reasons
+/// as text.
 pub(crate) fn was_not_sent(reason: &str) -> bool {
     reason.contains(NOT_SENT) || reason.contains(&format!(": not {}", super::http::CONNECTED))
 }
@@ -34,13 +35,14 @@ pub(in crate::survival::traffic) fn connect_failed(reason: &str) -> bool {
     [UNRESOLVED, UNANSWERED].iter().any(|said| reason.contains(said))
 }
 
-/// Whether the reply says that the command is disabled, forbidden to this user, or unknown to a proxy.
+/// Whether the reply says that the command is disabled, forbidden to this user, or unknown to a
+/// proxy.
 pub(super) fn is_unavailable(reply: &Value) -> bool {
     matches!(reply, Value::Error(text) if ["NOPERM", "unknown command", "unsupported command"].iter().any(|words| text.contains(words)))
 }
 
-/// Why there is no connection, or why an exchange gave no reply. The connection must not be used again: what did not leave may still wait
-/// in it.
+/// Why there is no connection, or why an exchange gave no reply. The connection must not be used
+/// again: what did not leave may still wait in it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Lost {
     /// Not one byte of the command left: it cannot have been carried out.
@@ -70,8 +72,8 @@ pub(super) struct Connection {
 }
 
 impl Connection {
-    /// Looks the address's own host up by the pod's resolver, connects, with TLS where the address asks for it, and shakes hands: AUTH,
-    /// SELECT, INFO server.
+    /// Looks the address's own host up by the pod's resolver, connects, with TLS where the address
+    /// asks for it, and shakes hands: AUTH, SELECT, INFO server.
     pub(super) async fn to(address: &Address, limits: Limits) -> Result<Self, Lost> {
         // Until TLS stands no command can have been carried out, whatever keeps it from standing.
         let refused =
@@ -154,12 +156,14 @@ impl Connection {
         self.stream
     }
 
-    /// Whether the other side has closed the connection, or spoken unasked, since the last exchange.
+    /// Whether the other side has closed the connection, or spoken unasked, since the last
+    /// exchange.
     pub(super) fn is_stale(&mut self) -> bool {
         !self.received.is_empty() || !self.stream.is_quiet()
     }
 
-    /// Encodes a command under the name that it has on this server. A disabled command keeps its name, so that Redis' error names it.
+    /// Encodes a command under the name that it has on this server. A disabled command keeps its
+    /// name, so that Redis' error names it.
     pub(super) fn encode<A: AsRef<[u8]>>(&self, args: &[A], into: &mut Vec<u8>) {
         let command = args.first().filter(|_| !self.renamed.is_empty());
         match command.and_then(|command| {
@@ -195,7 +199,8 @@ impl Connection {
         self.exchange(&packed, commands.len()).await
     }
 
-    /// Sends packed commands and reads as many replies as asked for, within the limit of one answer.
+    /// Sends packed commands and reads as many replies as asked for, within the limit of one
+    /// answer.
     async fn exchange(&mut self, packed: &[u8], replies: usize) -> Result<Vec<Value>, Lost> {
         self.send(packed).await?;
         let mut values = Vec::with_capacity(replies);

@@ -1,4 +1,5 @@
-//! Finds a master through Sentinels or cluster redirects, without waiting for servers that are gone. No write is sent here.
+//! Finds a master through Sentinels or cluster redirects, without waiting for servers that are
+//! gone. No write is sent here.
 
 use super::{
     connection::{Connection, Lost, UNRESOLVED, is_unavailable},
@@ -15,15 +16,16 @@ use tokio::{
     time::{Instant, timeout_at},
 };
 
-/// The next server is asked so much later: a healthy one has answered by then, and the others have their time for a failover.
+/// The next server is asked so much later: a healthy one has answered by then, and the others have
+/// their time for a failover.
 const HEAD_START: Duration = Duration::from_millis(10);
 /// The same over TLS, where each question costs a handshake.
 const HEAD_START_OVER_TLS: Duration = Duration::from_millis(100);
 /// More redirects mean that the nodes disagree.
 const MAX_REDIRECTS: usize = 4;
 
-/// Connects to the server that the address leads to. Where Sentinels are named they are asked first, and the server that they name must
-/// call itself master.
+/// Connects to the server that the address leads to. Where Sentinels are named they are asked
+/// first, and the server that they name must call itself master.
 pub(super) async fn connect(address: &Address, limits: Limits) -> Result<Connection, Lost> {
     match &address.route {
         None => Connection::to(address, limits).await,
@@ -37,7 +39,8 @@ pub(super) async fn connect(address: &Address, limits: Limits) -> Result<Connect
     }
 }
 
-/// The first success, or all errors. The first attempt is chosen at random, because an isolated server keeps naming an old master.
+/// The first success, or all errors. The first attempt is chosen at random, because an isolated
+/// server keeps naming an old master.
 async fn race<T>(
     mut attempts: Vec<impl Future<Output = Result<T, String>>>,
     login: &Address,
@@ -63,7 +66,8 @@ async fn race<T>(
         match result {
             Ok(found) => return Ok(found),
             Err(error) if errors.contains(&error) => {}
-            // Redis' own error leads the message. Waiting for dead nodes after it would lengthen the measured outage.
+            // Redis' own error leads the message. Waiting for dead nodes after it would lengthen
+            // the measured outage.
             Err(error) if error.starts_with("CLUSTERDOWN") => {
                 deadline = deadline.min(Instant::now() + delay + limits.connect() / 10);
                 errors.insert(0, error);

@@ -1,4 +1,5 @@
-//! Writes or counts batches of keys as fast as Redis takes them. One encoded command serves all batches.
+//! Writes or counts batches of keys as fast as Redis takes them. One encoded command serves all
+//! batches.
 
 use super::{
     connection::Lost,

@@ -1,4 +1,5 @@
-//! A client that asks and does not read, so that its replies stay in the server's memory until it is asked to stop.
+//! A client that asks and does not read, so that its replies stay in the server's memory until it
+//! is asked to stop.
 
 use super::{
     connection::{Connection, Lost},
@@ -63,7 +64,8 @@ async fn ask(
             return Err(Refused::ByRedis(format!("CLIENT ID was answered by {}", other.to_json())));
         }
     };
-    // What is asked for comes back: no key that could be evicted, and no script, whose garbage would be memory of the server as well.
+    // What is asked for comes back: no key that could be evicted, and no script, whose garbage
+    // would be memory of the server as well.
     let mut command = Vec::new();
     deaf.encode(&["ECHO", &"x".repeat(REPLY)], &mut command);
     let mut asked = 0;

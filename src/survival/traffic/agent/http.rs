@@ -146,7 +146,8 @@ mod tests {
     )]
     #[case::until_closed("HTTP/1.0 404 Not Found\r\n\r\nno", true, 404, "no")]
     #[case::chunked(
-        "HTTP/1.1 202 Accepted\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nhi\r\n1;x\r\n!\r\n0\r\n\r\n",
+        "HTTP/1.1 202 Accepted\r\nTransfer-Encoding: \
+         chunked\r\n\r\n2\r\nhi\r\n1;x\r\n!\r\n0\r\n\r\n",
         false,
         202,
         "hi!"

@@ -1,6 +1,8 @@
-//! The program that runs inside a client pod: JSON lines in, JSON lines out, Redis and HTTP on the other side.
+//! The program that runs inside a client pod: JSON lines in, JSON lines out, Redis and HTTP on the
+//! other side.
 //!
-//! It knows nothing of the rest of the crate but how to wait, so that it can be built as a small static program of its own.
+//! It knows nothing of the rest of the crate but how to wait, so that it can be built as a small
+//! static program of its own.
 
 mod ask;
 mod connection;

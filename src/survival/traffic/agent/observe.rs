@@ -1,5 +1,5 @@
-//! Looks at servers side by side, each on a connection of its own, and reports each period in which one stood alike. Sentinels are listened to
-//! as well.
+//! Looks at servers side by side, each on a connection of its own, and reports each period in which
+//! one stood alike. Sentinels are listened to as well.
 
 use super::{
     Clock,
@@ -107,8 +107,9 @@ impl Look {
         }
     }
 
-    /// Hears what a Sentinel publishes of its own accord, on a connection that does nothing else, until it is stopped. A Sentinel that is
-    /// gone is looked for repeatedly; what it says meanwhile is not heard.
+    /// Hears what a Sentinel publishes of its own accord, on a connection that does nothing else,
+    /// until it is stopped. A Sentinel that is gone is looked for repeatedly; what it says
+    /// meanwhile is not heard.
     async fn listen(self, mut stopped: watch::Receiver<bool>) -> Result<(), OutputClosed> {
         let Self { number, server, limits, sink, clock, .. } = self;
         let mut turns = interval(AGAIN);

@@ -1,4 +1,5 @@
-//! Writes records to standard output from a thread of its own, in order, and at once when nothing else waits.
+//! Writes records to standard output from a thread of its own, in order, and at once when nothing
+//! else waits.
 
 use super::wire::{Record, What};
 use std::{
@@ -7,7 +8,8 @@ use std::{
 };
 use tokio::sync::mpsc;
 
-/// So many records may wait for a driver that does not read; then writers wait too, and memory stays bounded.
+/// So many records may wait for a driver that does not read; then writers wait too, and memory
+/// stays bounded.
 const BACKLOG: usize = 65_536;
 
 /// The driver has closed its end.
@@ -20,7 +22,8 @@ pub(super) struct Sink {
     records: mpsc::Sender<Record>,
 }
 
-/// Starts the thread; it ends when every sender is gone, or with the first error. The sink is for records that answer no request.
+/// Starts the thread; it ends when every sender is gone, or with the first error. The sink is for
+/// records that answer no request.
 pub(super) fn start() -> (Sink, JoinHandle<io::Result<()>>) {
     let (records, waiting) = mpsc::channel(BACKLOG);
     (Sink { id: 0, records }, std::thread::spawn(move || print(waiting)))

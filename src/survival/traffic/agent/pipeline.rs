@@ -1,4 +1,5 @@
-//! The same command over a range of numbers, many at once: it loads, fills and touches, and counts what came back.
+//! The same command over a range of numbers, many at once: it loads, fills and touches, and counts
+//! what came back.
 
 use super::{
     connection::{Connection, Lost},
@@ -56,7 +57,8 @@ async fn batches(pipeline: Arc<Pipeline>, next: Arc<AtomicU64>) -> Tally {
     }
 }
 
-/// One batch, over the connection that there is or a new one, which may then be used again; or how many commands were lost with it.
+/// One batch, over the connection that there is or a new one, which may then be used again; or how
+/// many commands were lost with it.
 async fn batch(
     pipeline: &Pipeline,
     open: Option<Connection>,
@@ -90,7 +92,8 @@ fn args(pipeline: &Pipeline, number: u64) -> Vec<Vec<u8>> {
     pipeline.load.args.iter().map(fill).collect()
 }
 
-/// The length of a number's value: lengths that follow one another have nothing to do with each other, and are the same in every run.
+/// The length of a number's value: lengths that follow one another have nothing to do with each
+/// other, and are the same in every run.
 fn length(pipeline: &Pipeline, number: u64) -> usize {
     let mixed =
         usize::try_from(number.wrapping_mul(0x9E37_79B9_7F4A_7C15) >> 33).unwrap_or_default();

@@ -1,4 +1,5 @@
-//! Reads what is at given keys, streams with their groups and pending entries included; it judges nothing.
+//! Reads what is at given keys, streams with their groups and pending entries included; it judges
+//! nothing.
 
 use super::{
     connection::{Connection, is_unavailable},
@@ -43,8 +44,9 @@ pub(super) async fn run(
     Ok(())
 }
 
-/// Connects within the limit, however often that takes: after a restart of a whole cluster its names come and go for some seconds, and what
-/// is asked here is what Redis holds, not when it can be reached.
+/// Connects within the limit, however often that takes: after a restart of a whole cluster its
+/// names come and go for some seconds, and what is asked here is what Redis holds, not when it can
+/// be reached.
 async fn reach(address: &Address, limits: Limits) -> Result<Connection, TimedOut> {
     let open = || async {
         Ok(match connect(address, limits).await {
@@ -147,7 +149,8 @@ fn string(value: Option<Value>) -> Result<There, String> {
 /// A stream takes several commands to read, and may expire or be evicted between two of them.
 async fn stream(connection: &mut Connection, key: &str) -> Result<There, String> {
     let mut read = entries_and_groups(connection, key).await;
-    // Redis gives this error both for a missing group and for a missing key. A second reading shows what is left.
+    // Redis gives this error both for a missing group and for a missing key. A second reading shows
+    // what is left.
     if read.as_ref().is_err_and(|reason| reason.contains("NOGROUP")) {
         read = entries_and_groups(connection, key).await;
     }
@@ -180,7 +183,8 @@ async fn entries_and_groups(connection: &mut Connection, key: &str) -> Result<Th
     Ok(There::Stream { entries, groups })
 }
 
-/// All entries that a command gives page by page, each with what is wanted of it. The range stands between the command's words.
+/// All entries that a command gives page by page, each with what is wanted of it. The range stands
+/// between the command's words.
 async fn pages<T>(
     connection: &mut Connection,
     before: &[&str],
@@ -216,7 +220,8 @@ pub(super) fn entry_id(entry: &Value) -> Option<EntryId> {
     entry.array()?.first()?.text()?.parse().ok()
 }
 
-/// Our writers use one field named `value`; anything else is kept whole, so that it equals nothing of ours.
+/// Our writers use one field named `value`; anything else is kept whole, so that it equals nothing
+/// of ours.
 fn content(entry: &Value) -> Content {
     let fields =
         entry.array().and_then(|entry| entry.get(1)).and_then(Value::array).unwrap_or_default();

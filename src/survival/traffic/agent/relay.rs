@@ -1,4 +1,5 @@
-//! Passes the bytes of a connection on in both directions. It sends none of its own, so the other end must log in by itself.
+//! Passes the bytes of a connection on in both directions. It sends none of its own, so the other
+//! end must log in by itself.
 
 use super::{
     connection::{Connection, Lost},
@@ -19,7 +20,8 @@ type Writer = Arc<Mutex<dyn AsyncWrite + Send + Unpin>>;
 pub(super) struct Relays(Arc<Mutex<HashMap<u64, Writer>>>);
 
 impl Relays {
-    /// Connects, and reports what the server sends until it closes the connection or the request is stopped.
+    /// Connects, and reports what the server sends until it closes the connection or the request is
+    /// stopped.
     pub(super) async fn run(
         &self,
         id: u64,

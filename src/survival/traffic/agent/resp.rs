@@ -1,6 +1,8 @@
-//! Reads and writes RESP strictly: what is not exactly a reply is garbage, since it may come from a server that is not Redis.
+//! Reads and writes RESP strictly: what is not exactly a reply is garbage, since it may come from a
+//! server that is not Redis.
 //!
-//! The parser of the `redis` crate is too kind for this: it trims numbers, takes any negative length for nil, and allocates what a peer announces.
+//! The parser of the `redis` crate is too kind for this: it trims numbers, takes any negative
+//! length for nil, and allocates what a peer announces.
 
 use super::wire::{Bytes, Tree, Value};
 

@@ -1,4 +1,5 @@
-//! The TLS configuration of a client: which server certificates it accepts, and which certificate it presents.
+//! The TLS configuration of a client: which server certificates it accepts, and which certificate
+//! it presents.
 
 use super::wire::{TlsSettings, Verify};
 use std::sync::Arc;
@@ -97,7 +98,8 @@ impl ServerCertVerifier for AnyHostName {
             Err(expired @ Error::InvalidCertificate(CertificateError::ExpiredContext { .. })) => {
                 Err(expired)
             }
-            // Unlike OpenSSL, rustls refuses X.509 v1 and `CA:TRUE` for a server. They pass if the certificate itself is trusted.
+            // Unlike OpenSSL, rustls refuses X.509 v1 and `CA:TRUE` for a server. They pass if the
+            // certificate itself is trusted.
             Err(error) if !self.trusted.iter().any(|trusted| trusted[..] == certificate[..]) => {
                 Err(error)
             }

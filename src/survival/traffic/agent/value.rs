@@ -1,4 +1,5 @@
-//! Values that say who wrote them: seed, number and a checksum over both, so that a foreign or cut value is known as such.
+//! Values that say who wrote them: seed, number and a checksum over both, so that a foreign or cut
+//! value is known as such.
 
 use sha2::{Digest, Sha256};
 
@@ -14,11 +15,13 @@ pub(crate) fn token(seed: u64, number: u64) -> String {
 /// Letters of a value that are its own; longer ones repeat them.
 const OWN: usize = 1024;
 
-/// A value from a template whose `{}` is the token, filled up to `bytes` with letters that differ from write to write.
+/// A value from a template whose `{}` is the token, filled up to `bytes` with letters that differ
+/// from write to write.
 pub(crate) fn value(template: &str, seed: u64, number: u64, bytes: usize) -> Vec<u8> {
     let mut value = template.replace("{}", &token(seed, number)).into_bytes();
     let letters = value.len();
-    // By a linear congruence, eight at a time: cheap, and nothing that a server could store once for all.
+    // By a linear congruence, eight at a time: cheap, and nothing that a server could store once
+    // for all.
     let mut state = seed ^ number.wrapping_mul(0x9e37_79b9_7f4a_7c15);
     while value.len() < bytes.min(letters + OWN) {
         state =
@@ -33,7 +36,8 @@ pub(crate) fn value(template: &str, seed: u64, number: u64, bytes: usize) -> Vec
     value
 }
 
-/// The number of the write of this seed that `text` holds, if it holds one and its checksum is right.
+/// The number of the write of this seed that `text` holds, if it holds one and its checksum is
+/// right.
 pub(crate) fn number_in(text: &str, seed: u64) -> Option<u64> {
     let after = text.split_once(&format!("{seed:016x}."))?.1;
     let digits = after.split_once('.')?.0;

@@ -1,5 +1,6 @@
-//! Carries out a workload: writers side by side, each with its own keys, until stopped or counted out. A writer takes its places in turn,
-//! sends one write at a time, and reports the fate of each before the next.
+//! Carries out a workload: writers side by side, each with its own keys, until stopped or counted
+//! out. A writer takes its places in turn, sends one write at a time, and reports the fate of each
+//! before the next.
 
 use super::{
     Clock, answer_of,
@@ -29,10 +30,11 @@ use tokio::{
 
 /// The consumer group that stream writers make.
 const GROUP: &str = "workers";
-/// A writer's breath after a write that was not acknowledged: an outage is measured to this grain, and a dead port is not hammered.
+/// A writer's breath after a write that was not acknowledged: an outage is measured to this grain,
+/// and a dead port is not hammered.
 const BREATH: Duration = Duration::from_millis(5);
-/// The same where each attempt costs the servers more than a refusal, a TLS handshake or a Sentinel's answer: they need their time to
-/// recover.
+/// The same where each attempt costs the servers more than a refusal, a TLS handshake or a
+/// Sentinel's answer: they need their time to recover.
 const DEEP_BREATH: Duration = Duration::from_millis(50);
 
 /// Runs the plan; returns when every writer has ended and every record has been said.
@@ -173,7 +175,8 @@ impl Writer {
         Ok(acknowledged)
     }
 
-    /// The key of this round: a new one each time, or one of the writer's own in turn. Streams are few, so that each gets many entries.
+    /// The key of this round: a new one each time, or one of the writer's own in turn. Streams are
+    /// few, so that each gets many entries.
     fn key(&self, place: &Place, round: u64, stream: bool) -> String {
         let keys = self.plan.keys.or(stream.then_some(self.writers));
         let turn = keys.map_or(round, |keys| {
@@ -187,8 +190,9 @@ impl Writer {
         if stream && self.plan.strings { key + ":stream" } else { key }
     }
 
-    /// A string; or of a stream a group first, then in turn four entries, a delivery of three of them, and the acknowledgement of two: so
-    /// some entries are pending and some not yet delivered at any time.
+    /// A string; or of a stream a group first, then in turn four entries, a delivery of three of
+    /// them, and the acknowledgement of two: so some entries are pending and some not yet delivered
+    /// at any time.
     fn next(&mut self, write: u64, db: u32, key: &str, to_stream: bool) -> Next {
         let value = value::value(&self.plan.template, self.plan.seed, write, self.plan.value_bytes);
         if !to_stream {
@@ -245,7 +249,8 @@ impl Writer {
         }
     }
 
-    /// Sends a command over the writer's connection to the database, which is recreated where there is none or it has ended.
+    /// Sends a command over the writer's connection to the database, which is recreated where there
+    /// is none or it has ended.
     async fn send(
         &mut self,
         db: u32,
@@ -277,7 +282,8 @@ impl Writer {
             }
         };
         let reply = connection.command(args).await;
-        // Nothing more may be sent on a connection that broke, even where the write itself never left.
+        // Nothing more may be sent on a connection that broke, even where the write itself never
+        // left.
         if reply.is_ok() {
             self.connections.insert(db, (connection, number));
         }
@@ -285,7 +291,8 @@ impl Writer {
     }
 }
 
-/// The server became a replica, or lost its replicas, its slot or its cluster: a client looks for the master again.
+/// The server became a replica, or lost its replicas, its slot or its cluster: a client looks for
+/// the master again.
 fn is_moved(fate: &Fate) -> bool {
     matches!(fate, Fate::Refused { reason } if ["READONLY", "MASTERDOWN", "NOREPLICAS", "MOVED", "CLUSTERDOWN"].iter().any(|word| reason.starts_with(word)))
 }

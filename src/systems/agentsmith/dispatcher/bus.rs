@@ -9,7 +9,8 @@ use tokio::{
     time::{error::Elapsed, timeout},
 };
 
-/// Longer than any healthy Redis needs for these commands; a frozen one must not hold the dispatcher.
+/// Longer than any healthy Redis needs for these commands; a frozen one must not hold the
+/// dispatcher.
 const ANSWER: Duration = Duration::from_secs(2);
 
 /// Redis, as jobs see it.
@@ -63,7 +64,8 @@ impl Bus {
         self.judged(answer).await
     }
 
-    /// Takes the entries that are not taken yet, which stay pending until the end; returns whether there still is such a stream.
+    /// Takes the entries that are not taken yet, which stay pending until the end; returns whether
+    /// there still is such a stream.
     pub(crate) async fn take(&self, job: &str) -> anyhow::Result<bool> {
         let mut take = redis::cmd("XREADGROUP");
         take.arg("GROUP")
@@ -79,7 +81,8 @@ impl Bus {
         }
     }
 
-    /// Adds an entry to a stream if there still is one, and returns whether there is: a stream that was lost is not begun again.
+    /// Adds an entry to a stream if there still is one, and returns whether there is: a stream that
+    /// was lost is not begun again.
     pub(crate) async fn add(&self, job: &str, kind: &str, step: u32) -> anyhow::Result<bool> {
         let mut add = redis::cmd("XADD");
         add.arg(self.stream(job))

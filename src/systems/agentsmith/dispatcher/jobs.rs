@@ -94,7 +94,8 @@ impl Jobs {
         }
     }
 
-    /// Runs a job to its end. Whatever Redis does not answer is asked again at the next tick; what it has lost is lost.
+    /// Runs a job to its end. Whatever Redis does not answer is asked again at the next tick; what
+    /// it has lost is lost.
     async fn work(self: Arc<Self>, id: String, steps: u32, time: Duration) {
         let mut tick = every((time / steps).max(Duration::from_millis(1)));
         tick.tick().await;
@@ -115,8 +116,8 @@ impl Jobs {
         }
     }
 
-    /// Asks until there is an answer, which shows whether the job's stream is there. A job without one is lost and does not go on; one that has
-    /// ended meanwhile does not either.
+    /// Asks until there is an answer, which shows whether the job's stream is there. A job without
+    /// one is lost and does not go on; one that has ended meanwhile does not either.
     async fn goes_on<F: Future<Output = anyhow::Result<bool>>>(
         &self,
         id: &str,
@@ -146,7 +147,8 @@ pub(crate) async fn watch(jobs: Arc<Jobs>) {
         tick.tick().await;
         for job in jobs.list().into_iter().filter(|job| job.state == State::Running) {
             match jobs.bus.has(&job.id).await {
-                // A job that ended between the list and the look has no stream either, and is not running any more.
+                // A job that ended between the list and the look has no stream either, and is not
+                // running any more.
                 Ok(false) if jobs.get(&job.id).is_some_and(|job| job.state == State::Running) => {
                     jobs.becomes(&job.id, State::Lost)
                 }

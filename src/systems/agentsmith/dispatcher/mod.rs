@@ -1,6 +1,8 @@
-//! Stands for the agentsmith dispatcher: takes jobs over HTTP, runs them over Redis streams, and reports those that Redis has lost.
+//! Stands for the agentsmith dispatcher: takes jobs over HTTP, runs them over Redis streams, and
+//! reports those that Redis has lost.
 //!
-//! Three settings make it wrong on purpose: `RECONNECT=false`, `LISTEN_AGAIN=false` and `STREAM_TTL_SECONDS=0`.
+//! Three settings make it wrong on purpose: `RECONNECT=false`, `LISTEN_AGAIN=false` and
+//! `STREAM_TTL_SECONDS=0`.
 
 mod bus;
 mod inbox;

@@ -1,5 +1,5 @@
-//! Answers from Redis what it has, and puts there what it has not. It keeps nothing in its own memory: the document knows one cache, and
-//! a second one would have changes of its own to hear of.
+//! Answers from Redis what it has, and puts there what it has not. It keeps nothing in its own
+//! memory: the document knows one cache, and a second one would have changes of its own to hear of.
 
 use super::{
     catalogue::Thing,

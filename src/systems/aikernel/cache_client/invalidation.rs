@@ -11,16 +11,19 @@ use tokio::sync::Notify;
 
 /// How often a deletion is repeated.
 const EVERY: Duration = Duration::from_millis(250);
-/// A deletion counts when Redis acknowledges it so long after the change. What may undo an earlier one is over by then: a client that had
-/// read the old text just before and put it into the cache just after, and a master that was lost before its replicas heard of it.
+/// A deletion counts when Redis acknowledges it so long after the change. What may undo an earlier
+/// one is over by then: a client that had read the old text just before and put it into the cache
+/// just after, and a master that was lost before its replicas heard of it.
 const LASTS: Duration = Duration::from_secs(1);
-/// So long after it was connected a client does without the cache: others may still have to take out what changed while there was no master.
+/// So long after it was connected a client does without the cache: others may still have to take
+/// out what changed while there was no master.
 const SETTLED: Duration = Duration::from_secs(2);
 
 /// Keys of what has changed, with the time of the change.
 #[derive(Debug)]
 pub(crate) struct Invalidations {
-    /// Whether the client takes out what has changed. Otherwise others have the old text until its lifetime is over.
+    /// Whether the client takes out what has changed. Otherwise others have the old text until its
+    /// lifetime is over.
     lasting: bool,
     pending: Mutex<BTreeMap<String, Instant>>,
     new: Notify,

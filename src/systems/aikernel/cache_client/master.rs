@@ -1,4 +1,5 @@
-//! The connection to the master: found by asking, given up when it breaks or hangs, and recreated in the background.
+//! The connection to the master: found by asking, given up when it breaks or hangs, and recreated
+//! in the background.
 
 use super::connection_string::Servers;
 use crate::plan::example_server::{causes, every};
@@ -74,14 +75,16 @@ impl Master {
         self.state().link.as_ref().map(|link| link.since.elapsed())
     }
 
-    /// One command. The commands are right, so that whatever goes wrong is a Redis that is gone, hangs, or is master no more.
+    /// One command. The commands are right, so that whatever goes wrong is a Redis that is gone,
+    /// hangs, or is master no more.
     pub(crate) async fn ask<T: FromRedisValue>(&self, command: &Cmd) -> Result<T, Away> {
         let Some(mut link) = self.state().link.clone() else { return Err(Away) };
         match command.query_async(&mut link.connection).await {
             Ok(answer) => Ok(answer),
             Err(error) => {
                 let mut state = self.state();
-                // Many may have waited for the same answer, and there may be another connection by now.
+                // Many may have waited for the same answer, and there may be another connection by
+                // now.
                 if state.link.as_ref().is_some_and(|now| now.since == link.since) {
                     state.link = None;
                     eprintln!(
@@ -94,8 +97,8 @@ impl Master {
         }
     }
 
-    /// Connects, and does so again whenever the connection was given up. Ends only where the settings want a client to end that begins
-    /// without Redis.
+    /// Connects, and does so again whenever the connection was given up. Ends only where the
+    /// settings want a client to end that begins without Redis.
     pub(crate) async fn stay_connected(&self) -> anyhow::Error {
         let mut tick = every(AGAIN);
         let mut has_been_there = false;

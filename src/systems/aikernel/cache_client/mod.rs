@@ -1,7 +1,9 @@
-//! Stands for the services that use AIKernel's cache: answers from Redis what it has, and from what lies behind the cache all else.
+//! Stands for the services that use AIKernel's cache: answers from Redis what it has, and from what
+//! lies behind the cache all else.
 //!
-//! It reads the document's own `appsettings.json`, and each value there that is not the document's makes it wrong as it would make any client.
-//! One setting of its own does so on purpose: `INVALIDATION=never`.
+//! It reads the document's own `appsettings.json`, and each value there that is not the document's
+//! makes it wrong as it would make any client. One setting of its own does so on purpose:
+//! `INVALIDATION=never`.
 
 mod cache;
 mod catalogue;

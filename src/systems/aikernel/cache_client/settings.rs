@@ -88,7 +88,8 @@ impl Settings {
         if metrics.publish_interval_seconds == 0 {
             bail!("{path}: PublishIntervalSeconds is 0");
         }
-        // The variable takes the string's place: nobody writes a password into a file that others read.
+        // The variable takes the string's place: nobody writes a password into a file that others
+        // read.
         let connection_string = variable("REDIS_CONNECTION_STRING", &servers.connection_string);
         servers.take(&connection_string)?;
         Ok(Self {

@@ -1,4 +1,5 @@
-//! How soon each client sees what has changed: some things change all the time, each by the hand of one client, and all clients read them.
+//! How soon each client sees what has changed: some things change all the time, each by the hand of
+//! one client, and all clients read them.
 
 use super::{
     cache::Cache,
@@ -38,7 +39,8 @@ struct Seen {
 struct Change {
     thing: Thing,
     version: u128,
-    /// From the change to the first answer after which no older one came; `None` as long as there is none.
+    /// From the change to the first answer after which no older one came; `None` as long as there
+    /// is none.
     seen: Option<Duration>,
 }
 
@@ -64,8 +66,9 @@ impl Watch {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// What was seen until now: how often this client read one of the things, how often the cache answered, and how long it took from each
-    /// change until it was seen; until now for one that was not. `stale_ms` is how long the cache kept an old version.
+    /// What was seen until now: how often this client read one of the things, how often the cache
+    /// answered, and how long it took from each change until it was seen; until now for one that
+    /// was not. `stale_ms` is how long the cache kept an old version.
     pub(crate) fn snapshot(&self) -> Value {
         let (seen, now) = (self.seen(), since_epoch());
         let latency = |change: &Change| {
@@ -83,7 +86,8 @@ fn things() -> impl Iterator<Item = Thing> {
 
 /// Notifies the cache of each change that this client makes.
 pub(crate) async fn change(cache: Arc<Cache>, part: Part) {
-    // Others may have begun before, and of what has changed since they know nothing: so none of the versions is known.
+    // Others may have begun before, and of what has changed since they know nothing: so none of the
+    // versions is known.
     let mut own: Vec<(Thing, u128)> = things()
         .map(|thing| (thing, 0))
         .filter(|(thing, _)| thing.id % part.of == part.number)

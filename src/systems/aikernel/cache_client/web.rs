@@ -1,4 +1,5 @@
-//! The client's HTTP interface: what a service would answer, what Prometheus reads, and what lets scenarios put it to work.
+//! The client's HTTP interface: what a service would answer, what Prometheus reads, and what lets
+//! scenarios put it to work.
 
 use super::{
     cache::{Answer, Cache},

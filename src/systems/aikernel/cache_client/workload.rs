@@ -1,4 +1,5 @@
-//! What is asked of the cache to learn how often it has the answer. These numbers were written down before anything was measured.
+//! What is asked of the cache to learn how often it has the answer. These numbers were written down
+//! before anything was measured.
 
 use super::{
     cache::Cache,
@@ -11,16 +12,18 @@ use std::{
 };
 use tokio::{task::JoinSet, time::interval};
 
-/// Resources that are asked for, the most popular one first. With their texts of 100 to 12,800 bytes, half of them compressed, they need
-/// half as much memory again as the feature gives Redis.
+/// Resources that are asked for, the most popular one first. With their texts of 100 to 12,800
+/// bytes, half of them compressed, they need half as much memory again as the feature gives Redis.
 const RESOURCES: u64 = 20_000;
-/// How unevenly: the exponent of Zipf's law that YCSB, the usual benchmark of such stores, has for its requests.
+/// How unevenly: the exponent of Zipf's law that YCSB, the usual benchmark of such stores, has for
+/// its requests.
 const SKEW: f64 = 0.99;
 /// Of all clients together.
 const REQUESTS: u64 = 30_000;
 /// Where the sequence of requests begins.
 const SEED: u64 = 24;
-/// Each client asks so many things at once, and each of them again after so long: a thousand requests a second.
+/// Each client asks so many things at once, and each of them again after so long: a thousand
+/// requests a second.
 const AT_ONCE: u64 = 4;
 const AGAIN: Duration = Duration::from_millis(4);
 
@@ -43,7 +46,8 @@ pub(crate) struct Tally {
     took_ms: u64,
 }
 
-/// Does a share of the work in several tasks; `one` does a single piece and returns whether the cache did its part.
+/// Does a share of the work in several tasks; `one` does a single piece and returns whether the
+/// cache did its part.
 async fn share<F, W>(cache: &Arc<Cache>, one: F) -> Tally
 where
     F: Fn(Arc<Cache>, u64) -> W,
@@ -63,7 +67,8 @@ where
     tally
 }
 
-/// Puts every resource into the cache once, in the order in which each would last have been asked for, had it been in use for ever.
+/// Puts every resource into the cache once, in the order in which each would last have been asked
+/// for, had it been in use for ever.
 pub(crate) async fn fill(cache: &Arc<Cache>, part: Part) -> Tally {
     let order = Arc::new(Popularity::new().by_last_use());
     share(cache, |cache, task| {
@@ -129,7 +134,8 @@ impl Popularity {
         (self.0.partition_point(|sum| *sum < share_of(random) * all) as u64).min(RESOURCES - 1)
     }
 
-    /// All resources, the one that was not asked for longest first: the time since then is longer the rarer that is, by the exponential law.
+    /// All resources, the one that was not asked for longest first: the time since then is longer
+    /// the rarer that is, by the exponential law.
     fn by_last_use(&self) -> Vec<u64> {
         let popularity =
             |rank: usize| self.0[rank] - if rank == 0 { 0.0 } else { self.0[rank - 1] };
@@ -169,7 +175,8 @@ mod tests {
                 _ => rest += 1,
             }
         }
-        // The sum of 1/n^0.99 up to 20,000 is 11.0: the first has 9.1 percent of all requests, and the second half as many.
+        // The sum of 1/n^0.99 up to 20,000 is 11.0: the first has 9.1 percent of all requests, and
+        // the second half as many.
         assert!(
             (8_700..9_500).contains(&first[0])
                 && (4_300..4_900).contains(&first[1])

@@ -3,7 +3,8 @@
 use crate::scenario::steps::{Failure, Premise, Step, World, monitoring::scrapes, phrase::rows};
 use cucumber::{gherkin, then};
 
-/// Each exporter, or a Service of it, must have this port. Needs a table with a heading and the name of a metric in each row.
+/// Each exporter, or a Service of it, must have this port. Needs a table with a heading and the
+/// name of a metric in each row.
 #[then(expr = "each exporter serves these metrics on port {int}")]
 async fn each_exporter_serves(world: &mut World, step: &gherkin::Step, port: u16) -> Step {
     let table = rows(step)?;

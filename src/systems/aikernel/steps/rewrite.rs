@@ -7,7 +7,8 @@ use crate::{
 use cucumber::{then, when};
 use std::time::Duration;
 
-/// Keys that are overwritten, how often, and the bytes of a value: together well over the 64 MB below which nothing is rewritten.
+/// Keys that are overwritten, how often, and the bytes of a value: together well over the 64 MB
+/// below which nothing is rewritten.
 const KEYS: u64 = 1000;
 const TIMES: u64 = 10;
 const VALUE: usize = 14_000;
@@ -26,13 +27,14 @@ async fn the_same_keys_are_overwritten(world: &mut World) -> Step {
     Ok(())
 }
 
-/// Waits until Redis has compacted the append-only file to three quarters of what was written, or less.
-/// Fix with `auto-aof-rewrite-percentage 0`: Set `auto-aof-rewrite-percentage 100`.
+/// Waits until Redis has compacted the append-only file to three quarters of what was written, or
+/// less. Fix with `auto-aof-rewrite-percentage 0`: Set `auto-aof-rewrite-percentage 100`.
 #[then("the append-only file is rewritten and shrinks")]
 async fn the_file_is_rewritten(world: &mut World) -> Step {
     world.premise(Premise::AtLeastOne("overwritten key"), world.state.get::<HasGrown>().0);
     let written = KEYS * TIMES * VALUE as u64;
-    // What is written during the first rewrite, which begins at 64 MB, may be there still: less than a second one is worth.
+    // What is written during the first rewrite, which begins at 64 MB, may be there still: less
+    // than a second one is worth.
     let most = written * 3 / 4;
     let what =
         format!("an append-only file of at most {most} of the {written} bytes that were written");

@@ -139,9 +139,11 @@ pub(in crate::systems::mcp) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "rollout-overlaps",
         guarantee: "MCP-P5",
-        what: "strategy RollingUpdate on the one claim, and the first serves on for two seconds in place of the second's wait",
+        what: "strategy RollingUpdate on the one claim, and the first serves on for two seconds \
+               in place of the second's wait",
         change: Change::Objects(|all| {
-            // As long as the second waits for the first the rollout never ends, which takes minutes to detect.
+            // As long as the second waits for the first the rollout never ends, which takes minutes
+            // to detect.
             set_in_redis(
                 all,
                 "/command",

@@ -1,4 +1,5 @@
-//! Mutants of `mcp/tenant-store`, `mcp/tenant-reload` and what `mcp/persistence-setup` promises of servers.
+//! Mutants of `mcp/tenant-store`, `mcp/tenant-reload` and what `mcp/persistence-setup` promises of
+//! servers.
 
 use crate::{
     manifest::{ManifestSet, Object},

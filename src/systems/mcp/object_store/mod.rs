@@ -1,7 +1,9 @@
-//! Stands for MinIO: the folders of a folder are its buckets, and a client must sign with the right key to see them.
+//! Stands for MinIO: the folders of a folder are its buckets, and a client must sign with the right
+//! key to see them.
 //!
-//! It is started as MinIO is: `server [--address :PORT] FOLDER`, with `MINIO_ROOT_USER` and `MINIO_ROOT_PASSWORD`; port 9000 if none is given.
-//! It lists buckets and does nothing else: that is all that tenants ask for.
+//! It is started as MinIO is: `server [--address :PORT] FOLDER`, with `MINIO_ROOT_USER` and
+//! `MINIO_ROOT_PASSWORD`; port 9000 if none is given. It lists buckets and does nothing else: that
+//! is all that tenants ask for.
 
 pub(super) mod signature;
 

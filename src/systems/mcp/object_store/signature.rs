@@ -1,4 +1,5 @@
-//! Signatures of requests to S3, version 4: <https://docs.aws.amazon.com/AmazonS3/latest/API/sig-v4-header-based-auth.html>.
+//! Signatures of requests to S3, version 4:
+//! <https://docs.aws.amazon.com/AmazonS3/latest/API/sig-v4-header-based-auth.html>.
 
 use http::{HeaderMap, Method, Uri};
 use ring::{

@@ -1,7 +1,9 @@
-//! Stands for the MCP servers that share a Redis: each keeps its tenants there, and has them again after a restart.
+//! Stands for the MCP servers that share a Redis: each keeps its tenants there, and has them again
+//! after a restart.
 //!
-//! Its argument is the server's name: `postgres` and `minio` have something behind them, `calculator` has no tenants, and under any other name
-//! it keeps the tenants of a server that makes documents. `MISTAKE` makes it wrong on purpose, in one way at a time.
+//! Its argument is the server's name: `postgres` and `minio` have something behind them,
+//! `calculator` has no tenants, and under any other name it keeps the tenants of a server that
+//! makes documents. `MISTAKE` makes it wrong on purpose, in one way at a time.
 
 mod backends;
 mod calculator;

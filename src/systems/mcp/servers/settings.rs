@@ -19,9 +19,11 @@ pub(crate) struct Settings {
     pub(crate) redis_db: i64,
     /// `REDIS_PASSWORD`.
     pub(crate) redis_password: Option<SecretString>,
-    /// `REDIS_CA_FILE`, read where `REDIS_TLS` is `true`: by whom Redis' certificate must be signed. The documents name neither.
+    /// `REDIS_CA_FILE`, read where `REDIS_TLS` is `true`: by whom Redis' certificate must be
+    /// signed. The documents name neither.
     pub(crate) redis_authority: Option<Vec<u8>>,
-    /// `TENANTS`: a JSON list of what tenants would be registered with. The documents say that the environment can hold tenants, not how.
+    /// `TENANTS`: a JSON list of what tenants would be registered with. The documents say that the
+    /// environment can hold tenants, not how.
     pub(crate) tenants: SecretString,
     /// `MISTAKE`.
     pub(crate) mistake: Option<Mistake>,

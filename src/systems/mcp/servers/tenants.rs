@@ -174,7 +174,8 @@ impl<F: Backend> Tenants<F> {
         }
     }
 
-    /// Registers a tenant, and returns why it is not in Redis yet if it is not. After an error everything is as it was.
+    /// Registers a tenant, and returns why it is not in Redis yet if it is not. After an error
+    /// everything is as it was.
     pub(crate) async fn register(
         &self,
         parameters: F::Parameters,
@@ -223,7 +224,8 @@ impl<F: Backend> Tenants<F> {
         }
     }
 
-    /// What the tenant's tool answers; a tenant is looked for in memory, in Redis and in the environment.
+    /// What the tenant's tool answers; a tenant is looked for in memory, in Redis and in the
+    /// environment.
     pub(crate) async fn work(&self, id: &str) -> anyhow::Result<Vec<String>> {
         let pool = self.pool(id).await?;
         F::work(&pool)

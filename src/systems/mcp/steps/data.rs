@@ -22,7 +22,8 @@ async fn clients_have_written_tenants(world: &mut World) -> Step {
     data::write_data(world, TENANTS).await
 }
 
-/// Writes 200 keys per second as MCP servers do, in the background, so that later steps can measure an outage.
+/// Writes 200 keys per second as MCP servers do, in the background, so that later steps can measure
+/// an outage.
 #[given("tenants keep registering")]
 async fn tenants_keep_registering(world: &mut World) -> Step {
     data::keep_writing(world, TENANTS).await

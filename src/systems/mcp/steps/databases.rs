@@ -17,7 +17,8 @@ use std::collections::{BTreeMap, BTreeSet};
 #[derive(Default)]
 struct Written(Vec<(String, u64)>);
 
-/// Checks which database each server uses. Needs a table with the port of each server and its database number.
+/// Checks which database each server uses. Needs a table with the port of each server and its
+/// database number.
 #[then("the servers use these databases")]
 async fn the_servers_use_these_databases(world: &mut World, step: &gherkin::Step) -> Step {
     world.stage.needs_real_databases()?;
@@ -97,8 +98,8 @@ async fn the_servers_use_these_databases(world: &mut World, step: &gherkin::Step
     Failure::all(failures)
 }
 
-/// Reads the database number of every server from `REDIS_DB` or `REDIS_URL`. No number may occur twice.
-/// Unsafe fix: Give each server a `REDIS_DB` of its own.
+/// Reads the database number of every server from `REDIS_DB` or `REDIS_URL`. No number may occur
+/// twice. Unsafe fix: Give each server a `REDIS_DB` of its own.
 #[then("no two servers share a database")]
 async fn no_two_servers_share_a_database(world: &mut World) -> Step {
     let mut servers = world.stage.databases()?;
@@ -128,8 +129,9 @@ async fn no_two_servers_share_a_database(world: &mut World) -> Step {
     )
 }
 
-/// Like the servers, every other workload with `REDIS_HOST` or `REDIS_URL` needs a database of its own. Without a number it uses 0.
-/// Unsafe fix: Give this workload a database number that no server has.
+/// Like the servers, every other workload with `REDIS_HOST` or `REDIS_URL` needs a database of its
+/// own. Without a number it uses 0. Unsafe fix: Give this workload a database number that no server
+/// has.
 #[then("no other workload uses the database of a server")]
 async fn no_other_workload_shares_a_database(world: &mut World) -> Step {
     let (set, servers, redis) =
@@ -168,7 +170,8 @@ async fn no_other_workload_shares_a_database(world: &mut World) -> Step {
     Failure::all(failures)
 }
 
-/// Writes 20 keys for each server, with the address, database and password from the server's own environment.
+/// Writes 20 keys for each server, with the address, database and password from the server's own
+/// environment.
 #[when("each server's tenants are written to the database that it is configured for")]
 async fn each_server_s_tenants_are_written(world: &mut World) -> Step {
     world.stage.needs_real_databases()?;
@@ -209,8 +212,8 @@ async fn each_server_s_tenants_are_written(world: &mut World) -> Step {
     Ok(())
 }
 
-/// Lists the keys in each server's database. Only the server's own 20 keys from the earlier step may be there.
-/// Unsafe fix: Give each server a `REDIS_DB` of its own.
+/// Lists the keys in each server's database. Only the server's own 20 keys from the earlier step
+/// may be there. Unsafe fix: Give each server a `REDIS_DB` of its own.
 #[then("no server sees the keys of another")]
 async fn no_server_sees_the_keys_of_another(world: &mut World) -> Step {
     let servers = world.state.get::<Written>().0.clone();

@@ -1,4 +1,5 @@
-//! Steps that compare a Markdown table with a document or with the manifests. Headings and spelling are the team's own.
+//! Steps that compare a Markdown table with a document or with the manifests. Headings and spelling
+//! are the team's own.
 
 use crate::{
     manifest::{Place, words},
@@ -21,7 +22,8 @@ fn number(cell: &str) -> Option<u64> {
     cell.split(|letter: char| !letter.is_ascii_digit()).find_map(|digits| digits.parse().ok())
 }
 
-/// The column with this heading. Database numbers and ports are recognised under other headings too.
+/// The column with this heading. Database numbers and ports are recognised under other headings
+/// too.
 fn column(table: &Table, heading: &str) -> Option<usize> {
     let (names, range): (&[&str], _) = match heading {
         DATABASE => (&["db", "database"], 0..80),
@@ -44,7 +46,8 @@ fn column(table: &Table, heading: &str) -> Option<usize> {
         .or(fitting.first().copied().filter(|_| fitting.len() == 1))
 }
 
-/// The row with the shortest cell that contains the name: `minio` is found in `mcp-minio-server` and in `MinIO`.
+/// The row with the shortest cell that contains the name: `minio` is found in `mcp-minio-server`
+/// and in `MinIO`.
 fn row<'a>(table: &'a Table, heading: &str, name: &str) -> Option<&'a Row> {
     let exact = table
         .column(heading)
@@ -60,7 +63,8 @@ fn row<'a>(table: &'a Table, heading: &str, name: &str) -> Option<&'a Row> {
     exact.or(similar.map(|(_, row)| row))
 }
 
-/// Compares the page's best-fitting table with the expected one, whose first column names the rows. Returns the columns that it lacks.
+/// Compares the page's best-fitting table with the expected one, whose first column names the rows.
+/// Returns the columns that it lacks.
 fn compare(page: &Document, expected: &[Vec<String>]) -> Step<Vec<String>> {
     let [header, expected @ ..] = expected else {
         return Err(Failure::broken("the step needs a table"));
@@ -120,7 +124,8 @@ fn compare(page: &Document, expected: &[Vec<String>]) -> Step<Vec<String>> {
             };
             if !is_same {
                 let text = format!(
-                    "the table says {says} under {heading} for {} where the document says {expected}",
+                    "the table says {says} under {heading} for {} where the document says \
+                     {expected}",
                     cells[0]
                 );
                 let change = format!("Write {expected} under {heading} for {}.", cells[0]);
@@ -171,7 +176,8 @@ fn stated_next(text: &str) -> Option<(u64, u64)> {
     })
 }
 
-/// The database that a reader of the page would take next. Neither the page nor a server may have it.
+/// The database that a reader of the page would take next. Neither the page nor a server may have
+/// it.
 async fn next_database(world: &mut World, name: &str) -> Step<(u64, Place)> {
     let (path, text) = world.stage.tree_file(name).await?;
     let page = Document::parse(&text, &path);
@@ -212,7 +218,8 @@ async fn next_database(world: &mut World, name: &str) -> Step<(u64, Place)> {
     }
 }
 
-/// Compares a table in this Markdown file, which belongs to the manifests, with the table below the step.
+/// Compares a table in this Markdown file, which belongs to the manifests, with the table below the
+/// step.
 #[then(expr = "the table in {string} reads")]
 async fn the_table_reads(world: &mut World, step: &gherkin::Step, name: String) -> Step {
     let (path, text) = world.stage.tree_file(&name).await?;
@@ -222,15 +229,15 @@ async fn the_table_reads(world: &mut World, step: &gherkin::Step, name: String) 
     Ok(())
 }
 
-/// No server may use the database that this Markdown file calls the next available, or else the one after its table's last.
-/// Fix: Name a number in {1} that no server uses.
+/// No server may use the database that this Markdown file calls the next available, or else the one
+/// after its table's last. Fix: Name a number in {1} that no server uses.
 #[then(expr = "the next available database in {string} is not in use")]
 async fn the_next_available_is_not_in_use(world: &mut World, name: String) -> Step {
     next_database(world, &name).await.map(drop)
 }
 
-/// This Markdown file must name this number as the next free database, and no server may use it yet.
-/// Fix: Name {2} as the next database in {1}.
+/// This Markdown file must name this number as the next free database, and no server may use it
+/// yet. Fix: Name {2} as the next database in {1}.
 #[then(expr = "the next available database in {string} is {int}")]
 async fn the_next_available_is(world: &mut World, name: String, expected: u64) -> Step {
     match next_database(world, &name).await? {
@@ -243,7 +250,8 @@ async fn the_next_available_is(world: &mut World, name: String, expected: u64) -
     }
 }
 
-/// The database numbers and ports in this Markdown file must agree with the manifests of every server.
+/// The database numbers and ports in this Markdown file must agree with the manifests of every
+/// server.
 #[then(expr = "the table in {string} matches the manifests of each server")]
 async fn the_table_matches_the_manifests(world: &mut World, name: String) -> Step {
     let (path, text) = world.stage.tree_file(&name).await?;

@@ -67,7 +67,8 @@ fn set_database(object: &mut Object, database: u64) {
 }
 
 declare!(a_server_is_added_from_the_template: MayAddPods, MayAddObjects);
-/// Fills in `template/k8s/deployment.yaml` with this name, the next database and the next port, and applies it. No file is changed.
+/// Fills in `template/k8s/deployment.yaml` with this name, the next database and the next port, and
+/// applies it. No file is changed.
 #[when(expr = "the server {string} is added from the template")]
 async fn a_server_is_added_from_the_template(world: &mut World, name: String) -> Step {
     let (path, template) = world.stage.tree_file(TEMPLATE).await?;
@@ -76,7 +77,8 @@ async fn a_server_is_added_from_the_template(world: &mut World, name: String) ->
     let port = servers.iter().flat_map(|server| server.ports.clone()).fold(8003, u64::max) + 1;
     let unfilled = |problem: String| {
         Failure::skipped(format!(
-            "the template could not be filled in: {problem}; write its placeholders as <server-name>, <port> and <redis-db>"
+            "the template could not be filled in: {problem}; write its placeholders as \
+             <server-name>, <port> and <redis-db>"
         ))
     };
     let mut added = ManifestSet::parse(&fill(&template, &name, port, database), &path)

@@ -44,7 +44,8 @@ impl Elf {
     }
 }
 
-/// Whether symbols or debugging information follow the `needed` bytes. Some programs carry their data there, and must stay whole.
+/// Whether symbols or debugging information follow the `needed` bytes. Some programs carry their
+/// data there, and must stay whole.
 fn ends_with_debugging<'d>(header: &Header, data: impl ReadRef<'d>, needed: u64) -> Option<bool> {
     const DEBUGGING: [&[u8]; 2] = [b".debug_", b".symtab"];
     const OF_TOOLS: [&[u8]; 6] =

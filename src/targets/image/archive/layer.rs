@@ -1,4 +1,5 @@
-//! A layer of an image: what lies where, and how that is written: sorted, without times, each distinct file once.
+//! A layer of an image: what lies where, and how that is written: sorted, without times, each
+//! distinct file once.
 
 use super::{
     super::{
@@ -81,7 +82,8 @@ impl Layer {
         for (path, interpreter) in scripts {
             if !layer.entries.contains_key(&place(&interpreter)) {
                 let reason = format!(
-                    "it is a script for {}, which the image lacks; name a program instead, or give the image tools that have it",
+                    "it is a script for {}, which the image lacks; name a program instead, or \
+                     give the image tools that have it",
                     interpreter.display()
                 );
                 return Err(ArchiveError::Unusable { path: path.clone(), reason });
@@ -90,7 +92,8 @@ impl Layer {
         Ok(layer)
     }
 
-    /// Moves a program into a new layer, and leaves symbolic links to it. `None` if this layer lacks the program.
+    /// Moves a program into a new layer, and leaves symbolic links to it. `None` if this layer
+    /// lacks the program.
     pub(super) fn split_off(&mut self, path: &Path) -> Result<Option<Self>, ArchiveError> {
         let known = self.programs.len();
         let program = self.file(path)?;
@@ -110,7 +113,8 @@ impl Layer {
         Ok(Some(shared))
     }
 
-    /// Puts a program of this machine at `at`, with its libraries; gives what must run it, if it is a script.
+    /// Puts a program of this machine at `at`, with its libraries; gives what must run it, if it is
+    /// a script.
     fn program(&mut self, at: &Path, path: &Path) -> Result<Option<PathBuf>, ArchiveError> {
         let known = self.programs.len();
         let program = self.file(path)?;
@@ -148,7 +152,8 @@ impl Layer {
         Ok(())
     }
 
-    /// A file of this machine, which of `programs` it is; one that is there already under another name is not taken twice.
+    /// A file of this machine, which of `programs` it is; one that is there already under another
+    /// name is not taken twice.
     fn file(&mut self, path: &Path) -> Result<usize, ArchiveError> {
         let unreadable = |cause| ArchiveError::Unreadable { path: path.to_path_buf(), cause };
         let program = Program::open(path).map_err(unreadable)?;
@@ -172,7 +177,8 @@ impl Layer {
         }
     }
 
-    /// Puts it there whatever is, and makes the directories above it that are missing, open to every user.
+    /// Puts it there whatever is, and makes the directories above it that are missing, open to
+    /// every user.
     fn make(&mut self, path: &Path, entry: Entry) {
         let path = place(path);
         for above in path.ancestors().skip(1).filter(|above| !above.as_os_str().is_empty()) {
@@ -211,7 +217,8 @@ impl Layer {
                 }
                 Entry::Program(at) => {
                     if let Some(first) = written.get(at) {
-                        // By a hard link, a program is called by each of its names, and knows which.
+                        // By a hard link, a program is called by each of its names, and knows
+                        // which.
                         tar.append_link(
                             &mut header(EntryType::Link, (0o755, 0, 0), 0),
                             path,

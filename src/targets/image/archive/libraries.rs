@@ -10,7 +10,8 @@ use std::{
     process::Command,
 };
 
-/// Libraries that glibc opens by name when it looks up users and hosts; since 2.34 it has them within itself.
+/// Libraries that glibc opens by name when it looks up users and hosts; since 2.34 it has them
+/// within itself.
 const OPENED: [&str; 3] = ["libnss_files.so.2", "libnss_dns.so.2", "libresolv.so.2"];
 
 /// What kind of program a file is.
@@ -29,7 +30,8 @@ pub(super) enum Form {
 pub(super) struct Libraries {
     /// Where they lie, here as in the image.
     pub(super) files: Vec<PathBuf>,
-    /// Links (from, to) by which the loader finds those that lie where only this machine's settings lead it.
+    /// Links (from, to) by which the loader finds those that lie where only this machine's settings
+    /// lead it.
     pub(super) links: Vec<(PathBuf, PathBuf)>,
 }
 

@@ -1,7 +1,7 @@
 //! Images as archives: one file that is an OCI image layout and a `docker load` archive at once.
 //!
-//! Docker, `kind load image-archive`, `k3d image import` and `ctr images import` take it, where nothing can be pulled. The same
-//! programs make the same bytes.
+//! Docker, `kind load image-archive`, `k3d image import` and `ctr images import` take it, where
+//! nothing can be pulled. The same programs make the same bytes.
 
 mod elf;
 mod layer;
@@ -38,9 +38,11 @@ type Rights = (u32, u32, u32);
 /// What was written.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Archived {
-    /// The image's name in full, as containerd and the kubelet know it: `docker.io/library/redis:7-alpine`.
+    /// The image's name in full, as containerd and the kubelet know it:
+    /// `docker.io/library/redis:7-alpine`.
     pub name: String,
-    /// The digest of its configuration, which is Docker's and the kubelet's id of the image: `sha256:…`.
+    /// The digest of its configuration, which is Docker's and the kubelet's id of the image:
+    /// `sha256:…`.
     pub id: String,
     /// The archive's bytes.
     pub length: u64,
@@ -85,7 +87,8 @@ pub enum ArchiveError {
     },
 }
 
-/// Writes an archive of `image`, called `reference`, to `file`; `tools` is a busybox that gives it a shell. Blocks for seconds where programs are large.
+/// Writes an archive of `image`, called `reference`, to `file`; `tools` is a busybox that gives it
+/// a shell. Blocks for seconds where programs are large.
 ///
 /// # Errors
 /// [`ArchiveError`]; a file that was there before is then still what it was.
@@ -104,7 +107,8 @@ pub(in crate::targets) struct Contents {
     name: String,
     /// The digest of the configuration.
     id: String,
-    /// The lower layer, if the image has a program in common with others. Remove it to leave it out of the archive; the manifest still names it.
+    /// The lower layer, if the image has a program in common with others. Remove it to leave it out
+    /// of the archive; the manifest still names it.
     pub(in crate::targets) shared: Option<Digested>,
     layer: Digested,
     /// All but the layers, by their paths.
@@ -165,7 +169,8 @@ impl Blob {
 }
 
 impl Contents {
-    /// Lays out the archive `file`. If the image has the program `shared`, that gets a layer which is the same in every image.
+    /// Lays out the archive `file`. If the image has the program `shared`, that gets a layer which
+    /// is the same in every image.
     pub(in crate::targets) fn of(
         image: &Image,
         reference: &str,
@@ -244,7 +249,8 @@ impl Contents {
         match written {
             Ok(length) => Ok(Archived { name: self.name, id: self.id, length }),
             Err(cause) => {
-                // What was written of it is of no use; that it cannot be removed is no news besides.
+                // What was written of it is of no use; that it cannot be removed is no news
+                // besides.
                 let _ = fs::remove_file(&partial);
                 Err(ArchiveError::Unwritable { path: self.file, cause })
             }

@@ -23,7 +23,8 @@ pub(super) struct Program {
 }
 
 impl Program {
-    /// Looks at the file. Debugging information and symbols, a third or more of a debug build, are left here.
+    /// Looks at the file. Debugging information and symbols, a third or more of a debug build, are
+    /// left here.
     ///
     /// # Errors
     /// When it cannot be read, or is no file.

@@ -53,7 +53,8 @@ impl Scene {
         (archived, fs::read(file).expect("there"))
     }
 
-    /// A dynamically linked program with debugging information. The shell of a machine may be neither.
+    /// A dynamically linked program with debugging information. The shell of a machine may be
+    /// neither.
     fn compiled(&self) -> PathBuf {
         self.compiled_with("-g", "")
     }

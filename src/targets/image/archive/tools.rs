@@ -34,7 +34,8 @@ pub(in crate::targets::image) fn applets(busybox: &Path) -> Result<Vec<PathBuf>,
     if applets.iter().any(|applet| applet.ends_with("sh")) {
         return Ok(applets);
     }
-    let reason = "it lists no shell among its applets (--list-full, --list): tools are a busybox, such as that of Debian's busybox-static";
+    let reason = "it lists no shell among its applets (--list-full, --list): tools are a busybox, \
+                  such as that of Debian's busybox-static";
     Err(ArchiveError::Unusable { path: busybox.to_path_buf(), reason: reason.into() })
 }
 

@@ -1,4 +1,5 @@
-//! The official image's entry point and how its server differs from that of this machine: in protected mode, and in old versions.
+//! The official image's entry point and how its server differs from that of this machine: in
+//! protected mode, and in old versions.
 
 mod old_sentinel;
 mod since_8;
@@ -22,13 +23,15 @@ pub(super) const NAME: &str = "docker-entrypoint.sh";
 /// An image with this file has the entry point of Redis 8 and later.
 pub(super) const SINCE_8: &str = "/usr/local/share/entrypoint-since-8";
 
-/// In an image with this file any argument switches the built-in save points off, and Sentinel takes host names, as before 6.2.
+/// In an image with this file any argument switches the built-in save points off, and Sentinel
+/// takes host names, as before 6.2.
 pub(super) const BEFORE_6_2: &str = "/usr/local/share/save-points-before-6.2";
 
 /// In an image with this file any `bind` turns protected mode off, as before Redis 7.
 pub(super) const BEFORE_7: &str = "/usr/local/share/protected-mode-before-7";
 
-/// An image with this file has the entry point of Valkey, which appends `VALKEY_EXTRA_FLAGS` to any command.
+/// An image with this file has the entry point of Valkey, which appends `VALKEY_EXTRA_FLAGS` to any
+/// command.
 pub(super) const OF_VALKEY: &str = "/usr/local/share/entrypoint-of-valkey";
 
 /// Where the real `redis-cli` lies in the stand-in for Valkey 9.
@@ -43,7 +46,8 @@ pub(super) fn valkey_cli(arguments: &[OsString]) -> ExitCode {
     )
 }
 
-/// The rule for arguments and user: options and `.conf` files are for `redis-server`, which runs as `redis` where it would be root.
+/// The rule for arguments and user: options and `.conf` files are for `redis-server`, which runs as
+/// `redis` where it would be root.
 pub(super) fn entrypoint(mut arguments: Vec<OsString>) -> ExitCode {
     if arguments.first().is_some_and(|first| {
         first.as_bytes().starts_with(b"-") || first.as_bytes().ends_with(b".conf")
@@ -139,7 +143,8 @@ fn failed(program: &std::ffi::OsStr, error: &io::Error) -> ExitCode {
     ExitCode::from(if error.kind() == io::ErrorKind::NotFound { 127 } else { 126 })
 }
 
-/// Where a default of a setting goes so that whatever the user says still wins; nowhere if the user's file says something, or it is no server.
+/// Where a default of a setting goes so that whatever the user says still wins; nowhere if the
+/// user's file says something, or it is no server.
 fn place_for_default(name: &str, arguments: &[OsString], setting: &str) -> Option<usize> {
     let first = arguments.first().map(|first| first.as_bytes());
     let only_prints = matches!(
@@ -152,7 +157,8 @@ fn place_for_default(name: &str, arguments: &[OsString], setting: &str) -> Optio
     match first {
         None => Some(0),
         Some(option) if option.starts_with(b"--") => Some(0),
-        // A file on standard input cannot be looked into; the image's default would come first there as well.
+        // A file on standard input cannot be looked into; the image's default would come first
+        // there as well.
         Some(b"-") => Some(1),
         Some(_) => (!mentions(Path::new(&arguments[0]), setting, 8)).then_some(1),
     }
@@ -192,7 +198,8 @@ fn included(path: &Path) -> Vec<PathBuf> {
         .collect()
 }
 
-/// Whether there is more than one user in this user namespace: without them nobody can become `redis`.
+/// Whether there is more than one user in this user namespace: without them nobody can become
+/// `redis`.
 fn has_users() -> bool {
     let map = fs::read_to_string("/proc/self/uid_map").unwrap_or_default();
     map.lines().filter_map(|line| line.split_whitespace().nth(2)?.parse::<u64>().ok()).sum::<u64>()

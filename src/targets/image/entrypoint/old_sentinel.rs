@@ -1,4 +1,5 @@
-//! Before 6.2, a Sentinel resolves the name of its master once, and keeps only the address in its config file.
+//! Before 6.2, a Sentinel resolves the name of its master once, and keeps only the address in its
+//! config file.
 
 use std::{
     fs, io,
@@ -6,7 +7,8 @@ use std::{
     path::Path,
 };
 
-/// Replaces the names in the file. A later Sentinel would follow a name to a new pod, and so survive more than the image does.
+/// Replaces the names in the file. A later Sentinel would follow a name to a new pod, and so
+/// survive more than the image does.
 pub(super) fn resolve_masters(config: &Path) -> io::Result<()> {
     let text = fs::read_to_string(config)?;
     let lines = text

@@ -1,4 +1,5 @@
-//! What the entry point does since Redis 8: it drops root only where it may, and leaves alone what is not the server's own.
+//! What the entry point does since Redis 8: it drops root only where it may, and leaves alone what
+//! is not the server's own.
 
 use super::{REDIS, has_users, redis_group};
 use nix::unistd::getuid;
@@ -19,7 +20,8 @@ const WRITE: u32 = 2;
 const ENTER: u32 = 1;
 const REMEDY: &str = "Use SKIP_FIX_PERMS=1 to skip permission changes.";
 
-/// Gives the server's files to `redis` where it could not use them, and returns whether the server is to become `redis`.
+/// Gives the server's files to `redis` where it could not use them, and returns whether the server
+/// is to become `redis`.
 pub(super) fn prepare(arguments: &[OsString]) -> io::Result<bool> {
     let Some((program, rest)) = arguments.split_first() else { return Ok(false) };
     let Some(sentinel) = starts_sentinel(Path::new(program), rest) else { return Ok(false) };
@@ -67,7 +69,8 @@ fn give_data(folder: &Path, group: u32) -> io::Result<()> {
     let entries = entries(folder)?;
     if let Some(unknown) = entries.iter().find(|path| !is_known(path)) {
         println!(
-            "Notice: Unknown file '{}' found in data dir. Permissions will not be modified. {REMEDY}",
+            "Notice: Unknown file '{}' found in data dir. Permissions will not be modified. \
+             {REMEDY}",
             unknown.display()
         );
         return Ok(());
@@ -91,7 +94,8 @@ fn give_configuration(file: &Path, group: u32, needs: u32) -> io::Result<()> {
     {
         let (unknown, folder) = (unknown.display(), folder.display());
         println!(
-            "Notice: Unknown file '{unknown}' found in '{folder}'. Permissions will not be modified. {REMEDY}"
+            "Notice: Unknown file '{unknown}' found in '{folder}'. Permissions will not be \
+             modified. {REMEDY}"
         );
         return Ok(());
     }
@@ -103,7 +107,8 @@ fn entries(folder: &Path) -> io::Result<Vec<PathBuf>> {
     fs::read_dir(folder)?.map(|entry| Ok(entry?.path())).collect()
 }
 
-/// Changes owner and mode where `redis` lacks what it needs. What cannot be changed is a warning: the server may do without.
+/// Changes owner and mode where `redis` lacks what it needs. What cannot be changed is a warning:
+/// the server may do without.
 fn give(path: &Path, group: u32, needs: u32) -> io::Result<()> {
     let metadata = fs::metadata(path)?;
     if granted(&metadata, group) & needs == needs {

@@ -27,7 +27,8 @@ pub(super) enum Field {
     Words,
 }
 
-/// Kind (empty: all), pattern of the pointer (`*`: every entry of a list or map), and what the field holds.
+/// Kind (empty: all), pattern of the pointer (`*`: every entry of a list or map), and what the
+/// field holds.
 pub(super) const FIELDS: &[(&str, &str, Field)] = &[
     ("", "/metadata/ownerReferences/*", Field::Reference),
     ("", "/status/conditions/*/message", Field::Words),

@@ -1,4 +1,5 @@
-//! The names of one scenario on a cluster that it shares: what goes out is renamed, what comes back is put right; it talks to nobody.
+//! The names of one scenario on a cluster that it shares: what goes out is renamed, what comes back
+//! is put right; it talks to nobody.
 
 mod fields;
 #[cfg(test)]
@@ -13,7 +14,8 @@ use std::{
     sync::{PoisonError, RwLock, RwLockReadGuard},
 };
 
-/// The label that namespaces and cluster-scoped objects bear on the cluster, and in a namespace that was lent everything: the id of the run.
+/// The label that namespaces and cluster-scoped objects bear on the cluster, and in a namespace
+/// that was lent everything: the id of the run.
 pub(super) const RUN_LABEL: &str = "redis-conformance.io/run";
 /// The label beside it: the suffix of the scenario.
 pub(super) const SCENARIO_LABEL: &str = "redis-conformance.io/scenario";
@@ -26,13 +28,14 @@ const NAME_LIMIT: usize = 253;
 const DIGITS: usize = 8;
 const SERVICE: &str = ".svc";
 
-/// Namespaces of the cluster itself. What a set puts into one lands in a renamed one, but a reference to one means the cluster's: its DNS.
+/// Namespaces of the cluster itself. What a set puts into one lands in a renamed one, but a
+/// reference to one means the cluster's: its DNS.
 const OF_THE_CLUSTER: &[&str] = &["kube-node-lease", "kube-public", "kube-system"];
 
 /// Cluster-scoped kinds whose objects are renamed: every reference to them is known here.
 ///
-/// The others keep their names: it is a part of what they are (a CustomResourceDefinition's is `<plural>.<group>`), or fields that nobody
-/// here knows refer to them (a ClusterIssuer).
+/// The others keep their names: it is a part of what they are (a CustomResourceDefinition's is
+/// `<plural>.<group>`), or fields that nobody here knows refer to them (a ClusterIssuer).
 const RENAMED: &[&str] = &[
     "ClusterRole",
     "ClusterRoleBinding",
@@ -53,15 +56,16 @@ const RENAMED: &[&str] = &[
 
 /// The names of one scenario on a cluster that it shares with others.
 ///
-/// What goes out and comes back is as it was, for every object that does not itself speak of this scenario's names on the cluster or bear
-/// its labels; an empty map of labels is as none.
+/// What goes out and comes back is as it was, for every object that does not itself speak of this
+/// scenario's names on the cluster or bear its labels; an empty map of labels is as none.
 #[derive(Debug)]
 pub(super) struct Names {
     /// `121f-7`: what distinguishes this scenario's names from all others.
     suffix: String,
     run: String,
     known: RwLock<Known>,
-    /// The one namespace that the cluster gives; nothing of the scenario is outside of it that could be inside.
+    /// The one namespace that the cluster gives; nothing of the scenario is outside of it that
+    /// could be inside.
     lent: Option<String>,
 }
 
@@ -70,7 +74,8 @@ pub(super) struct Names {
 pub(super) struct Outgoing {
     /// The object, renamed.
     pub(super) object: Value,
-    /// Where a host name was rewritten in a text that is no secret: `Deployment mcp/server, /spec/…/env/0/value`.
+    /// Where a host name was rewritten in a text that is no secret:
+    /// `Deployment mcp/server, /spec/…/env/0/value`.
     pub(super) rewritten: Vec<String>,
 }
 
@@ -86,14 +91,14 @@ impl Names {
         }
     }
 
-    /// The same in one namespace that was lent to the run: the namespace of the manifests, of which there must be one, gets its name, and
-    /// what lives in it bears the labels.
+    /// The same in one namespace that was lent to the run: the namespace of the manifests, of which
+    /// there must be one, gets its name, and what lives in it bears the labels.
     pub(super) fn within(self, namespace: Option<String>) -> Self {
         Self { lent: namespace, ..self }
     }
 
-    /// The labels by which what this scenario made is found on the cluster; both are on namespaces and cluster-scoped objects only, and in a
-    /// namespace that was lent on everything.
+    /// The labels by which what this scenario made is found on the cluster; both are on namespaces
+    /// and cluster-scoped objects only, and in a namespace that was lent on everything.
     pub(super) fn labels(&self) -> [(&'static str, &str); 2] {
         [(RUN_LABEL, &self.run), (SCENARIO_LABEL, &self.suffix)]
     }
@@ -103,8 +108,9 @@ impl Names {
         self.learn(NAMESPACE, name, false)
     }
 
-    /// Declares the namespace in which the object lives, or the object itself if it lives in none: from now on, references to it are
-    /// rewritten. References to what the set does not bring (a storage class `standard`) stay as they are.
+    /// Declares the namespace in which the object lives, or the object itself if it lives in none:
+    /// from now on, references to it are rewritten. References to what the set does not bring (a
+    /// storage class `standard`) stay as they are.
     pub(super) fn declare(&self, object: &Value, namespaced: bool) {
         let ObjectKey { kind, namespace, name } = key(object);
         let (kind, name) = if namespaced { (NAMESPACE, namespace) } else { (kind.as_str(), name) };
@@ -121,7 +127,8 @@ impl Names {
         self.known().name(Way::Out, kind, name).unwrap_or_else(|| name.to_owned())
     }
 
-    /// The object as the cluster gets it, whose server says whether its kind lives in namespaces. It must have its `kind`, as for the opposite.
+    /// The object as the cluster gets it, whose server says whether its kind lives in namespaces.
+    /// It must have its `kind`, as for the opposite.
     pub(super) fn outgoing(&self, mut object: Value, namespaced: bool) -> Outgoing {
         let key = key(&object);
         if !namespaced {
@@ -145,7 +152,8 @@ impl Names {
         Outgoing { object, rewritten: translation.rewritten }
     }
 
-    /// The object as the manifests would speak of it: the opposite of [`Names::outgoing`]; in events and conditions, free text as well.
+    /// The object as the manifests would speak of it: the opposite of [`Names::outgoing`]; in
+    /// events and conditions, free text as well.
     pub(super) fn incoming(&self, mut object: Value) -> Value {
         let mut key = key(&object);
         let known = self.known();
@@ -170,8 +178,9 @@ impl Names {
         Translation { known: &known, way: Way::In, key: &key, rewritten: Vec::new() }.whole(object)
     }
 
-    /// Whether an object that is in no namespace is this scenario's or the cluster's own, and not another scenario's alone. Of those that
-    /// keep their names several have the same, which bears the labels of the last.
+    /// Whether an object that is in no namespace is this scenario's or the cluster's own, and not
+    /// another scenario's alone. Of those that keep their names several have the same, which bears
+    /// the labels of the last.
     pub(super) fn is_visible(&self, object: &Value) -> bool {
         let ObjectKey { kind, name, .. } = key(object);
         object["metadata"]["labels"][SCENARIO_LABEL].is_null()
@@ -183,14 +192,16 @@ impl Names {
         self.labels().iter().all(|(label, value)| object["metadata"]["labels"][*label] == *value)
     }
 
-    /// The name under which a client pod reaches what the manifests call by this host: `redis.mcp` and `redis.mcp.svc.cluster.local` in the
-    /// namespace on the cluster, if `mcp` is declared; others unchanged.
+    /// The name under which a client pod reaches what the manifests call by this host: `redis.mcp`
+    /// and `redis.mcp.svc.cluster.local` in the namespace on the cluster, if `mcp` is declared;
+    /// others unchanged.
     pub(super) fn host(&self, host: &str) -> String {
         let known = self.known();
         if let Some(host) = known.hosts(Way::Out, host) {
             return host;
         }
-        // `redis.other.svc` is a Service of a namespace that was not declared, even if one called `svc` was.
+        // `redis.other.svc` is a Service of a namespace that was not declared, even if one called
+        // `svc` was.
         let is_short = |(service, namespace): &(&str, &str)| {
             !service.is_empty() && (*namespace != "svc" || !service.contains('.'))
         };
@@ -204,13 +215,15 @@ impl Names {
         )
     }
 
-    /// Words of the cluster, as an API server's refusal, in which the names of this scenario are put back.
+    /// Words of the cluster, as an API server's refusal, in which the names of this scenario are
+    /// put back.
     pub(super) fn words(&self, text: &str) -> String {
         self.known().words(text).unwrap_or_else(|| text.to_owned())
     }
 
-    /// The metadata of the object that bears this scenario's labels: what lives in no namespace and was not declared belongs to others. In a
-    /// namespace that was lent everything is found by them, and so are the claims that a StatefulSet makes and leaves.
+    /// The metadata of the object that bears this scenario's labels: what lives in no namespace and
+    /// was not declared belongs to others. In a namespace that was lent everything is found by
+    /// them, and so are the claims that a StatefulSet makes and leaves.
     fn labelled(
         &self,
         known: &Known,
@@ -278,7 +291,8 @@ struct Entry {
     cluster: String,
     /// References to it are rewritten.
     declared: bool,
-    /// It ends in the scenario's suffix, so that in free text it means nothing else, which a user's name may: `redis`.
+    /// It ends in the scenario's suffix, so that in free text it means nothing else, which a user's
+    /// name may: `redis`.
     is_unique: bool,
 }
 
@@ -295,7 +309,8 @@ impl Known {
         }
     }
 
-    /// A text with the namespace of each `.<namespace>.svc` translated; `None` where that changes nothing.
+    /// A text with the namespace of each `.<namespace>.svc` translated; `None` where that changes
+    /// nothing.
     fn hosts(&self, way: Way, text: &str) -> Option<String> {
         let (mut new, mut copied, mut at) = (String::new(), 0, 0);
         while let Some(offset) = text[at..].find(is_of_label) {
@@ -315,14 +330,16 @@ impl Known {
             let Some(name) = name else { continue };
             new.push_str(&text[copied..start]);
             new.push_str(&name);
-            // What follows is read over: in `.mcp.svc.svc` there is one namespace, on the way back too.
+            // What follows is read over: in `.mcp.svc.svc` there is one namespace, on the way back
+            // too.
             (copied, at) = (end, end + SERVICE.len());
         }
         new.push_str(&text[copied..]);
         (copied > 0).then_some(new)
     }
 
-    /// A free text with the names on the cluster put back; as all end in the suffix, none is the beginning of another. `None` where it has none.
+    /// A free text with the names on the cluster put back; as all end in the suffix, none is the
+    /// beginning of another. `None` where it has none.
     fn words(&self, text: &str) -> Option<String> {
         let is_unique = self.0.values().flatten().filter(|(_, entry)| entry.is_unique);
         let all = is_unique.map(|(name, entry)| (entry.cluster.as_str(), name.as_str()));
@@ -347,7 +364,8 @@ impl Known {
         found.then_some(new)
     }
 
-    /// The group or user of a namespace's service accounts: `system:serviceaccounts:mcp`, `system:serviceaccount:mcp:default`.
+    /// The group or user of a namespace's service accounts: `system:serviceaccounts:mcp`,
+    /// `system:serviceaccount:mcp:default`.
     fn accounts(&self, way: Way, name: &str) -> Option<String> {
         let mut parts: Vec<&str> = name.split(':').collect();
         let ["system", "serviceaccounts" | "serviceaccount", namespace, ..] = parts[..] else {
@@ -442,7 +460,8 @@ fn change(value: Option<&mut Value>, new: impl Fn(&str) -> Option<String>) {
     }
 }
 
-/// Shows each value whose pointer fits the pattern, in which `*` is every entry of a list or map; `at` is the pointer to the value itself.
+/// Shows each value whose pointer fits the pattern, in which `*` is every entry of a list or map;
+/// `at` is the pointer to the value itself.
 fn visit(value: &mut Value, pattern: &str, at: &str, found: &mut dyn FnMut(&str, &mut Value)) {
     let Some(pattern) = pattern.strip_prefix('/') else { return found(at, value) };
     let (token, rest) = pattern.split_at(pattern.find('/').unwrap_or(pattern.len()));
@@ -466,8 +485,8 @@ fn visit(value: &mut Value, pattern: &str, at: &str, found: &mut dyn FnMut(&str,
     }
 }
 
-/// The name with the suffix, within the limit. What had to be cut has a hash and is as long as the limit, which nothing else is: so no two
-/// names meet.
+/// The name with the suffix, within the limit. What had to be cut has a hash and is as long as the
+/// limit, which nothing else is: so no two names meet.
 fn renamed(name: &str, suffix: &str, limit: usize) -> String {
     let whole = format!("{name}-{suffix}");
     if whole.len() < limit {

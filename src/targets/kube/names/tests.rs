@@ -289,7 +289,8 @@ fn each_rewritten_place_is_reported_but_for_those_of_secrets() {
     let map = with(object("ConfigMap", "mcp", "conf"), "/data", json!({ "a/b~c": text }));
     let outgoing = sent(&names, &map);
     assert_eq!(outgoing.rewritten, ["ConfigMap mcp/conf, /data/a~1b~0c"]);
-    let text = "a redis.mcp-121f-7.svc.cluster.local.\nb redis.mcp-121f-7.svc.cluster.local c \"x.mcp-dev-121f-7.svc\"";
+    let text = "a redis.mcp-121f-7.svc.cluster.local.\nb redis.mcp-121f-7.svc.cluster.local c \
+                \"x.mcp-dev-121f-7.svc\"";
     assert_eq!(outgoing.object["data"]["a/b~c"], text);
 
     let data = json!({ "url": STANDARD.encode("redis://:pw@redis.mcp.svc"), "key": STANDARD.encode([0xff, 0xfe]), "none": "no base64" });
@@ -433,7 +434,8 @@ fn a_binding_gives_rights_to_whom_it_gave_them() {
     }
 }
 
-/// A selector of namespaces that has each of these wherever a namespace can be named, and where it only seems to be.
+/// A selector of namespaces that has each of these wherever a namespace can be named, and where it
+/// only seems to be.
 fn selector(mcp: &str, dev: &str) -> Value {
     json!({
         "matchLabels": { METADATA_NAME: mcp, "name": "mcp" },
@@ -544,7 +546,8 @@ fn what_lives_in_a_namespace_of_the_cluster_lands_elsewhere_and_references_to_it
     let object = sent(&names, &binding).object;
     assert_eq!(object["metadata"]["namespace"], "kube-system-121f-7");
     assert_eq!(object["subjects"][0]["namespace"], "kube-system");
-    // A namespace that was asked for but not declared is nobody's reference, though it is known on the way back.
+    // A namespace that was asked for but not declared is nobody's reference, though it is known on
+    // the way back.
     names.namespace("asked");
     assert_eq!(names.host("redis.asked"), "redis.asked");
     assert_eq!(manifest_namespace(&names, "asked-121f-7").as_deref(), Some("asked"));
@@ -552,11 +555,12 @@ fn what_lives_in_a_namespace_of_the_cluster_lands_elsewhere_and_references_to_it
 
 #[test]
 fn events_speak_the_manifests_names() {
-    let said = "storageclass.storage.k8s.io \"fast-ssd-121f-7\" not found; fast.ssd-121f-7, mcp-121f-7/redis, mcp-dev-121f-7. \
-                pod=redis-0_mcp-121f-7(uid) a.mcp-121f-7.svc:1 system:serviceaccount:mcp-121f-7:default \
-                xmcp-121f-7 mcp-121f-70 mcp-121f-7-a é-mcp-121f-7";
-    let meant = "storageclass.storage.k8s.io \"fast-ssd\" not found; fast.ssd, mcp/redis, mcp-dev. \
-                 pod=redis-0_mcp(uid) a.mcp.svc:1 system:serviceaccount:mcp:default \
+    let said = "storageclass.storage.k8s.io \"fast-ssd-121f-7\" not found; fast.ssd-121f-7, \
+                mcp-121f-7/redis, mcp-dev-121f-7. pod=redis-0_mcp-121f-7(uid) a.mcp-121f-7.svc:1 \
+                system:serviceaccount:mcp-121f-7:default xmcp-121f-7 mcp-121f-70 mcp-121f-7-a \
+                é-mcp-121f-7";
+    let meant = "storageclass.storage.k8s.io \"fast-ssd\" not found; fast.ssd, mcp/redis, \
+                 mcp-dev. pod=redis-0_mcp(uid) a.mcp.svc:1 system:serviceaccount:mcp:default \
                  xmcp-121f-7 mcp-121f-70 mcp-121f-7-a é-mcp-121f-7";
     let event = |namespace: &str, class: &str, message: &str| {
         let about = json!({ "kind": "Pod", "namespace": namespace, "name": "redis" });

@@ -1,4 +1,5 @@
-//! Whether disruption budgets keep pods: the eviction of a canary that one keeps is asked for, as a dry run.
+//! Whether disruption budgets keep pods: the eviction of a canary that one keeps is asked for, as a
+//! dry run.
 
 use super::unclear;
 use crate::{

@@ -66,7 +66,8 @@ impl Cluster {
         self.probed.get_or_try_init(|| self.probe()).await.cloned()
     }
 
-    /// Starts a pod of ours on which something is tried, this program in a part that it plays, and waits until it runs.
+    /// Starts a pod of ours on which something is tried, this program in a part that it plays, and
+    /// waits until it runs.
     async fn canary(&self, name: &str, part: &[&str]) -> Result<OurPod<'_>, TargetError> {
         let container = json!({
             "name": "canary", "image": self.given.client_image, "imagePullPolicy": "IfNotPresent", "args": part,
@@ -87,7 +88,8 @@ impl Cluster {
         }
     }
 
-    /// A pod with a user and a limit of its own says who it is, and then takes memory until it is killed.
+    /// A pod with a user and a limit of its own says who it is, and then takes memory until it is
+    /// killed.
     async fn probe(&self) -> Result<Probed, TargetError> {
         let container = json!({
             "name": "probe", "image": self.given.client_image, "imagePullPolicy": "IfNotPresent", "args": [GLUTTON],

@@ -1,4 +1,5 @@
-//! Whether network policies are enforced: one canary greets another, until a policy is made that lets nobody in to it.
+//! Whether network policies are enforced: one canary greets another, until a policy is made that
+//! lets nobody in to it.
 
 use super::unclear;
 use crate::{

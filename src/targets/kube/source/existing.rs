@@ -1,4 +1,5 @@
-//! A cluster that is there already: it belongs to others, so only namespaces of the run are touched, or the one that it was lent.
+//! A cluster that is there already: it belongs to others, so only namespaces of the run are
+//! touched, or the one that it was lent.
 
 use super::rights;
 use crate::targets::{
@@ -15,7 +16,8 @@ use async_trait::async_trait;
 pub struct Existing(Given);
 
 impl Existing {
-    /// The cluster of a context; the client image must be one that it can pull. With a namespace the run keeps to that one and makes none.
+    /// The cluster of a context; the client image must be one that it can pull. With a namespace
+    /// the run keeps to that one and makes none.
     #[must_use]
     pub fn of(access: Access, client_image: String, namespace: Option<String>) -> Self {
         Self(Given { target: "cluster", access, nodes: None, lent: namespace, client_image })

@@ -186,7 +186,8 @@ impl Made {
         Ok(Some(image))
     }
 
-    /// The newest node image that kind has pulled before. It has no tag, and a name with its digest needs no registry.
+    /// The newest node image that kind has pulled before. It has no tag, and a name with its digest
+    /// needs no registry.
     async fn pulled_node_image(&self) -> anyhow::Result<Option<String>> {
         let known = self
             .docker
@@ -205,7 +206,8 @@ impl Made {
         Ok(known.lines().find(|name| name.contains("@sha256:")).map(str::to_owned))
     }
 
-    /// Runs kind with its own node image. It pulls that first, which does not count against the limit.
+    /// Runs kind with its own node image. It pulls that first, which does not count against the
+    /// limit.
     async fn create_after_pull(
         &self,
         journal: &Journal,
@@ -321,7 +323,8 @@ impl Made {
         self.images.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Whether an earlier run has left an image with this id and full name on every node. A node that does not answer is taken to lack it.
+    /// Whether an earlier run has left an image with this id and full name on every node. A node
+    /// that does not answer is taken to lack it.
     async fn has(&self, name: &str, id: &str) -> bool {
         if self.images().is_new {
             return false;
@@ -370,7 +373,8 @@ impl Made {
         Ok(())
     }
 
-    /// Imports one image at a time, on one node per core. More imports stall the API server, and with it running scenarios.
+    /// Imports one image at a time, on one node per core. More imports stall the API server, and
+    /// with it running scenarios.
     async fn import(&self, archive: &str) -> anyhow::Result<()> {
         static TURN: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
         let _turn = TURN.lock().await;
@@ -380,13 +384,15 @@ impl Made {
         Ok(())
     }
 
-    /// `kind load` takes twice the processor time. `k3d image import` feeds all nodes from one stream, may close it early, and only logs the failure.
+    /// `kind load` takes twice the processor time. `k3d image import` feeds all nodes from one
+    /// stream, may close it early, and only logs the failure.
     async fn import_on(&self, node: &str, archive: &str) -> anyhow::Result<String> {
         let input = File::open(archive).with_context(|| format!("{archive} cannot be read"))?;
         self.docker.run_with(input.into(), &["exec", "-i", node, "sh", "-c", IMPORT], LOAD).await
     }
 
-    /// Saves an image of Docker for one platform. With the containerd store, its index also names platforms that are not here.
+    /// Saves an image of Docker for one platform. With the containerd store, its index also names
+    /// platforms that are not here.
     async fn save(&self, image: &str, platform: &str, archive: &str) -> anyhow::Result<()> {
         // Docker before 28 lacks the flag.
         if let Err(error) = self
@@ -400,7 +406,8 @@ impl Made {
         Ok(())
     }
 
-    /// Sees to it that this machine's Docker has an image, and gives its id. The inner error says why it cannot be pulled.
+    /// Sees to it that this machine's Docker has an image, and gives its id. The inner error says
+    /// why it cannot be pulled.
     async fn in_docker(&self, image: &str) -> anyhow::Result<Result<String, String>> {
         let inspect = ["image", "inspect", "--format", "{{.ID}}", &BuiltImage::name_of(image)];
         // After any other error, a pull could replace the user's build.
@@ -489,7 +496,8 @@ impl Source for Made {
             .docker
             .run(&["version", "--format", "{{.Server.Os}}/{{.Server.Arch}}"], TIMEOUT)
             .await?;
-        // The nodes get one platform, which has an id of its own. A Docker that lacks the flag saves all.
+        // The nodes get one platform, which has an id of its own. A Docker that lacks the flag
+        // saves all.
         let inspect = [
             "image",
             "inspect",
@@ -509,7 +517,8 @@ impl Source for Made {
         Ok(Ok(()))
     }
 
-    /// A paused container keeps its address, so that the other nodes get their own again when they restart.
+    /// A paused container keeps its address, so that the other nodes get their own again when they
+    /// restart.
     async fn pause(&self, node: &str) -> anyhow::Result<()> {
         self.docker.run(&["pause", node], TIMEOUT).await?;
         self.paused.lock().unwrap_or_else(PoisonError::into_inner).push(node.into());
@@ -528,7 +537,8 @@ impl Source for Made {
             })?;
             journal.healed(debt)?;
         }
-        // It holds the key of the cluster's administrator, and evidence gets published. Only `--keep` and `clean` still need it.
+        // It holds the key of the cluster's administrator, and evidence gets published. Only
+        // `--keep` and `clean` still need it.
         let kubeconfig = self.kubeconfig();
         if !self.keep && journal.is_settled()? && kubeconfig.exists() {
             tokio::fs::remove_file(&kubeconfig)
@@ -546,7 +556,8 @@ pub(in crate::targets::kube) async fn delete(tool: &str, name: &str) -> anyhow::
     Program::find(tool)?.run(&words(known.delete, name, &[]), DELETE).await.map(drop)
 }
 
-/// kind is tested through the real program, in `tests/kind`. k3d's node image is not available to the tests, so these record its command lines.
+/// kind is tested through the real program, in `tests/kind`. k3d's node image is not available to
+/// the tests, so these record its command lines.
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -614,10 +625,10 @@ esac
         let set_up = K3D.set_up.join("\n").replace("SERVER", "k3d-conformance-server-0");
         let image = "rancher/k3s:v1.34.4-k3s1";
         let expected = format!(
-            "cluster list --no-headers\nimage inspect --format {{{{.ID}}}} {image}\n\
-             cluster create conformance --config FOLDER/k3d.yaml --wait \
-             --kubeconfig-update-default=false --kubeconfig-switch-context=false --image {image}\n{set_up}\n\
-             kubeconfig get conformance\ncluster delete conformance\n"
+            "cluster list --no-headers\nimage inspect --format {{{{.ID}}}} {image}\ncluster \
+             create conformance --config FOLDER/k3d.yaml --wait --kubeconfig-update-default=false \
+             --kubeconfig-switch-context=false --image {image}\n{set_up}\nkubeconfig get \
+             conformance\ncluster delete conformance\n"
         );
         assert_eq!(calls(folder.path()), expected);
     }

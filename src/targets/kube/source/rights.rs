@@ -63,8 +63,8 @@ fn each(rules: &'static [Rule]) -> impl Iterator<Item = Right> {
     })
 }
 
-/// Asks which rights are lacking, in the one namespace that was lent or anywhere: all at once, and one by one where the cluster does not
-/// know all rules of the user.
+/// Asks which rights are lacking, in the one namespace that was lent or anywhere: all at once, and
+/// one by one where the cluster does not know all rules of the user.
 ///
 /// # Errors
 /// Some are lacking, each is named; or the cluster does not answer.

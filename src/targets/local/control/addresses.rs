@@ -15,7 +15,8 @@ pub(super) const DNS: Ipv4Addr = Ipv4Addr::new(10, 96, 0, 10);
 
 const PORTS: std::ops::RangeInclusive<i64> = 30_000..=32_767;
 
-/// In an update, keeps the addresses that the Service had and no longer states, and drops those that its new type does not have.
+/// In an update, keeps the addresses that the Service had and no longer states, and drops those
+/// that its new type does not have.
 pub(super) fn carry_over(live: &Value, service: &mut Value) {
     if service["spec"]["type"] == "ExternalName" {
         let dropped =
@@ -84,7 +85,8 @@ pub(super) fn assign(store: &Store, service: &mut Value) -> Result<(), Refusal> 
             .parse::<Ipv4Addr>()
             .is_ok_and(|ip| ip.octets()[0] == 10 && (96..112).contains(&ip.octets()[1]));
         let why = if !within {
-            "failed to allocate IP: the provided IP is not in the valid range. The range of valid IPs is 10.96.0.0/12"
+            "failed to allocate IP: the provided IP is not in the valid range. The range of valid \
+             IPs is 10.96.0.0/12"
         } else if addresses.contains(&given) && service["metadata"]["uid"].is_null() {
             "failed to allocate IP: provided IP is already allocated"
         } else {

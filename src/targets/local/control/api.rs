@@ -1,4 +1,5 @@
-//! The API server's creations and updates: merge, defaults, admission. `differential` compares them with the real server's.
+//! The API server's creations and updates: merge, defaults, admission. `differential` compares them
+//! with the real server's.
 
 use super::{
     addresses, admission,
@@ -124,7 +125,8 @@ pub(super) fn change(
         .ok_or(Refusal::NotFound(key))
 }
 
-/// A field without a value is a field that is not there; only what may be empty (`emptyDir:`) is filled in later.
+/// A field without a value is a field that is not there; only what may be empty (`emptyDir:`) is
+/// filled in later.
 fn drop_nulls(value: &mut Value) {
     match value {
         Value::Object(fields) => {

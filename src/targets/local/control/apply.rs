@@ -1,4 +1,5 @@
-//! What happens to objects on their way in: refused by name, kept with a remark, or sent to the API server.
+//! What happens to objects on their way in: refused by name, kept with a remark, or sent to the API
+//! server.
 
 use super::{
     api, autoscaler,
@@ -104,10 +105,19 @@ fn judge(
         Some(Handling::Served) => return workload(cluster, all, object, applied),
         Some(Handling::Kept(why)) => why.to_owned(),
         Some(Handling::Judged) => match autoscaler::scaled_redis(cluster, all, object) {
-            Some(redis) => return refuse(&format!("nothing is scaled by load here, and it targets {redis}; test a copy without it")),
-            None => "nothing is scaled by load here; its workload keeps the written number of pods, within its limits".to_owned(),
+            Some(redis) => {
+                return refuse(&format!(
+                    "nothing is scaled by load here, and it targets {redis}; test a copy without \
+                     it"
+                ));
+            }
+            None => "nothing is scaled by load here; its workload keeps the written number of \
+                     pods, within its limits"
+                .to_owned(),
         },
-        None if is_built_in(version) => return refuse(&format!("objects of kind {kind} ({version}) are not supported here")),
+        None if is_built_in(version) => {
+            return refuse(&format!("objects of kind {kind} ({version}) are not supported here"));
+        }
         None => format!("{version} is not known here, so that it is left out"),
     };
     applied.announce(Assumption::harmless(
@@ -190,7 +200,8 @@ fn workload(
         json::has(container, "/resources/requests") || json::has(container, "/resources/limits")
     };
     if list(spec, "/containers").iter().any(|container| asks(container) && runs(container)) {
-        let text = "Requests of CPU and memory are not counted: each node here takes any number of pods, and CPU is not limited.";
+        let text = "Requests of CPU and memory are not counted: each node here takes any number \
+                    of pods, and CPU is not limited.";
         applied.announce(Assumption::harmless(Kind::Ignored, "requests", text));
     }
     let facts = runtime::facts();
@@ -198,7 +209,8 @@ fn workload(
         && list(spec, "/containers").iter().any(runs)
     {
         let text = format!(
-            "All containers run as the one user that there is here, the official Redis image's too: {reason}"
+            "All containers run as the one user that there is here, the official Redis image's \
+             too: {reason}"
         );
         applied.announce(Assumption::harmless(Kind::Ignored, "users", text));
     }

@@ -1,4 +1,5 @@
-//! What a HorizontalPodAutoscaler does here. Nothing measures load, so it only keeps its workload within its limits.
+//! What a HorizontalPodAutoscaler does here. Nothing measures load, so it only keeps its workload
+//! within its limits.
 
 use super::{
     cluster::Cluster,
@@ -10,7 +11,8 @@ use crate::{
 };
 use serde_json::Value;
 
-/// The Redis that the autoscaler targets, among these objects and those that were applied before. More pods would change its verdict.
+/// The Redis that the autoscaler targets, among these objects and those that were applied before.
+/// More pods would change its verdict.
 pub(super) fn scaled_redis(
     cluster: &Cluster,
     objects: &[Object],
@@ -24,7 +26,8 @@ pub(super) fn scaled_redis(
         .map(json::key)
 }
 
-/// Gives a workload at least `minReplicas` and at most `maxReplicas` of its autoscaler. One without pods stays off, as on a cluster.
+/// Gives a workload at least `minReplicas` and at most `maxReplicas` of its autoscaler. One without
+/// pods stays off, as on a cluster.
 pub(super) fn keep_within_limits(objects: &[Object], workload: &mut Value, most_pods: u64) {
     let Some(autoscaler) = objects.iter().find(|object| scales(object, workload)) else { return };
     let written = workload["spec"]["replicas"].as_u64().unwrap_or(1);

@@ -35,7 +35,8 @@ pub(super) struct Cluster {
     programs: Mutex<Programs>,
     pub(super) nodes: Nodes,
     pub(super) network: Arc<Network>,
-    /// Held for writing while many objects come in at once: controllers then see all or none of them.
+    /// Held for writing while many objects come in at once: controllers then see all or none of
+    /// them.
     pub(super) gate: RwLock<()>,
     /// The links that are cut; held while the network learns of a change.
     pub(super) cuts: sync::Mutex<Cuts>,

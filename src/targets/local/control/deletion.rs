@@ -1,4 +1,5 @@
-//! Deletes objects as the API server does: pods with grace, claims when no pod uses them, the rest at once.
+//! Deletes objects as the API server does: pods with grace, claims when no pod uses them, the rest
+//! at once.
 
 use super::{
     clock,

@@ -64,7 +64,8 @@ pub(super) fn record_event_at(
     let nanoseconds = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_nanos();
     let mut event = json!({
         "apiVersion": "v1", "kind": "Event",
-        // Named by their time, as the API's own clients do: in the order of names they are in the order of time.
+        // Named by their time, as the API's own clients do: in the order of names they are in the
+        // order of time.
         "metadata": { "namespace": namespace, "name": format!("{}.{nanoseconds:x}", text(object, "/metadata/name")) },
         "involvedObject": { "apiVersion": object["apiVersion"], "kind": object["kind"], "name": object["metadata"]["name"],
             "namespace": object["metadata"]["namespace"], "uid": object["metadata"]["uid"] },
@@ -74,11 +75,13 @@ pub(super) fn record_event_at(
     if let Some(field) = field {
         event["involvedObject"]["fieldPath"] = field.into();
     }
-    // Two events about one object never share a nanosecond; were it so, one of them would be missing, which harms nobody.
+    // Two events about one object never share a nanosecond; were it so, one of them would be
+    // missing, which harms nobody.
     drop(store.create(event));
 }
 
-/// As [`record_event`], but only if the same was not said yet: for what a controller sees in each round.
+/// As [`record_event`], but only if the same was not said yet: for what a controller sees in each
+/// round.
 pub(super) fn record_event_once(
     store: &Store,
     object: &Value,

@@ -8,7 +8,8 @@ use super::{
 };
 use serde_json::Value;
 
-/// Evicts a pod, or says in the API server's words what keeps it. <https://kubernetes.io/docs/concepts/scheduling-eviction/api-eviction/>
+/// Evicts a pod, or says in the API server's words what keeps it.
+/// <https://kubernetes.io/docs/concepts/scheduling-eviction/api-eviction/>
 pub(super) fn evict(store: &Store, pod: &Value) -> Result<(), String> {
     // What does not run yet, or no more, is nobody's loss.
     let counts = pods::is_active(pod) && text(pod, "/status/phase") == "Running";
@@ -17,7 +18,9 @@ pub(super) fn evict(store: &Store, pod: &Value) -> Result<(), String> {
         [] => {}
         [budget] => budget_lets_go(store, pod, budget)?,
         _ => {
-            return Err("This pod has more than one PodDisruptionBudget, which the eviction subresource does not support.".into());
+            return Err("This pod has more than one PodDisruptionBudget, which the eviction \
+                        subresource does not support."
+                .into());
         }
     }
     pods::delete(store, pod, None);
@@ -37,6 +40,7 @@ fn budget_lets_go(store: &Store, pod: &Value, budget: &Value) -> Result<(), Stri
     }
     let (name, Standing { desired, healthy, .. }) = (text(budget, "/metadata/name"), standing);
     Err(format!(
-        "Cannot evict pod as it would violate the pod's disruption budget. The disruption budget {name} needs {desired} healthy pods and has {healthy} currently"
+        "Cannot evict pod as it would violate the pod's disruption budget. The disruption budget \
+         {name} needs {desired} healthy pods and has {healthy} currently"
     ))
 }

@@ -1,4 +1,5 @@
-//! The table of a pod's fields: which are enforced, which cannot matter here, which give a record, and which are refused by name.
+//! The table of a pod's fields: which are enforced, which cannot matter here, which give a record,
+//! and which are refused by name.
 //!
 //! A field that is not in the table is refused: nothing is ignored by accident.
 

@@ -1,4 +1,5 @@
-//! What the control plane does to objects as JSON: fields set, owners named, conditions kept; reading is `manifest::json`.
+//! What the control plane does to objects as JSON: fields set, owners named, conditions kept;
+//! reading is `manifest::json`.
 
 use crate::manifest::ObjectKey;
 pub(super) use crate::manifest::{

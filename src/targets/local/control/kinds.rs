@@ -1,4 +1,5 @@
-//! Which kinds of objects this cluster serves, which it takes without carrying them out, and which it does not know.
+//! Which kinds of objects this cluster serves, which it takes without carrying them out, and which
+//! it does not know.
 
 use super::json::text;
 use serde_json::Value;
@@ -70,7 +71,8 @@ const KINDS: &[(&str, &str, Handling)] = &[
     ("HorizontalPodAutoscaler", "", Judged),
 ];
 
-/// What becomes of an object; `None` for one of a kind that is not known, or that only shares its name with one, as Knative's `Service`.
+/// What becomes of an object; `None` for one of a kind that is not known, or that only shares its
+/// name with one, as Knative's `Service`.
 pub(super) fn of(object: &Value) -> Option<Handling> {
     let (name, version) = (text(object, "/kind"), text(object, "/apiVersion"));
     let known = KINDS

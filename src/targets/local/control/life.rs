@@ -1,4 +1,5 @@
-//! Gives the pods of a Compose service the life of a Docker container. The kubelet and the network read it from an annotation.
+//! Gives the pods of a Compose service the life of a Docker container. The kubelet and the network
+//! read it from an annotation.
 
 use super::{
     json::{self, key_of, list, text},
@@ -68,7 +69,8 @@ pub(super) fn assumed_host(service: &Object) -> Option<Assumption> {
     Some(service.life()?.wiring.assumed_host?.assumption())
 }
 
-/// The record for a service with a `user` other than root and a writable bound path. The owner of that path on the host is unknown.
+/// The record for a service with a `user` other than root and a writable bound path. The owner of
+/// that path on the host is unknown.
 pub(super) fn assumed_owner(store: &Store, service: &Object) -> Option<Assumption> {
     if !service.is_of_compose() {
         return None;
@@ -80,7 +82,8 @@ pub(super) fn assumed_owner(store: &Store, service: &Object) -> Option<Assumptio
     let path = writable.find_map(|mount| bound_path(store, service, mount))?;
 
     let reason = format!(
-        "{} runs as user {user} and may write to {path} here; on your host that depends on its owner",
+        "{} runs as user {user} and may write to {path} here; on your host that depends on its \
+         owner",
         service.subject()
     );
     let record = Assumption::new(
@@ -104,7 +107,8 @@ fn bound_path(store: &Store, service: &Object, mount: &Value) -> Option<String> 
     Some(if path.is_empty() { "." } else { path }.to_owned())
 }
 
-/// Writes the life of a service into the pod template that goes out. Returns what that assumes of the host.
+/// Writes the life of a service into the pod template that goes out. Returns what that assumes of
+/// the host.
 pub(super) fn give(service: &Object, outgoing: &mut Value) -> Option<Assumption> {
     let life = service.life()?;
     let template = &mut outgoing["spec"]["template"];
@@ -126,7 +130,8 @@ pub(super) fn give(service: &Object, outgoing: &mut Value) -> Option<Assumption>
         return None;
     }
     let text_of_record = format!(
-        "{} uses {HOST_NAME}, which only Docker Desktop resolves; on Linux add `extra_hosts: [{HOST_NAME}:host-gateway]`",
+        "{} uses {HOST_NAME}, which only Docker Desktop resolves; on Linux add `extra_hosts: \
+         [{HOST_NAME}:host-gateway]`",
         service.subject()
     );
     let record =

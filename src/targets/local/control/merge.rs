@@ -22,7 +22,8 @@ const KEYS: &[(&str, &[&str])] = &[
     ("conditions", &["type"]),
 ];
 
-/// Server-side apply by one manager: what it no longer says goes, what it says comes, what others added stays.
+/// Server-side apply by one manager: what it no longer says goes, what it says comes, what others
+/// added stays.
 pub(super) fn apply(live: &Value, before: &Value, now: &Value) -> Value {
     node("", Some(live), Some(before), now)
 }
@@ -80,7 +81,8 @@ fn entries(
         .map(|entry| node("", find(live, entry).as_ref(), find(before, entry).as_ref(), entry))
         .collect();
     if name == "volumes" {
-        // As with `kubectl apply`, a volume has only the source that is written, and not the `emptyDir` that it got by default.
+        // As with `kubectl apply`, a volume has only the source that is written, and not the
+        // `emptyDir` that it got by default.
         for (volume, written) in merged.iter_mut().zip(now) {
             super::json::map_mut(volume).retain(|field, _| written.get(field).is_some());
         }

@@ -1,4 +1,5 @@
-//! The control plane of the local target: API server, controllers and kubelets of one cluster, behind `trait Target`.
+//! The control plane of the local target: API server, controllers and kubelets of one cluster,
+//! behind `trait Target`.
 
 mod addresses;
 mod admission;

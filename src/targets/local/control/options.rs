@@ -18,7 +18,8 @@ pub struct LocalOptions {
     pub monitor_grace: Duration,
     /// How long pods bear an unreachable node (`default-unreachable-toleration-seconds`).
     pub toleration: Duration,
-    /// How often kubelets look whether an emptyDir is too large; every sixth time they renew files of ConfigMaps and Secrets.
+    /// How often kubelets look whether an emptyDir is too large; every sixth time they renew files
+    /// of ConfigMaps and Secrets.
     pub upkeep: Duration,
     /// What stands for images.
     pub programs: Programs,
@@ -39,7 +40,8 @@ impl LocalOptions {
         }
     }
 
-    /// The class `standard` as kind has it: the default, bound to the node of the first consumer, not expandable.
+    /// The class `standard` as kind has it: the default, bound to the node of the first consumer,
+    /// not expandable.
     #[must_use]
     pub fn standard() -> Value {
         let mut class = Self::class("standard", LOCAL_PATH, &json!({}));
@@ -47,7 +49,8 @@ impl LocalOptions {
         class
     }
 
-    /// A further class: its volumes are made when the first pod needs them, and go with their claim.
+    /// A further class: its volumes are made when the first pod needs them, and go with their
+    /// claim.
     #[must_use]
     pub fn class(name: &str, provisioner: &str, parameters: &Value) -> Value {
         let mut class = json!({

@@ -71,7 +71,8 @@ pub(super) fn host_addresses(store: &Store) -> BTreeSet<Ipv4Addr> {
     addresses
 }
 
-/// The names of the host that a Compose container uses, and the ports of the host that lead to it while it runs.
+/// The names of the host that a Compose container uses, and the ports of the host that lead to it
+/// while it runs.
 fn add_host(pod: &Value, rules: &mut Vec<ServiceRule>, names: &mut Names) {
     let Some(life) = life::of(pod) else { return };
     for name in life.wiring.host_names {

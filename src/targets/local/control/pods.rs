@@ -65,7 +65,8 @@ pub(super) fn from_template(owner: &Value, template: &Value, name: &str) -> Valu
     pod
 }
 
-/// The claim that a volume of the pod uses, if it uses one; that of an `ephemeral` volume lives with the pod.
+/// The claim that a volume of the pod uses, if it uses one; that of an `ephemeral` volume lives
+/// with the pod.
 pub(super) fn claim_name(pod: &Value, volume: &Value) -> Option<String> {
     if json::has(volume, "/ephemeral") {
         return Some(format!("{}-{}", text(pod, "/metadata/name"), text(volume, "/name")));
@@ -80,7 +81,8 @@ pub(super) fn generated_name(owner: &Value) -> String {
     format!("{base}-{}", random::suffix())
 }
 
-/// Lets the pod in as the API server does: with its service account, default resources and default tolerations, if its namespace allows it.
+/// Lets the pod in as the API server does: with its service account, default resources and default
+/// tolerations, if its namespace allows it.
 pub(super) fn create(
     store: &Store,
     mut pod: Value,
@@ -93,7 +95,8 @@ pub(super) fn create(
     pod["spec"]["serviceAccount"] = account.clone().into();
     if store.get(&key_of("ServiceAccount", &namespace, &account)).is_none() {
         let words = format!(
-            "error looking up service account {namespace}/{account}: serviceaccount {account:?} not found"
+            "error looking up service account {namespace}/{account}: serviceaccount {account:?} \
+             not found"
         );
         return Err(admission::forbidden(&pod, words));
     }
@@ -189,7 +192,8 @@ mod tests {
             create(&store_with_account(), pod("worker"), Duration::ZERO).expect_err("forbidden");
         assert_eq!(
             refusal.to_string(),
-            "pods \"a\" is forbidden: error looking up service account n/worker: serviceaccount \"worker\" not found"
+            "pods \"a\" is forbidden: error looking up service account n/worker: serviceaccount \
+             \"worker\" not found"
         );
     }
 

@@ -1,4 +1,5 @@
-//! The objects of one cluster as an API server keeps them: versions, UIDs, generations and a counter that wakes the waiting tasks.
+//! The objects of one cluster as an API server keeps them: versions, UIDs, generations and a
+//! counter that wakes the waiting tasks.
 
 use super::{
     clock,
@@ -60,7 +61,8 @@ impl Store {
         self.changes.subscribe()
     }
 
-    /// As [`Store::changes`], but not with events: nothing in a cluster follows from them, and they are half of all changes.
+    /// As [`Store::changes`], but not with events: nothing in a cluster follows from them, and they
+    /// are half of all changes.
     pub(super) fn state_changes(&self) -> watch::Receiver<u64> {
         self.state_changes.subscribe()
     }
@@ -124,7 +126,8 @@ impl Store {
         Ok(self.put(&mut inner, key, object))
     }
 
-    /// Changes an object; without a difference nothing is written and nobody wakes. `None` where it is gone.
+    /// Changes an object; without a difference nothing is written and nobody wakes. `None` where it
+    /// is gone.
     pub(super) fn update(
         &self,
         key: &ObjectKey,

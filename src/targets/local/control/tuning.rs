@@ -1,4 +1,5 @@
-//! Finds the privileged init containers that only set kernel parameters. They never run, and Redis starts without them.
+//! Finds the privileged init containers that only set kernel parameters. They never run, and Redis
+//! starts without them.
 //!
 //! They stay in their pod, so that Pod Security still judges them.
 
@@ -43,7 +44,8 @@ pub(super) fn records(object: &Object, pointer: &str) -> Vec<Assumption> {
         let subject = format!("the init container {}", text(container, "/name"));
         let place = object.place_of(&at);
         let text = format!(
-            "{subject} ({place}) did not run: it is privileged and only sets kernel parameters; test those on a cluster"
+            "{subject} ({place}) did not run: it is privileged and only sets kernel parameters; \
+             test those on a cluster"
         );
         records.push(Assumption::new(
             Kind::Interpreted,
@@ -180,11 +182,13 @@ mod tests {
 
     #[rstest]
     #[case(
-        "echo never > /sys/kernel/mm/transparent_hugepage/enabled && sysctl -w net.core.somaxconn=65535 && sleep 1",
+        "echo never > /sys/kernel/mm/transparent_hugepage/enabled && sysctl -w \
+         net.core.somaxconn=65535 && sleep 1",
         true
     )]
     #[case(
-        "# a; b\ninstall_packages procps\nsysctl -w vm.overcommit_memory=1 || true\necho 'never'>/host-sys/kernel/mm/a\n",
+        "# a; b\ninstall_packages procps\nsysctl -w vm.overcommit_memory=1 || true\necho \
+         'never'>/host-sys/kernel/mm/a\n",
         true
     )]
     #[case("echo 1 | tee /proc/sys/vm/overcommit_memory", true)]

@@ -1,4 +1,5 @@
-//! Finds out whether pods need other users than root, which a machine without a uid range cannot give them.
+//! Finds out whether pods need other users than root, which a machine without a uid range cannot
+//! give them.
 
 use super::{
     LocalTarget,
@@ -27,7 +28,8 @@ const CHANGES: [&str; 11] = [
     "set user id",
 ];
 
-/// The field or command by which a workload asks for a user or group. A container that is not started asks for nothing.
+/// The field or command by which a workload asks for a user or group. A container that is not
+/// started asks for nothing.
 pub(super) fn asked_for(
     object: &Object,
     all: &[Object],
@@ -76,7 +78,8 @@ fn scripts(container: &Container<'_>, spec: &Value, all: &[Object]) -> Vec<Strin
         .collect()
 }
 
-/// The first command of a script that names another user than root. A script may hide its failure, so the log is not enough.
+/// The first command of a script that names another user than root. A script may hide its failure,
+/// so the log is not enough.
 fn changes_user(script: &str) -> Option<&'static str> {
     script.lines().find_map(|line| {
         let words = line
@@ -95,7 +98,8 @@ fn changes_user(script: &str) -> Option<&'static str> {
     })
 }
 
-/// A refused change of user or owner in any container's log. The manifests do not show what the programs of an image do.
+/// A refused change of user or owner in any container's log. The manifests do not show what the
+/// programs of an image do.
 pub(super) async fn refused(target: &LocalTarget) -> Option<Unsupported> {
     let reason = facts().run_as_user.as_ref().err()?;
     for pod in target.cluster.store.list("Pod", None) {

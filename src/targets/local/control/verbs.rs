@@ -1,4 +1,5 @@
-//! The verbs of the local target: what steps do to the cluster, its objects, its containers and its nodes.
+//! The verbs of the local target: what steps do to the cluster, its objects, its containers and its
+//! nodes.
 
 use super::{
     super::{
@@ -65,7 +66,8 @@ impl Target for LocalTarget {
             Capability::NetworkPolicies => {
                 let lacking = |error| {
                     format!(
-                        "connections cannot be filtered: {error}; it takes nftables and a kernel that tracks connections"
+                        "connections cannot be filtered: {error}; it takes nftables and a kernel \
+                         that tracks connections"
                     )
                 };
                 self.cluster.network.try_policies().await.err().map(lacking)
@@ -316,9 +318,10 @@ impl Target for LocalTarget {
         Ok(())
     }
 
-    /// Stops everything at once, keeps only volumes, and starts again: pods are recreated by their controllers (with new UIDs and
-    /// addresses, as when a cluster is shut down and set up again on its disks), pods without a controller are applied again. What
-    /// claims hold stays, `emptyDir` does not. Client pods are not touched.
+    /// Stops everything at once, keeps only volumes, and starts again: pods are recreated by their
+    /// controllers (with new UIDs and addresses, as when a cluster is shut down and set up again on
+    /// its disks), pods without a controller are applied again. What claims hold stays, `emptyDir`
+    /// does not. Client pods are not touched.
     async fn restart_everything(&self) -> Result<(), TargetError> {
         let cluster = &self.cluster;
         let stopped_time = cluster.gate.write().await;
@@ -401,7 +404,8 @@ impl Target for LocalTarget {
     }
 
     async fn new_volumes_belong_to_root(&self) -> Result<(), TargetError> {
-        // As if the cluster had been set up with disks in the place of directories; what is provisioned already stays as it is.
+        // As if the cluster had been set up with disks in the place of directories; what is
+        // provisioned already stays as it is.
         for class in self
             .cluster
             .store
@@ -486,8 +490,9 @@ impl Target for LocalTarget {
             .map_err(|error| TargetError::broken(format!("tracing {container}"), error))
     }
 
-    /// Twice nsenter: the first enters the node, where the second finds the container's process under the number that it has here. As root
-    /// of the container, who sees more than its user does.
+    /// Twice nsenter: the first enters the node, where the second finds the container's process
+    /// under the number that it has here. As root of the container, who sees more than its user
+    /// does.
     async fn shell(&self, container: &ContainerRef) -> Result<String, TargetError> {
         let pid = self.running(container)?.pid();
         nsenter().map_err(|reason| Unsupported { capability: Capability::Shell, reason })?;

@@ -17,12 +17,14 @@ pub enum EnterError {
     },
     /// There is no place for the run directory.
     #[error(
-        "no directory for this run can be made: {0}\nSet TMPDIR or XDG_STATE_HOME to a directory on a disk that you can write, with space left."
+        "no directory for this run can be made: {0}\nSet TMPDIR or XDG_STATE_HOME to a directory \
+         on a disk that you can write, with space left."
     )]
     RunDirectory(String),
     /// A program is missing.
     #[error(
-        "{program} is not installed; it comes with the package {package} (Debian, Ubuntu: apt-get install {package})"
+        "{program} is not installed; it comes with the package {package} (Debian, Ubuntu: apt-get \
+         install {package})"
     )]
     NoProgram {
         /// Its name.

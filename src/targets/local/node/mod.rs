@@ -1,7 +1,8 @@
-//! Entering the node: outer process → keeper → node, each this same program under a hidden first argument.
+//! Entering the node: outer process → keeper → node, each this same program under a hidden first
+//! argument.
 //!
-//! The node is PID 1 of a PID namespace with its own mounts and `/proc`, and the harness runs in it: whatever ends it, the
-//! kernel ends everything that it started.
+//! The node is PID 1 of a PID namespace with its own mounts and `/proc`, and the harness runs in
+//! it: whatever ends it, the kernel ends everything that it started.
 
 mod error;
 mod trial;
@@ -48,8 +49,9 @@ fn start(doing: impl Into<String>) -> impl FnOnce(io::Error) -> EnterError {
 /// The hidden first argument of a keeper.
 const KEEPER: &str = "__keeper";
 
-/// Plays the hidden role that the arguments name, if they name one; to be called first of all, before any thread exists.
-/// `run` is what the node is for: it gets the arguments that were given to [`enter`].
+/// Plays the hidden role that the arguments name, if they name one; to be called first of all,
+/// before any thread exists. `run` is what the node is for: it gets the arguments that were given
+/// to [`enter`].
 #[must_use]
 pub fn dispatch(run: fn(Vec<OsString>) -> ExitCode) -> Option<ExitCode> {
     let mut arguments = env::args_os().skip(1);
@@ -84,10 +86,11 @@ fn parsed<T: serde::de::DeserializeOwned>(
     }
 }
 
-/// Runs the function given to [`dispatch`] in a node, with these arguments, and gives its exit code.
+/// Runs the function given to [`dispatch`] in a node, with these arguments, and gives its exit
+/// code.
 ///
-/// Signals that ask to end (SIGINT, SIGTERM, SIGHUP) go to the node once; a second one kills it. To be called while this
-/// process has a single thread.
+/// Signals that ask to end (SIGINT, SIGTERM, SIGHUP) go to the node once; a second one kills it. To
+/// be called while this process has a single thread.
 ///
 /// # Errors
 /// [`EnterError`] with the remedy when there can be no node here.
@@ -105,7 +108,8 @@ pub fn enter(arguments: Vec<OsString>) -> Result<ExitCode, EnterError> {
 /// Removes what killed runs left, and gives the removed directories.
 ///
 /// # Errors
-/// [`EnterError`] when there can be no user namespace, within which alone files of other users can be removed.
+/// [`EnterError`] when there can be no user namespace, within which alone files of other users can
+/// be removed.
 pub fn sweep_stale() -> Result<Vec<PathBuf>, EnterError> {
     let stale = list_stale();
     if !stale.is_empty() {
@@ -114,7 +118,8 @@ pub fn sweep_stale() -> Result<Vec<PathBuf>, EnterError> {
     Ok(stale.into_iter().filter(|path| !path.exists()).collect())
 }
 
-/// A folder for files of this process, beside those of runs: what a killed process leaves is removed with theirs.
+/// A folder for files of this process, beside those of runs: what a killed process leaves is
+/// removed with theirs.
 pub struct Scratch(Option<RunDirectory>);
 
 impl Scratch {
@@ -205,7 +210,8 @@ fn with_keeper(
     command.arg(KEEPER).arg(
         serde_json::to_string(&orders).map_err(|error| start("writing orders")(error.into()))?,
     );
-    // A process group of its own: what the terminal sends to ours reaches the node once, through us.
+    // A process group of its own: what the terminal sends to ours reaches the node once, through
+    // us.
     command.args(arguments).process_group(0);
     if sweep {
         command.stdout(Stdio::null());
@@ -276,7 +282,8 @@ fn watch(keeper: &mut Child, signals: &SigSet) -> io::Result<std::process::ExitS
     }
 }
 
-/// SIGCHLD, and the signals that ask to end, but those that we were started to ignore (`nohup`, a shell's background).
+/// SIGCHLD, and the signals that ask to end, but those that we were started to ignore (`nohup`, a
+/// shell's background).
 fn ending_signals() -> SigSet {
     let ignored = fs::read_to_string("/proc/self/status")
         .ok()
@@ -336,7 +343,8 @@ fn settle(orders: &Orders) -> Result<(), (Stage, &'static str, io::Error)> {
     SigSet::empty()
         .thread_set_mask()
         .map_err(|error| (Stage::Start, "unblocking signals", error.into()))?;
-    // In a session of its own the node may read from the user's terminal, which belongs to another process group.
+    // In a session of its own the node may read from the user's terminal, which belongs to another
+    // process group.
     setsid().map_err(|error| (Stage::Start, "starting a session", error.into()))?;
     unshare(CloneFlags::CLONE_NEWNS)
         .map_err(|error| (Stage::MountNamespace, "making a mount namespace", error.into()))?;

@@ -30,7 +30,8 @@ pub(super) fn base() -> Result<&'static Cgroup, &'static str> {
     BASE.get_or_init(make_base).as_ref().map_err(String::as_str)
 }
 
-/// Tries the groups that this process is in, the nearest first: with v2 only one without processes of its own can give memory on.
+/// Tries the groups that this process is in, the nearest first: with v2 only one without processes
+/// of its own can give memory on.
 fn make_base() -> Result<Cgroup, String> {
     let mounts = fs::read_to_string("/proc/self/mountinfo")
         .map_err(|error| format!("/proc/self/mountinfo: {error}"))?;
@@ -154,7 +155,8 @@ impl Cgroup {
                 set("memory.memsw.limit_in_bytes", &bytes.to_string())
             }
             CgroupVersion::V2 => {
-                // As the kubelet has it: the kernel ends all of the container, and not one process of it.
+                // As the kubelet has it: the kernel ends all of the container, and not one process
+                // of it.
                 set("memory.oom.group", "1")?;
                 set("memory.max", &bytes.to_string())?;
                 set("memory.swap.max", "0")
@@ -217,7 +219,8 @@ mod tests {
     #[test]
     fn the_own_group_is_found_in_both_versions() {
         let v1 = hierarchies(
-            "30 24 0:26 / /sys/fs/cgroup/memory rw,relatime - cgroup cgroup rw,memory\n31 24 0:27 / /sys/fs/cgroup/cpu rw - cgroup cgroup rw,cpu\n",
+            "30 24 0:26 / /sys/fs/cgroup/memory rw,relatime - cgroup cgroup rw,memory\n31 24 0:27 \
+             / /sys/fs/cgroup/cpu rw - cgroup cgroup rw,cpu\n",
             "4:memory:/a/b\n1:cpu:/\n0::/\n",
         );
         assert_eq!(

@@ -1,6 +1,8 @@
-//! The hidden roles `__init` and `__exec`: a fresh process of this program that becomes a container's, or joins one.
+//! The hidden roles `__init` and `__exec`: a fresh process of this program that becomes a
+//! container's, or joins one.
 //!
-//! `__init` is born as PID 1 of the container's PID namespace and in the pod's namespaces; it makes its mounts and becomes the command.
+//! `__init` is born as PID 1 of the container's PID namespace and in the pod's namespaces; it makes
+//! its mounts and becomes the command.
 
 use super::{
     mounts,
@@ -37,7 +39,8 @@ pub(in crate::targets::local) const EXEC: &str = "__exec";
 /// Where a command is looked for when the environment does not say.
 const DEFAULT_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
-/// Becomes a container. Standard output is where a refusal goes, standard error is the container's log.
+/// Becomes a container. Standard output is where a refusal goes, standard error is the container's
+/// log.
 pub(in crate::targets::local) fn init(plan: &str) -> ExitCode {
     match start(Path::new(plan)) {
         Ok((mut answer, refusal)) => report_refusal(&mut answer, &refusal),
@@ -100,7 +103,8 @@ fn join(joining: &Joining) -> StartError {
     let prepared = || -> io::Result<Plan> {
         let plan: Plan = serde_json::from_slice(&fs::read(&joining.plan)?)?;
         let mounts = File::open(format!("/proc/{}/ns/mnt", joining.pid))?;
-        // In this order: systemd mounts cgroup v2 with `nsdelegate`, which lets no process move in from outside its cgroup namespace.
+        // In this order: systemd mounts cgroup v2 with `nsdelegate`, which lets no process move in
+        // from outside its cgroup namespace.
         join_cgroup(&plan)?;
         setns(
             File::open(format!("/proc/{}/ns/cgroup", joining.pid))?,

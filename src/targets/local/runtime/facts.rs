@@ -57,7 +57,10 @@ fn try_user() -> Result<(), String> {
     let tried = fs::write(&file, "").and_then(|()| chown(&file, Some(999), Some(1000)));
     let removed = fs::remove_file(&file);
     tried.and(removed).map_err(|error| {
-        format!("a file cannot be given to user 999: {error}; run with --target docker, or as a user with a range in /etc/subuid")
+        format!(
+            "a file cannot be given to user 999: {error}; run with --target docker, or as a user \
+             with a range in /etc/subuid"
+        )
     })
 }
 

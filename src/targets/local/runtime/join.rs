@@ -1,4 +1,5 @@
-//! Running commands in a container that is there: its namespaces, user, rights and environment, as `kubectl exec`.
+//! Running commands in a container that is there: its namespaces, user, rights and environment, as
+//! `kubectl exec`.
 
 use super::{container, plan::Joining, processes, running::Running, start_error::StartError};
 use crate::targets::{Attached, ExecOutput};
@@ -120,7 +121,8 @@ impl Running {
         }
     }
 
-    /// Runs a command and waits for its end, or for `timeout`, after which it is killed with everything it has started.
+    /// Runs a command and waits for its end, or for `timeout`, after which it is killed with
+    /// everything it has started.
     ///
     /// # Errors
     /// [`ExecError`]; a command that ran and failed is an [`ExecOutput`] with its code.
@@ -168,10 +170,12 @@ impl Running {
         }
     }
 
-    /// Starts a command whose input and output stay open; what it says on standard error goes to the container's log.
+    /// Starts a command whose input and output stay open; what it says on standard error goes to
+    /// the container's log.
     ///
     /// # Errors
-    /// [`ExecError::NotRunning`] or [`ExecError::Failed`]; a command that cannot be started ends its output at once.
+    /// [`ExecError::NotRunning`] or [`ExecError::Failed`]; a command that cannot be started ends
+    /// its output at once.
     pub async fn attach(&self, command: &[String]) -> Result<Attached, ExecError> {
         let log = File::options().create(true).append(true).open(&self.inner.log)?;
         let mut joined = self.join(command, &[], Stdio::piped(), Stdio::from(log)).await?;

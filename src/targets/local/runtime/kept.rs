@@ -9,7 +9,8 @@ use std::{
 /// The folders of a container's directory that hold what it writes.
 const WRITTEN: [&str; 3] = ["root", "local", "upper"];
 
-/// Moves a new root from `directory` to `kept`, unless an earlier one is there. The plan then uses the root in `kept`.
+/// Moves a new root from `directory` to `kept`, unless an earlier one is there. The plan then uses
+/// the root in `kept`.
 pub(super) fn use_kept_root(plan: &mut Plan, directory: &Path, kept: &Path) -> io::Result<()> {
     for name in WRITTEN {
         let (new, old) = (directory.join(name), kept.join(name));

@@ -1,6 +1,8 @@
-//! Links, addresses and routes by rtnetlink: every pod has a routed pair of its own, and neighbours are static.
+//! Links, addresses and routes by rtnetlink: every pod has a routed pair of its own, and neighbours
+//! are static.
 //!
-//! There is no bridge and no ARP between them: an ask that is sent before the other end is up would be repeated only after a second.
+//! There is no bridge and no ARP between them: an ask that is sent before the other end is up would
+//! be repeated only after a second.
 
 use super::namespace::Namespaces;
 use rtnetlink::{
@@ -71,11 +73,12 @@ pub(super) async fn add_own(handle: &Handle, address: Ipv4Addr) -> io::Result<()
     handle.address().add(LOOPBACK, address.into(), 32).execute().await.map_err(io_error)
 }
 
-/// Where the range leads as far as no pod has the address: to a link on which nobody answers, so that a client that connects hears after a
-/// second that there is no such host.
+/// Where the range leads as far as no pod has the address: to a link on which nobody answers, so
+/// that a client that connects hears after a second that there is no such host.
 ///
-/// Without a route the refusal would come while `connect` is still at work. Linux then goes on connecting and calls the socket ready at
-/// once: Sentinels spin on it, and others take it for connected.
+/// Without a route the refusal would come while `connect` is still at work. Linux then goes on
+/// connecting and calls the socket ready at once: Sentinels spin on it, and others take it for
+/// connected.
 pub(super) async fn nowhere(handle: &Handle, range: Ipv4Addr, prefix: u8) -> io::Result<()> {
     let [here, there] = NOWHERE;
     let mut peer = LinkMessageBuilder::<LinkUnspec>::new().name("nobody").index(there).build();
@@ -199,7 +202,8 @@ pub(super) async fn forget(hub: &Handle, index: u32, address: Ipv4Addr) -> io::R
     }
 }
 
-/// Takes a pod's hub end down, as pulling the plug: what it sends and what is sent to it is lost without a word.
+/// Takes a pod's hub end down, as pulling the plug: what it sends and what is sent to it is lost
+/// without a word.
 pub(super) async fn unplug(hub: &Handle, index: u32) -> io::Result<()> {
     hub.link()
         .change(LinkUnspec::new_with_index(index).down().build())

@@ -16,12 +16,14 @@ use tokio::{
 };
 use tokio_util::io::StreamReader;
 
-/// As the kubelet's `containerLogMaxSize`: a fuller log is moved to `<log>.1`, replacing the one before.
+/// As the kubelet's `containerLogMaxSize`: a fuller log is moved to `<log>.1`, replacing the one
+/// before.
 const LIMIT_BYTES: u64 = 10 << 20;
 const PAGE: usize = 4096;
 const PER_REFUSED_PAGE: std::time::Duration = std::time::Duration::from_millis(200);
 
-/// Appends what comes out of the pipe until all its writers are gone. The channel changes after each write and closes at the end.
+/// Appends what comes out of the pipe until all its writers are gone. The channel changes after
+/// each write and closes at the end.
 pub(super) fn pump(from: OwnedFd, log: &Path) -> io::Result<(JoinHandle<()>, watch::Receiver<()>)> {
     let mut from = Box::pin(StreamReader::new(
         stream::try_unfold(Receiver::from_owned_fd(from)?, next_page).fuse(),
@@ -39,7 +41,8 @@ pub(super) fn pump(from: OwnedFd, log: &Path) -> io::Result<(JoinHandle<()>, wat
     Ok((task, changes))
 }
 
-/// A replica whose login is refused tries again without a pause, and would take a core. Reading its log slowly slows that loop down.
+/// A replica whose login is refused tries again without a pause, and would take a core. Reading its
+/// log slowly slows that loop down.
 async fn next_page(mut pipe: Receiver) -> io::Result<Option<(io::Cursor<Vec<u8>>, Receiver)>> {
     let mut page = Vec::with_capacity(PAGE);
     let is_flooded = pipe.read_buf(&mut page).await? == PAGE;
@@ -73,7 +76,8 @@ impl Follower {
     async fn next_chunk(mut self) -> io::Result<Option<(io::Cursor<Vec<u8>>, Self)>> {
         let mut ended = false;
         loop {
-            // Checked before the read, so that an empty read proves that the rotated file is complete.
+            // Checked before the read, so that an empty read proves that the rotated file is
+            // complete.
             let rotated = match fs::metadata(&self.log).await {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => false,
                 current => current?.ino() != self.file.metadata().await?.ino(),

@@ -6,11 +6,13 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// Whether the container of this main process has more memory than `limit` that the kernel could not reclaim.
+/// Whether the container of this main process has more memory than `limit` that the kernel could
+/// not reclaim.
 pub(super) fn exceeds(pid: i32, limit: u64) -> bool {
     let processes = processes(pid);
     let page_tables = sum(&processes, "status", "VmPTE:");
-    // The first sum is cheap, but counts the pages that a fork shares twice. For the second the kernel walks all pages.
+    // The first sum is cheap, but counts the pages that a fork shares twice. For the second the
+    // kernel walks all pages.
     page_tables + sum(&processes, "status", "RssAnon:") > limit
         && page_tables + sum(&processes, "smaps_rollup", "Pss_Anon:") > limit
 }
@@ -23,7 +25,8 @@ fn processes(pid: i32) -> Vec<PathBuf> {
     let numbered = entries
         .flatten()
         .filter(|entry| entry.file_name().as_encoded_bytes().iter().all(u8::is_ascii_digit));
-    // A command that is still joining the container has the mounts of the node, and at first all its memory.
+    // A command that is still joining the container has the mounts of the node, and at first all
+    // its memory.
     numbered
         .map(|entry| entry.path())
         .filter(|process| mount_namespace(process).as_ref() == Some(&mounts))

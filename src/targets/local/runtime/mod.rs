@@ -1,6 +1,7 @@
 //! Namespaces, networks and processes of the local target; it knows no Kubernetes object.
 //!
-//! The seam to `control`: [`Network`] (one a cluster), [`Sandbox`] (one a pod), [`Running`] (one a container).
+//! The seam to `control`: [`Network`] (one a cluster), [`Sandbox`] (one a pod), [`Running`] (one a
+//! container).
 
 pub(super) mod cgroup;
 pub(super) mod container;
@@ -53,8 +54,9 @@ pub struct ServiceRule {
     pub client_affinity: bool,
 }
 
-/// Names that the resolver answers: fully qualified, lower case, without the last dot. A name with an empty list exists and has
-/// no address (NODATA); one that is not here does not exist (NXDOMAIN), as a headless Service without endpoints.
+/// Names that the resolver answers: fully qualified, lower case, without the last dot. A name with
+/// an empty list exists and has no address (NODATA); one that is not here does not exist
+/// (NXDOMAIN), as a headless Service without endpoints.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Names {
     /// A records.
@@ -65,7 +67,8 @@ pub struct Names {
     pub aliases: BTreeMap<String, String>,
 }
 
-/// What a container's file system begins with. Its process finds it made, and learns only whether it is read-only.
+/// What a container's file system begins with. Its process finds it made, and learns only whether
+/// it is read-only.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Root {
     /// Programs put into `/usr/local/bin`, name → path on this machine.
@@ -79,7 +82,8 @@ pub struct Root {
     pub directories: BTreeMap<PathBuf, (u32, u32, u32)>,
     /// `securityContext.readOnlyRootFilesystem`.
     pub read_only: bool,
-    /// An unpacked image, on which all else lies; nothing is written to it. Without one, programs and libraries are this machine's.
+    /// An unpacked image, on which all else lies; nothing is written to it. Without one, programs
+    /// and libraries are this machine's.
     #[serde(skip)]
     pub lower: Option<PathBuf>,
     /// Directories that stay writable where the root is not.
@@ -112,7 +116,8 @@ pub struct ContainerSpec {
     pub directory: PathBuf,
     /// User, group and further groups of the process.
     pub user: (u32, u32, Vec<u32>),
-    /// Capabilities that are taken away from the usual set of a container (`ALL` or names without `CAP_`), and those added.
+    /// Capabilities that are taken away from the usual set of a container (`ALL` or names without
+    /// `CAP_`), and those added.
     pub capabilities: (Vec<String>, Vec<String>),
     /// `allowPrivilegeEscalation: false`.
     pub no_new_privileges: bool,

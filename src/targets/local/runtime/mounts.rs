@@ -33,7 +33,8 @@ fn doing<E: Into<io::Error>>(what: impl Into<String>) -> impl FnOnce(E) -> io::E
     }
 }
 
-/// Builds the container's view and makes it `/`. The caller is in a mount namespace of its own whose mounts are private.
+/// Builds the container's view and makes it `/`. The caller is in a mount namespace of its own
+/// whose mounts are private.
 pub(super) fn enter(plan: &Plan) -> io::Result<()> {
     let root = &plan.root;
     match &plan.overlay {
@@ -55,7 +56,8 @@ pub(super) fn enter(plan: &Plan) -> io::Result<()> {
     proc(&root.join("proc"))?;
     sys(&root.join("sys"))?;
     cgroup(&root.join("sys/fs/cgroup"), plan.spec.memory)?;
-    // Volumes wait in /dev until the old root is gone. While it lies over the new one, a link such as `/var/run -> ../run` leads into it.
+    // Volumes wait in /dev until the old root is gone. While it lies over the new one, a link such
+    // as `/var/run -> ../run` leads into it.
     let volumes = || {
         plan.spec
             .mounts
@@ -106,8 +108,9 @@ pub(super) fn enter(plan: &Plan) -> io::Result<()> {
     Ok(())
 }
 
-/// Lays what the container writes over its image. Where the upper folder cannot be on this disk, as inside Docker, it is in memory.
-/// Files that are kept for the next start are then in a copy of the image.
+/// Lays what the container writes over its image. Where the upper folder cannot be on this disk, as
+/// inside Docker, it is in memory. Files that are kept for the next start are then in a copy of the
+/// image.
 fn overlaid(overlay: &Overlay, root: &Path, is_kept: bool) -> io::Result<()> {
     let Overlay { lower, upper, .. } = overlay;
     let layers = |upper: &Path| -> io::Result<()> {
@@ -175,7 +178,8 @@ fn overlaid(overlay: &Overlay, root: &Path, is_kept: bool) -> io::Result<()> {
     Ok(())
 }
 
-/// In the cache these directories belong to the user, who must be able to remove them. The container gets them as its image has them.
+/// In the cache these directories belong to the user, who must be able to remove them. The
+/// container gets them as its image has them.
 fn restore_directories(overlay: &Overlay, root: &Path) -> io::Result<()> {
     for (path, (mode, uid, gid)) in &overlay.directories {
         let place = root.join(below_root(path));
@@ -200,7 +204,8 @@ fn copied(lower: &Path, root: &Path) -> io::Result<()> {
     bind(root, root, false)
 }
 
-/// Binds with everything below (mounts of the machine are locked to each other), read-only where asked.
+/// Binds with everything below (mounts of the machine are locked to each other), read-only where
+/// asked.
 fn bind(source: &Path, target: &Path, read_only: bool) -> io::Result<()> {
     mount(Some(source), target, NONE, MsFlags::MS_BIND | MsFlags::MS_REC, NONE)
         .map_err(doing(format!("mounting {} at {}", source.display(), target.display())))?;
@@ -313,7 +318,8 @@ fn proc(proc: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// The container's own `/sys`; where the machine hides parts of its own, only that one can be shown.
+/// The container's own `/sys`; where the machine hides parts of its own, only that one can be
+/// shown.
 fn sys(sys: &Path) -> io::Result<()> {
     let safe = MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC | MsFlags::MS_RDONLY;
     match mount(Some("sysfs"), sys, Some("sysfs"), safe, NONE) {
@@ -322,7 +328,8 @@ fn sys(sys: &Path) -> io::Result<()> {
     }
 }
 
-/// Start scripts read their memory limit where cgroup v2 has it. These are plain files, also where the machine has v1 or gives no cgroup.
+/// Start scripts read their memory limit where cgroup v2 has it. These are plain files, also where
+/// the machine has v1 or gives no cgroup.
 fn cgroup(folder: &Path, memory: Option<u64>) -> io::Result<()> {
     if !folder.is_dir() {
         return Ok(());

@@ -1,4 +1,5 @@
-//! Making namespaces and working in them: always on a short thread of its own, since a thread that joined cannot be given back.
+//! Making namespaces and working in them: always on a short thread of its own, since a thread that
+//! joined cannot be given back.
 
 use nix::sched::{CloneFlags, setns, unshare};
 use std::{
@@ -74,7 +75,8 @@ async fn on_thread<T: Send + 'static>(
     result.await.map_err(|_| io::Error::other("the thread for a namespace panicked"))?
 }
 
-/// Writes kernel settings of the namespaces that this thread is in; those that the kernel does not have are left out.
+/// Writes kernel settings of the namespaces that this thread is in; those that the kernel does not
+/// have are left out.
 pub(super) fn set_sysctls(settings: &[(&str, &str)]) -> io::Result<()> {
     for (name, value) in settings {
         match fs::write(format!("/proc/sys/{name}"), value) {

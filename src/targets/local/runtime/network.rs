@@ -26,7 +26,8 @@ use tokio::{
     task::JoinSet,
 };
 
-/// The network of one cluster: a namespace of its own in which pods, Services and the resolver meet.
+/// The network of one cluster: a namespace of its own in which pods, Services and the resolver
+/// meet.
 #[derive(Debug)]
 pub struct Network {
     name: String,
@@ -54,7 +55,8 @@ struct Addresses {
 impl Network {
     /// Addresses of pods.
     const PODS: (Ipv4Addr, u8) = (Ipv4Addr::new(10, 244, 0, 0), 16);
-    /// The node's own address: probes come from it, and a pod's connections to itself through a Service.
+    /// The node's own address: probes come from it, and a pod's connections to itself through a
+    /// Service.
     pub const NODE: Ipv4Addr = Ipv4Addr::new(10, 244, 0, 1);
     /// Where the resolver answers, on port 53 by UDP and TCP.
     pub const RESOLVER: Ipv4Addr = Ipv4Addr::new(10, 96, 0, 10);
@@ -85,7 +87,8 @@ impl Network {
         .await
         .map_err(broken("making the namespace"))?;
         let (range, prefix) = services::CLUSTER_IPS;
-        // The hub plays the host of Compose containers too. It has no route out, and refuses each port that is not published.
+        // The hub plays the host of Compose containers too. It has no route out, and refuses each
+        // port that is not published.
         link::loopback(
             &netlink,
             &[Self::NODE, Self::NAME_SERVER, HOST_GATEWAY],
@@ -131,7 +134,8 @@ impl Network {
         self.load("setting the Services", services::rules(rules, &hosts, Self::NODE)).await
     }
 
-    /// Makes an address the hub's own, like the gateway: what is sent to it reaches a published port or is refused.
+    /// Makes an address the hub's own, like the gateway: what is sent to it reaches a published
+    /// port or is refused.
     ///
     /// # Errors
     /// [`TargetError::Broken`] when the kernel refuses.
@@ -158,7 +162,8 @@ impl Network {
         })
     }
 
-    /// Replaces what is cut between pods: a table of its own, so that Services change nothing of it, nor it of them.
+    /// Replaces what is cut between pods: a table of its own, so that Services change nothing of
+    /// it, nor it of them.
     ///
     /// # Errors
     /// [`TargetError::Broken`] when `nft` refuses.
@@ -181,7 +186,8 @@ impl Network {
         })
     }
 
-    /// Whether policies can be enforced here: loads every kind of rule that they need, and takes it away at once.
+    /// Whether policies can be enforced here: loads every kind of rule that they need, and takes it
+    /// away at once.
     ///
     /// # Errors
     /// What is lacking.
@@ -221,7 +227,8 @@ impl Network {
         self.links.fetch_add(1, Ordering::Relaxed)
     }
 
-    /// Takes the wanted address, or the next free one: addresses come back only after all others had their turn.
+    /// Takes the wanted address, or the next free one: addresses come back only after all others
+    /// had their turn.
     pub(super) fn take(&self, wanted: Option<Ipv4Addr>) -> Option<Ipv4Addr> {
         let mut addresses = self.addresses.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(wanted) = wanted {
@@ -243,8 +250,9 @@ impl Network {
         [Self::NODE, Self::NAME_SERVER, HOST_GATEWAY].contains(&address)
     }
 
-    /// Keeps what is left of a removed pod until there is more of it, or the network goes: for every pair that is taken away, alone or
-    /// together with others, the kernel makes everybody wait for tens of milliseconds who wants to change a link.
+    /// Keeps what is left of a removed pod until there is more of it, or the network goes: for
+    /// every pair that is taken away, alone or together with others, the kernel makes everybody
+    /// wait for tens of milliseconds who wants to change a link.
     pub(super) fn bury(&self, pod: Namespaces) {
         let mut graves = self.graves.lock().unwrap_or_else(PoisonError::into_inner);
         graves.push(pod);

@@ -11,7 +11,8 @@ pub(super) struct Plan {
     pub(super) root: PathBuf,
     /// What the root is put together from, where it is an image of a registry.
     pub(super) overlay: Option<Overlay>,
-    /// What of this machine, or of the container's directory, is put into it first, in this order; targets have no first slash.
+    /// What of this machine, or of the container's directory, is put into it first, in this order;
+    /// targets have no first slash.
     pub(super) binds: Vec<Mount>,
     /// What was asked for; here targets of mounts have no first slash either.
     pub(super) spec: ContainerSpec,

@@ -1,4 +1,5 @@
-//! Network policies as packet filter: a table of its own, so that Services and cuts change nothing of it, nor it of them.
+//! Network policies as packet filter: a table of its own, so that Services and cuts change nothing
+//! of it, nor it of them.
 
 pub use crate::manifest::network_policy::Direction;
 use crate::targets::links::no_rules;
@@ -91,8 +92,9 @@ pub struct Ports {
     pub range: (u16, u16),
 }
 
-/// The whole rule set; no table where nobody is isolated. Forwarded packets meet it behind Services, with the addresses of pods, and both
-/// ends must allow them. Only new connections are judged: those that are established go on. What the node sends, probes among it, is not
+/// The whole rule set; no table where nobody is isolated. Forwarded packets meet it behind
+/// Services, with the addresses of pods, and both ends must allow them. Only new connections are
+/// judged: those that are established go on. What the node sends, probes among it, is not
 /// forwarded, and a pod always reaches itself and its node.
 pub(super) fn rules(table: &str, isolations: &[Isolation], node: Ipv4Addr) -> String {
     let mut rules = no_rules(table);
@@ -122,9 +124,9 @@ pub(super) fn rules(table: &str, isolations: &[Isolation], node: Ipv4Addr) -> St
     });
     let _ = writeln!(
         rules,
-        " chain judge {{\n  ct state established,related accept\n  ip daddr {node} accept\n{} }}\n \
-         chain forward {{\n  type filter hook forward priority 0\n  jump judge\n }}\n \
-         chain input {{\n  type filter hook input priority 0\n  jump judge\n }}\n}}",
+        " chain judge {{\n  ct state established,related accept\n  ip daddr {node} accept\n{} \
+         }}\n chain forward {{\n  type filter hook forward priority 0\n  jump judge\n }}\n chain \
+         input {{\n  type filter hook input priority 0\n  jump judge\n }}\n}}",
         judged.concat()
     );
     rules

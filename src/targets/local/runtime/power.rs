@@ -19,13 +19,15 @@ fn tracer() -> Command {
 pub(in crate::targets::local) async fn obstacle() -> io::Result<Option<String>> {
     Ok(match serde_json::from_slice(&tracer().output().await?.stdout)? {
         Report::Failed(why) => Some(format!(
-            "ptrace is refused ({why}); allow it in kernel.yama.ptrace_scope or the seccomp profile"
+            "ptrace is refused ({why}); allow it in kernel.yama.ptrace_scope or the seccomp \
+             profile"
         )),
         _ => None,
     })
 }
 
-/// Returns once the processes are traced. Dropping the receiver ends the tracing, and then nothing is dropped.
+/// Returns once the processes are traced. Dropping the receiver ends the tracing, and then nothing
+/// is dropped.
 pub(in crate::targets::local) async fn watch(
     volume: &Path,
     pids: &[i32],

@@ -1,4 +1,5 @@
-//! The processes of a container as the node's `/proc` shows them: who they are, stopping and ending them.
+//! The processes of a container as the node's `/proc` shows them: who they are, stopping and ending
+//! them.
 
 use crate::base::wait::{Look, TimedOut, Until};
 use nix::{
@@ -12,7 +13,8 @@ use std::{
     time::Duration,
 };
 
-/// Stopping is seen within a fraction of a millisecond; more is a machine that does not come to anything.
+/// Stopping is seen within a fraction of a millisecond; more is a machine that does not come to
+/// anything.
 const LIMIT: Duration = Duration::from_secs(10);
 
 /// One process, as the node sees it.
@@ -69,11 +71,13 @@ pub(super) fn of_namespace(namespace: &str) -> Vec<ProcessInfo> {
         .collect()
 }
 
-/// How often a process is asked to stop before one that sleeps in the kernel counts as stopped: it waits there for a stopped
-/// process (a child before its exec), and stops before it runs another instruction of its own.
+/// How often a process is asked to stop before one that sleeps in the kernel counts as stopped: it
+/// waits there for a stopped process (a child before its exec), and stops before it runs another
+/// instruction of its own.
 const MAX_TRIES: usize = 20;
 
-/// Sends SIGSTOP to those that still run, and gives them; `asked` counts for each how often that was.
+/// Sends SIGSTOP to those that still run, and gives them; `asked` counts for each how often that
+/// was.
 fn stop(these: Vec<ProcessInfo>, asked: &mut BTreeMap<i32, usize>) -> io::Result<Vec<ProcessInfo>> {
     let mut running = Vec::new();
     for process in these {
@@ -128,8 +132,8 @@ pub(super) async fn thaw(namespace: &str) -> Result<(), FreezeError> {
     .await
 }
 
-/// Ends a process of the namespace with everything that it has started, there and in its session. They are stopped first: what is
-/// stopped starts nothing new that would be missed.
+/// Ends a process of the namespace with everything that it has started, there and in its session.
+/// They are stopped first: what is stopped starts nothing new that would be missed.
 pub(super) async fn kill_tree(namespace: &str, first: i32) -> Result<(), FreezeError> {
     let (mut tree, mut asked) = (BTreeSet::from([first]), BTreeMap::new());
     looking("the command to be stopped", || {

@@ -29,8 +29,9 @@ const IDLE: Duration = Duration::from_secs(10);
 
 type Shared = Arc<RwLock<Arc<Names>>>;
 
-/// One thread for the resolvers of all clusters, and for nothing else. Redis and Sentinels stand still while they look a name up, and a
-/// Sentinel that stalled for two seconds takes part in nothing for thirty; the threads that everything else shares may be busy as long.
+/// One thread for the resolvers of all clusters, and for nothing else. Redis and Sentinels stand
+/// still while they look a name up, and a Sentinel that stalled for two seconds takes part in
+/// nothing for thirty; the threads that everything else shares may be busy as long.
 static THREAD: LazyLock<io::Result<Runtime>> = LazyLock::new(|| {
     Builder::new_multi_thread().worker_threads(1).thread_name("resolver").enable_all().build()
 });
@@ -68,7 +69,8 @@ async fn serve_udp(socket: UdpSocket, names: Shared) {
     let mut buffer = vec![0; 4096];
     let mut turn = 0;
     loop {
-        // An error is about an earlier answer that nobody took (a pod that is gone); the next question is not affected.
+        // An error is about an earlier answer that nobody took (a pod that is gone); the next
+        // question is not affected.
         let Ok((length, from)) = socket.recv_from(&mut buffer).await else { continue };
         turn += 1;
         if let Some(reply) = answer(&buffer[..length], &current(&names), turn, true)
@@ -113,7 +115,8 @@ async fn serve_client(mut stream: TcpStream, names: Shared) {
 fn answer(question: &[u8], names: &Names, turn: usize, udp: bool) -> Option<Vec<u8>> {
     let query = match Packet::parse(question) {
         Ok(query) => query,
-        // A type that the parser does not know exists nowhere here; say so rather than let the client wait.
+        // A type that the parser does not know exists nowhere here; say so rather than let the
+        // client wait.
         Err(_) => return not_understood(question),
     };
     if query.has_flags(PacketFlag::RESPONSE) {
@@ -171,7 +174,8 @@ fn record<'a>(of: &Name<'_>, data: RData<'a>) -> ResourceRecord<'a> {
     ResourceRecord::new(of.clone().into_owned(), CLASS::IN, TTL_SECONDS, data)
 }
 
-/// What there is, and whether the name exists at all: a name with other records, or above one with records, is empty, not unknown.
+/// What there is, and whether the name exists at all: a name with other records, or above one with
+/// records, is empty, not unknown.
 fn records<'a>(
     asked: &str,
     written: &Name<'_>,

@@ -1,7 +1,8 @@
-//! A container's root on disk: the directories and files of an image, and the list of what is mounted into it.
+//! A container's root on disk: the directories and files of an image, and the list of what is
+//! mounted into it.
 //!
-//! Programs and libraries are this machine's, read-only; everything that the image brings or the container writes lies in a
-//! tree of its own in the run directory, which goes with the container.
+//! Programs and libraries are this machine's, read-only; everything that the image brings or the
+//! container writes lies in a tree of its own in the run directory, which goes with the container.
 
 use super::{
     ContainerSpec, Mount,
@@ -17,7 +18,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// What container engines give: <https://docs.docker.com/engine/containers/run/#runtime-privilege-and-linux-capabilities>.
+/// What container engines give:
+/// <https://docs.docker.com/engine/containers/run/#runtime-privilege-and-linux-capabilities>.
 const CAPABILITIES: [&str; 14] = [
     "AUDIT_WRITE",
     "CHOWN",
@@ -48,7 +50,8 @@ const ETC: [&str; 9] = [
     "localtime",
     "services",
 ];
-/// What an image shows to root alone, or has for what the container or the kernel writes; a program that lies there on this machine is neither.
+/// What an image shows to root alone, or has for what the container or the kernel writes; a program
+/// that lies there on this machine is neither.
 const ITS_OWN: [&str; 5] = ["root", "tmp", "dev", "proc", "run"];
 /// Below which such a program goes instead.
 const OPEN: &str = "opt";
@@ -58,7 +61,8 @@ const TOO_COMMON: [&str; 12] =
 
 const HOSTS: &str = "127.0.0.1\tlocalhost\n::1\tlocalhost ip6-localhost ip6-loopback\n";
 
-/// Lays out the root in `directory` and says how to enter it. Where this machine gives only a single user, everything is its own.
+/// Lays out the root in `directory` and says how to enter it. Where this machine gives only a
+/// single user, everything is its own.
 pub(super) fn build(
     mut spec: ContainerSpec,
     directory: &Path,
@@ -133,7 +137,8 @@ fn relative_to_root(spec: &mut ContainerSpec) {
     spec.directory = Path::new("/").join(&spec.directory);
 }
 
-/// The files that a pod gives to an image, such as `/etc/hosts`: each is mounted over the image's own, as container engines do.
+/// The files that a pod gives to an image, such as `/etc/hosts`: each is mounted over the image's
+/// own, as container engines do.
 fn files(spec: &ContainerSpec, folder: &Path) -> io::Result<Vec<Mount>> {
     spec.root
         .files
@@ -164,7 +169,8 @@ impl Tree {
             return Err(io::Error::new(
                 io::ErrorKind::ReadOnlyFilesystem,
                 format!(
-                    "/{} would lie among this machine's own programs; /usr/local is the container's",
+                    "/{} would lie among this machine's own programs; /usr/local is the \
+                     container's",
                     path.display()
                 ),
             ));
@@ -273,8 +279,9 @@ fn etc(tree: &Tree, spec: &ContainerSpec, binds: &mut Vec<Mount>) -> io::Result<
     Ok(())
 }
 
-/// Each program is a link, as a rule in `/usr/local/bin`, to where it lies on this machine, so that it finds what lies beside it. One that
-/// this machine keeps from other users is copied: in an image, programs are for everybody.
+/// Each program is a link, as a rule in `/usr/local/bin`, to where it lies on this machine, so that
+/// it finds what lies beside it. One that this machine keeps from other users is copied: in an
+/// image, programs are for everybody.
 fn programs(tree: &Tree, spec: &ContainerSpec, binds: &mut Vec<Mount>) -> io::Result<()> {
     let mut copies: BTreeMap<PathBuf, PathBuf> = BTreeMap::new();
     for (name, path) in &spec.root.programs {
@@ -336,10 +343,12 @@ fn show_in_place(tree: &Tree, folders: Vec<PathBuf>, binds: &mut Vec<Mount>) -> 
     Ok(())
 }
 
-/// Where a container sees a program that lies below `directory` on this machine, which it sees at `target`.
+/// Where a container sees a program that lies below `directory` on this machine, which it sees at
+/// `target`.
 fn seen_at(program: &Path, directory: &Path, target: &Path) -> io::Result<PathBuf> {
     let below = program.strip_prefix(directory).map_err(io::Error::other)?;
-    // Where the program itself is shown nothing is below it, and a path that ends in a slash would lead nowhere.
+    // Where the program itself is shown nothing is below it, and a path that ends in a slash would
+    // lead nowhere.
     Ok(Path::new("/").join(target).join(below).components().collect())
 }
 
@@ -356,8 +365,8 @@ fn is_open(directory: Option<&Path>, program: &Path) -> io::Result<bool> {
     Ok(mode(program)? & 0o005 == 0o005)
 }
 
-/// The directory that a program brings along: its own, or what is above its `bin`; none where that would show too much or hide
-/// something of the container.
+/// The directory that a program brings along: its own, or what is above its `bin`; none where that
+/// would show too much or hide something of the container.
 fn shown_with_its_directory(program: &Path, spec: &ContainerSpec) -> Option<Mount> {
     let directory = program.parent()?;
     let directory = if matches!(directory.file_name()?.to_str(), Some("bin" | "sbin")) {
@@ -378,7 +387,8 @@ fn shown_with_its_directory(program: &Path, spec: &ContainerSpec) -> Option<Moun
     (!common && !own && !taken).then(|| bind(directory, target))
 }
 
-/// The usual set, less what is dropped, and what is added; names with or without `CAP_`, `ALL` for all.
+/// The usual set, less what is dropped, and what is added; names with or without `CAP_`, `ALL` for
+/// all.
 pub(super) fn capabilities(drop: &[String], add: &[String]) -> Vec<String> {
     let plain = |name: &String| {
         let name = name.to_ascii_uppercase();

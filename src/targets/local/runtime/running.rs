@@ -1,4 +1,5 @@
-//! A container's main process: starting it, waiting for it, signals, freezing, and what is left of it.
+//! A container's main process: starting it, waiting for it, signals, freezing, and what is left of
+//! it.
 
 use super::{
     super::{run_directory::remove_cgroup, this_node},
@@ -48,8 +49,9 @@ pub(super) struct Inner {
     pub(super) directory: PathBuf,
     pub(super) log: PathBuf,
     pub(super) joined: AtomicU64,
-    /// Held by each task that starts a process in the container, and alone by who stops all of them: one that is stopped between fork and
-    /// exec would never notify its parent that it has begun.
+    /// Held by each task that starts a process in the container, and alone by who stops all of
+    /// them: one that is stopped between fork and exec would never notify its parent that it has
+    /// begun.
     pub(super) starting: RwLock<()>,
     /// Changes when the log grows, and closes when it is complete.
     logged: watch::Receiver<()>,
@@ -196,7 +198,8 @@ fn follow(
         let status = child.wait().await.inspect_err(
             |error| tracing::error!(%error, "how a container's process ended cannot be learnt"),
         );
-        // A reader after the end finds the whole log. Nobody writes any more: the kernel has ended the whole PID namespace.
+        // A reader after the end finds the whole log. Nobody writes any more: the kernel has ended
+        // the whole PID namespace.
         if tokio::time::timeout(LAST_OUTPUT, pump).await.is_err() {
             tracing::warn!("a container's last output was not written in time");
         }
@@ -213,8 +216,8 @@ fn follow(
     exit
 }
 
-/// Removes the control group and moves the directory out of the way; the files themselves go in the background, since a disk may
-/// take its time for each.
+/// Removes the control group and moves the directory out of the way; the files themselves go in the
+/// background, since a disk may take its time for each.
 async fn clear(directory: &Path, cgroup: Option<&Cgroup>) -> io::Result<()> {
     if let Some(cgroup) = cgroup {
         remove_cgroup(cgroup.path()).await.map_err(io::Error::other)?;
@@ -274,8 +277,9 @@ impl Running {
         ended.unwrap_or(Exit { code: 128, signal: None, out_of_memory: false })
     }
 
-    /// Sends a signal to the main process, from the node; one that has ended is no error. As in a cluster, a main process that
-    /// has no handler for it does not notice any signal but SIGKILL and SIGSTOP.
+    /// Sends a signal to the main process, from the node; one that has ended is no error. As in a
+    /// cluster, a main process that has no handler for it does not notice any signal but SIGKILL
+    /// and SIGSTOP.
     ///
     /// # Errors
     /// When the kernel refuses.
@@ -286,7 +290,8 @@ impl Running {
         processes::send(self.inner.pid, signal)
     }
 
-    /// Stops every process of the container and sees each of them stopped. What is run in it later runs.
+    /// Stops every process of the container and sees each of them stopped. What is run in it later
+    /// runs.
     ///
     /// # Errors
     /// [`FreezeError`].

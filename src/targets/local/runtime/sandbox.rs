@@ -106,7 +106,8 @@ impl Sandbox {
         running::start(&self.namespaces, spec).await
     }
 
-    /// Pulls the plug, as when its node loses power: nothing that its processes send while they end reaches anybody.
+    /// Pulls the plug, as when its node loses power: nothing that its processes send while they end
+    /// reaches anybody.
     ///
     /// # Errors
     /// When the kernel refuses.
@@ -127,8 +128,8 @@ impl Sandbox {
         }
     }
 
-    /// Takes the sandbox off the network; containers are ended by their owner before. The address is free again at once, its
-    /// link and namespaces go a little later.
+    /// Takes the sandbox off the network; containers are ended by their owner before. The address
+    /// is free again at once, its link and namespaces go a little later.
     ///
     /// # Errors
     /// [`TargetError::Broken`] when the kernel refuses.

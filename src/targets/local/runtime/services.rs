@@ -1,4 +1,5 @@
-//! Services as packet filter: one table, replaced as a whole in one transaction, so that no packet meets half a change.
+//! Services as packet filter: one table, replaced as a whole in one transaction, so that no packet
+//! meets half a change.
 
 use super::{Network, ServiceRule};
 use crate::manifest::compose::HOST_GATEWAY;
@@ -13,14 +14,18 @@ use std::{
 /// ClusterIPs, for packets that no Service takes.
 pub(super) const CLUSTER_IPS: (Ipv4Addr, u8) = (Ipv4Addr::new(10, 96, 0, 0), 12);
 
-/// The whole rule set. New connections meet it; those that are established stay with their endpoint, as with kube-proxy.
+/// The whole rule set. New connections meet it; those that are established stay with their
+/// endpoint, as with kube-proxy.
 ///
 /// * A ClusterIP without endpoints, and one that does not exist, refuses at once.
-/// * It also refuses a pod that it answered by UDP before. Unlike with kube-proxy, a UDP client keeps its endpoint if only that one leaves.
+/// * It also refuses a pod that it answered by UDP before. Unlike with kube-proxy, a UDP client
+///   keeps its endpoint if only that one leaves.
 /// * Endpoints are chosen at random, or by the client's address where it is to stay with one.
 /// * The resolver is reached behind its ClusterIP, as the pods of a cluster's name server are.
-/// * A pod that reaches itself through its Service is answered by way of the node, else it would drop its own address as forged.
-/// * A connection to a published port of a Compose container comes from the gateway, as in Docker. `hosts` are the host's addresses.
+/// * A pod that reaches itself through its Service is answered by way of the node, else it would
+///   drop its own address as forged.
+/// * A connection to a published port of a Compose container comes from the gateway, as in Docker.
+///   `hosts` are the host's addresses.
 pub(super) fn rules(services: &[ServiceRule], hosts: &[Ipv4Addr], node: Ipv4Addr) -> String {
     let mut map = Vec::new();
     let mut chains = String::new();
@@ -78,10 +83,11 @@ pub(super) fn rules(services: &[ServiceRule], hosts: &[Ipv4Addr], node: Ipv4Addr
         let _ = writeln!(from_host, "  ct original ip daddr {host} snat to {HOST_GATEWAY}");
     }
     let (network, prefix) = CLUSTER_IPS;
-    // Asking for the state also keeps connection tracking switched on when no Service has endpoints, without which established
-    // connections would lose their endpoint.
+    // Asking for the state also keeps connection tracking switched on when no Service has
+    // endpoints, without which established connections would lose their endpoint.
     let refuse = format!(
-        "  ip daddr != {network}/{prefix} accept\n  ct state != new accept\n  meta l4proto tcp reject with tcp reset\n  reject with icmp type port-unreachable\n"
+        "  ip daddr != {network}/{prefix} accept\n  ct state != new accept\n  meta l4proto tcp \
+         reject with tcp reset\n  reject with icmp type port-unreachable\n"
     );
     let (resolver, name_server) = (Network::RESOLVER, Network::NAME_SERVER);
     let names = format!("  ip daddr {resolver} dnat to {name_server}\n");
@@ -89,19 +95,21 @@ pub(super) fn rules(services: &[ServiceRule], hosts: &[Ipv4Addr], node: Ipv4Addr
     let served: Vec<_> = served
         .map(|(_, address, port)| format!("  ip daddr {address} udp dport {port} accept\n"))
         .collect();
-    // Before addresses are translated, since the kernel remembers the endpoint of each UDP client's port.
+    // Before addresses are translated, since the kernel remembers the endpoint of each UDP client's
+    // port.
     let datagrams = format!(
         "{}  ip daddr {network}/{prefix} ip daddr != {resolver} meta l4proto udp reject\n",
         served.concat()
     );
     format!(
-        "table ip services\ndelete table ip services\ntable ip services {{\n{chains} chain dispatch {{\n{dispatch} }}\n \
-         chain refuse_datagrams {{\n  type filter hook prerouting priority -150\n{datagrams} }}\n \
-         chain prerouting {{\n  type nat hook prerouting priority -100\n  jump dispatch\n{names} }}\n \
-         chain output {{\n  type nat hook output priority -100\n  jump dispatch\n{names} }}\n \
-         chain postrouting {{\n  type nat hook postrouting priority 100\n{from_host}{hairpin} }}\n \
-         chain refuse_forwarded {{\n  type filter hook prerouting priority 0\n{refuse} }}\n \
-         chain refuse_own {{\n  type filter hook output priority 0\n{refuse} }}\n}}\n"
+        "table ip services\ndelete table ip services\ntable ip services {{\n{chains} chain \
+         dispatch {{\n{dispatch} }}\n chain refuse_datagrams {{\n  type filter hook prerouting \
+         priority -150\n{datagrams} }}\n chain prerouting {{\n  type nat hook prerouting priority \
+         -100\n  jump dispatch\n{names} }}\n chain output {{\n  type nat hook output priority \
+         -100\n  jump dispatch\n{names} }}\n chain postrouting {{\n  type nat hook postrouting \
+         priority 100\n{from_host}{hairpin} }}\n chain refuse_forwarded {{\n  type filter hook \
+         prerouting priority 0\n{refuse} }}\n chain refuse_own {{\n  type filter hook output \
+         priority 0\n{refuse} }}\n}}\n"
     )
 }
 

@@ -3,7 +3,8 @@
 use serde::{Deserialize, Serialize};
 use std::io;
 
-/// Why a container was not started. The first three are the manifest's doing, as a kubelet says `RunContainerError`.
+/// Why a container was not started. The first three are the manifest's doing, as a kubelet says
+/// `RunContainerError`.
 #[derive(Debug, thiserror::Error, Serialize, Deserialize)]
 pub enum StartError {
     /// There is no such program in the container; 127 in a shell.
@@ -12,7 +13,8 @@ pub enum StartError {
     /// The program may not be run by this user; 126 in a shell.
     #[error("{0}")]
     NotPermitted(String),
-    /// Something else in the specification cannot be had: a user that does not exist here, a file where a directory should be.
+    /// Something else in the specification cannot be had: a user that does not exist here, a file
+    /// where a directory should be.
     #[error("{0}")]
     Impossible(String),
     /// Our own work failed.

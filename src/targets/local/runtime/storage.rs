@@ -14,7 +14,8 @@ use std::{
     path::{Component, Path, PathBuf},
 };
 
-/// The directory of a volume, made at the first call, owned by root: 0755 is what a provisioner makes, 0777 an `emptyDir`.
+/// The directory of a volume, made at the first call, owned by root: 0755 is what a provisioner
+/// makes, 0777 an `emptyDir`.
 ///
 /// # Errors
 /// When the name would lead elsewhere, or the disk refuses.
@@ -27,8 +28,8 @@ pub fn directory(name: &str, mode: u32) -> io::Result<PathBuf> {
     Ok(path)
 }
 
-/// A volume in memory, as `emptyDir` with `medium: Memory`, made at the first call; `bytes` is its `sizeLimit`. What a container
-/// writes there counts as its memory.
+/// A volume in memory, as `emptyDir` with `medium: Memory`, made at the first call; `bytes` is its
+/// `sizeLimit`. What a container writes there counts as its memory.
 ///
 /// # Errors
 /// When the name would lead elsewhere, or the kernel refuses.
@@ -86,7 +87,8 @@ impl Volume for InMemory {
             ) {
                 Err(Errno::EINVAL) if self.used()? > size => {}
                 resized => {
-                    return resized.map_err(|error| TargetError::broken("resizing a volume", error));
+                    return resized
+                        .map_err(|error| TargetError::broken("resizing a volume", error));
                 }
             }
         }

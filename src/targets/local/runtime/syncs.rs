@@ -1,8 +1,9 @@
-//! The hidden role `__syncs VOLUME PID…`: traces processes, notes how long each file was at its last sync, and cuts it back to that
-//! length when they have all ended. It is a process of its own, because a tracer waits for any child.
+//! The hidden role `__syncs VOLUME PID…`: traces processes, notes how long each file was at its
+//! last sync, and cuts it back to that length when they have all ended. It is a process of its own,
+//! because a tracer waits for any child.
 //!
-//! What the volume holds at the start counts as synced. Renames, deletions and overwrites are never undone. Once standard input is
-//! closed, a thread that begins a sync stays stopped.
+//! What the volume holds at the start counts as synced. Renames, deletions and overwrites are never
+//! undone. Once standard input is closed, a thread that begins a sync stays stopped.
 
 use nix::{
     errno::Errno,
@@ -39,7 +40,8 @@ pub(super) enum Report {
     Failed(String),
 }
 
-/// Lengths by device and inode, so that they follow a rename. Each file is held open, so that no new file gets its inode.
+/// Lengths by device and inode, so that they follow a rename. Each file is held open, so that no
+/// new file gets its inode.
 type Lengths = HashMap<(u64, u64), (File, u64)>;
 
 pub(in crate::targets::local) fn main(volume: &str, pids: &[OsString]) -> ExitCode {
@@ -75,7 +77,8 @@ fn trace(volume: &str, pids: &[OsString]) -> io::Result<u64> {
     truncate(Path::new("."), &synced)
 }
 
-/// Attaches to the threads that are new, and returns whether there were any. The kernel attaches later threads and children.
+/// Attaches to the threads that are new, and returns whether there were any. The kernel attaches
+/// later threads and children.
 fn attach(tasks: &Path, known: &mut HashSet<Pid>) -> io::Result<bool> {
     let options = Options::PTRACE_O_TRACECLONE
         | Options::PTRACE_O_TRACEFORK
@@ -103,7 +106,8 @@ fn attach(tasks: &Path, known: &mut HashSet<Pid>) -> io::Result<bool> {
     Ok(known.len() > before)
 }
 
-/// Runs until no thread is left. A sync covers what was written when it began, and counts once it has succeeded.
+/// Runs until no thread is left. A sync covers what was written when it began, and counts once it
+/// has succeeded.
 fn follow(synced: &mut Lengths) -> io::Result<()> {
     let mut under_way = HashMap::<Pid, Lengths>::new();
     let input =

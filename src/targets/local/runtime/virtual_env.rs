@@ -1,4 +1,5 @@
-//! Finds the virtual environments of Python that a script may use, and the installations that they link to.
+//! Finds the virtual environments of Python that a script may use, and the installations that they
+//! link to.
 
 use std::{
     fs,
@@ -6,9 +7,11 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// The folders that a script needs at their own paths: an environment has absolute paths in its links and scripts.
+/// The folders that a script needs at their own paths: an environment has absolute paths in its
+/// links and scripts.
 ///
-/// An environment counts if the script's first line names it, or if it is the script's `folder` or lies directly in that.
+/// An environment counts if the script's first line names it, or if it is the script's `folder` or
+/// lies directly in that.
 pub(super) fn folders_for(script: &Path, folder: Option<&Path>) -> Vec<PathBuf> {
     let Some(interpreter) = interpreter_of(script) else { return Vec::new() };
     let mut candidates: Vec<PathBuf> =

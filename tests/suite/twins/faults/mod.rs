@@ -1,7 +1,9 @@
-//! Each check of a fault runs where its English is true, and where it is false in a way that is easy to miss.
+//! Each check of a fault runs where its English is true, and where it is false in a way that is
+//! easy to miss.
 //!
-//! The name of a Rule is what each of its scenarios must give: `holds`, `violated`, `not tested`, or the phrase on its tick.
-//! A line of variants.txt has a name, a file, and perhaps a text with its replacement. `NAME-next` is its next release.
+//! The name of a Rule is what each of its scenarios must give: `holds`, `violated`, `not tested`,
+//! or the phrase on its tick. A line of variants.txt has a name, a file, and perhaps a text with
+//! its replacement. `NAME-next` is its next release.
 
 use rstest::rstest;
 use serde_json::{Value, json};

@@ -50,7 +50,8 @@ impl Address {
         (address.is_url || !address.hosts.is_empty()).then_some(address)
     }
 
-    /// The hosts in any text, such as a script: words with a scheme, a port or dots. With `bare`, each word counts.
+    /// The hosts in any text, such as a script: words with a scheme, a port or dots. With `bare`,
+    /// each word counts.
     pub(super) fn within(text: &str, bare: bool) -> impl Iterator<Item = Self> {
         let words =
             text.split(|letter: char| letter.is_whitespace() || ",;\"'=()[]{}".contains(letter));

@@ -1,4 +1,5 @@
-//! Finds the addresses among the settings of a container, each with the port, login and TLS that stand beside it.
+//! Finds the addresses among the settings of a container, each with the port, login and TLS that
+//! stand beside it.
 
 use super::{
     address::Address,
@@ -53,7 +54,8 @@ const OTHERS: [&str; 10] = [
     "announce",
     "image",
 ];
-/// Parts of the names of variables that may hold a bare host name: `REDIS_SERVICE` may, `CACHE_DRIVER` does not.
+/// Parts of the names of variables that may hold a bare host name: `REDIS_SERVICE` may,
+/// `CACHE_DRIVER` does not.
 const MAYBE_HOSTS: [&str; 12] = [
     "host",
     "addr",
@@ -154,7 +156,8 @@ pub(in crate::manifest) fn all(settings: &[Setting]) -> Vec<Configured<'_>> {
         .collect()
 }
 
-/// The addresses in one setting that have a wanted host: the one that it configures, or else those that its text mentions.
+/// The addresses in one setting that have a wanted host: the one that it configures, or else those
+/// that its text mentions.
 pub(super) fn mentioned(
     setting: &Setting,
     settings: &[Setting],

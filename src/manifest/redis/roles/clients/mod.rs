@@ -1,4 +1,5 @@
-//! Finds the addresses that a container is given in its variables, arguments and files. A client has one of a Service of Redis.
+//! Finds the addresses that a container is given in its variables, arguments and files. A client
+//! has one of a Service of Redis.
 
 mod address;
 pub(super) mod calls;
@@ -119,7 +120,8 @@ pub(super) fn addresses(
     found
 }
 
-/// Whether a container names a domain, an IP address or a Service that does not lead to the pods of its manifests.
+/// Whether a container names a domain, an IP address or a Service that does not lead to the pods of
+/// its manifests.
 pub(in crate::manifest) fn may_name_outside_host(
     set: &Index<'_>,
     container: &Container<'_>,
@@ -136,13 +138,15 @@ pub(in crate::manifest) fn may_name_outside_host(
     })
 }
 
-/// An ExternalName Service ignores its selector, and one without a selector has endpoints that can be anywhere.
+/// An ExternalName Service ignores its selector, and one without a selector has endpoints that can
+/// be anywhere.
 fn has_pods<'s>(set: &Index<'s>, service: &'s Object) -> bool {
     service.str_at("/spec/type") != Some("ExternalName")
         && set.candidates(service).iter().any(|workload| index::leads_to(service, workload))
 }
 
-/// Whether a text has the name of the Service as a word, or one of the variables that hold its address.
+/// Whether a text has the name of the Service as a word, or one of the variables that hold its
+/// address.
 fn mentions(text: &str, service: &Object, from: &str) -> bool {
     if service.namespace() != from {
         // A variable may stand for the namespace.
@@ -214,7 +218,8 @@ impl Address {
     }
 }
 
-/// Whether a name leads to a Service, from a namespace: `redis`, `redis.ns`, `redis.ns.svc.cluster.local`, `redis-0.redis.ns.svc`.
+/// Whether a name leads to a Service, from a namespace: `redis`, `redis.ns`,
+/// `redis.ns.svc.cluster.local`, `redis-0.redis.ns.svc`.
 pub(super) fn leads_to(host: &str, service: &ObjectKey, is_headless: bool, from: &str) -> bool {
     let host = host.trim_end_matches('.');
     let host = host.strip_suffix(".cluster.local").unwrap_or(host);
@@ -289,18 +294,24 @@ mod tests {
         #[case] sets_up: bool,
     ) {
         let yaml = "
-{apiVersion: v1, kind: Service, metadata: {name: redis}, spec: {selector: {app: redis}, ports: [{port: 6379}]}}
+{apiVersion: v1, kind: Service, metadata: {name: redis}, spec: {selector: {app: redis}, ports: \
+                    [{port: 6379}]}}
 ---
-{apiVersion: v1, kind: Pod, metadata: {name: redis, labels: {app: redis}}, spec: {containers: [{name: c, image: redis}]}}
+{apiVersion: v1, kind: Pod, metadata: {name: redis, labels: {app: redis}}, spec: {containers: \
+                    [{name: c, image: redis}]}}
 ---
-{apiVersion: v1, kind: Service, metadata: {name: managed}, spec: {type: ExternalName, externalName: cache.example}}
+{apiVersion: v1, kind: Service, metadata: {name: managed}, spec: {type: ExternalName, \
+                    externalName: cache.example}}
 ---
 {apiVersion: v1, kind: Service, metadata: {name: old-cache}, spec: {ports: [{port: 6379}]}}
 ---
-{apiVersion: v1, kind: Service, metadata: {name: queue, namespace: shop}, spec: {type: ExternalName, externalName: cache.example}}
+{apiVersion: v1, kind: Service, metadata: {name: queue, namespace: shop}, spec: {type: \
+                    ExternalName, externalName: cache.example}}
 ---
-{apiVersion: batch/v1, kind: Job, metadata: {name: seed}, spec: {template: {spec: {restartPolicy: Never, containers: [
-  {name: c, image: redis, env: [{name: REDIS_HOST, value: redis}], command: [sh, -c, 'SCRIPT']}]}}}}";
+{apiVersion: batch/v1, kind: Job, metadata: {name: seed}, spec: {template: {spec: {restartPolicy: \
+                    Never, containers: [
+  {name: c, image: redis, env: [{name: REDIS_HOST, value: redis}], command: [sh, -c, \
+                    'SCRIPT']}]}}}}";
         let set = ManifestSet::parse(&yaml.replace("SCRIPT", script), "a.yaml").expect("manifests");
         assert_eq!(set.setting_redis_up(&Roles::of(&set)).len(), usize::from(sets_up));
     }
@@ -311,9 +322,11 @@ mod tests {
     #[case("echo next, run redis-cli --cluster create; redis-cli -h $OLD FLUSHALL", 0)]
     fn a_message_forms_no_cluster(#[case] script: &str, #[case] jobs: usize) {
         let yaml = "
-{apiVersion: v1, kind: Pod, metadata: {name: redis}, spec: {containers: [{name: c, image: redis, args: [--cluster-enabled, 'yes']}]}}
+{apiVersion: v1, kind: Pod, metadata: {name: redis}, spec: {containers: [{name: c, image: redis, \
+                    args: [--cluster-enabled, 'yes']}]}}
 ---
-{apiVersion: batch/v1, kind: Job, metadata: {name: form}, spec: {template: {spec: {restartPolicy: Never, containers: [
+{apiVersion: batch/v1, kind: Job, metadata: {name: form}, spec: {template: {spec: {restartPolicy: \
+                    Never, containers: [
   {name: c, image: redis, command: [sh, -c, 'SCRIPT']}]}}}}";
         let set = ManifestSet::parse(&yaml.replace("SCRIPT", script), "a.yaml").expect("manifests");
         assert_eq!(set.setting_redis_up(&Roles::of(&set)).len(), jobs);
@@ -330,11 +343,14 @@ mod tests {
     #[case::variable_in_a_script("args: ['wait-for $READ_URL'], env: [{name: READ_URL, value: 'redis:7'}]", &["READ_URL 7"])]
     fn a_client_is_found_by_its_settings(#[case] fields: &str, #[case] expected: &[&str]) {
         let yaml = "
-{apiVersion: v1, kind: Service, metadata: {name: redis}, spec: {selector: {app: redis}, ports: [{port: 6379}]}}
+{apiVersion: v1, kind: Service, metadata: {name: redis}, spec: {selector: {app: redis}, ports: \
+                    [{port: 6379}]}}
 ---
-{apiVersion: v1, kind: Pod, metadata: {name: redis, labels: {app: redis}}, spec: {containers: [{name: c, image: redis}]}}
+{apiVersion: v1, kind: Pod, metadata: {name: redis, labels: {app: redis}}, spec: {containers: \
+                    [{name: c, image: redis}]}}
 ---
-{apiVersion: v1, kind: Pod, metadata: {name: web}, spec: {containers: [{name: c, image: web, FIELDS}]}}";
+{apiVersion: v1, kind: Pod, metadata: {name: web}, spec: {containers: [{name: c, image: web, \
+                    FIELDS}]}}";
         let roles = Roles::of(
             &ManifestSet::parse(&yaml.replace("FIELDS", fields), "a.yaml").expect("manifests"),
         );

@@ -1,4 +1,5 @@
-//! The settings of one container as names and values: its variables, its arguments and its mounted config files.
+//! The settings of one container as names and values: its variables, its arguments and its mounted
+//! config files.
 
 use crate::{
     base::products,
@@ -38,13 +39,15 @@ pub(in crate::manifest) struct Setting {
     pub(in crate::manifest) name: String,
     /// The words of the name in lower case, without numbers.
     pub(in crate::manifest) words: Vec<String>,
-    /// `None` if it is in a Secret or ConfigMap that no file holds, or in an unset variable of Compose.
+    /// `None` if it is in a Secret or ConfigMap that no file holds, or in an unset variable of
+    /// Compose.
     pub(in crate::manifest) value: Option<String>,
     /// That Secret or ConfigMap, with the key.
     pub(in crate::manifest) holder: Option<(ObjectKey, String)>,
     pub(in crate::manifest) place: Place,
     pub(in crate::manifest) is_in_file: bool,
-    /// The env files, ConfigMap or Secret of which the container takes all variables, if it is one of those.
+    /// The env files, ConfigMap or Secret of which the container takes all variables, if it is one
+    /// of those.
     pub(in crate::manifest) bundles: Vec<String>,
     /// How it is known that the application gets it.
     pub(in crate::manifest) source: Source,
@@ -117,7 +120,8 @@ pub(super) fn lines(file: &File) -> impl Iterator<Item = Setting> {
     )
 }
 
-/// Whether a key lists what Prometheus scrapes, in its config or in a file for discovery. It never speaks to Redis as a client.
+/// Whether a key lists what Prometheus scrapes, in its config or in a file for discovery. It never
+/// speaks to Redis as a client.
 fn is_scrape_target(key: &str) -> bool {
     key == "targets"
         || key.split('.').any(|part| part == "scrape_configs" || part == "static_configs")
@@ -262,7 +266,8 @@ fn is_for_a_tool(name: &str, content: &str) -> bool {
         })
 }
 
-/// Each `key: value` and `key=value` with its line. A key includes the keys and the `[section]` above it.
+/// Each `key: value` and `key=value` with its line. A key includes the keys and the `[section]`
+/// above it.
 fn entries(text: &str) -> Vec<(String, String, u64)> {
     let (mut entries, mut above) = (Vec::new(), Vec::<(usize, &str)>::new());
     for (line, number) in text.lines().zip(1..) {
@@ -304,7 +309,8 @@ fn entries(text: &str) -> Vec<(String, String, u64)> {
     entries
 }
 
-/// A mapping of YAML or JSON on one line: `{host: cache, port: 6379}`. A placeholder in braces is none.
+/// A mapping of YAML or JSON on one line: `{host: cache, port: 6379}`. A placeholder in braces is
+/// none.
 fn flow_mapping(text: &str) -> Option<Value> {
     let is_mapping = text.starts_with('{')
         && text.ends_with('}')
@@ -328,7 +334,8 @@ fn scalars(name: &str, value: &Value) -> Vec<(String, String)> {
     }
 }
 
-/// Fills in `$NAME`, `$(NAME)`, `${NAME}` and `${NAME:default}`. What the manifests do not decide stays as it is.
+/// Fills in `$NAME`, `$(NAME)`, `${NAME}` and `${NAME:default}`. What the manifests do not decide
+/// stays as it is.
 fn expanded(text: &str, known: &HashMap<&str, Option<&str>>) -> String {
     let mut parts = text.split('$');
     let mut result = parts.next().unwrap_or_default().to_owned();

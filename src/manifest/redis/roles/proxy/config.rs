@@ -48,7 +48,8 @@ impl Kind {
         ("redis-sentinel-proxy", Self::SentinelProxy),
     ];
 
-    /// Whether it asks a Sentinel for the master. The others would forward clients to the Sentinel itself.
+    /// Whether it asks a Sentinel for the master. The others would forward clients to the Sentinel
+    /// itself.
     pub(super) fn asks_sentinels(self) -> bool {
         matches!(self, Self::Predixy | Self::SentinelProxy)
     }
@@ -83,7 +84,8 @@ impl Purpose {
 }
 
 impl Upstream {
-    /// Reads `host[:port[:weight]]` or an SRV name. The host ends before a variable, which usually holds the pod's own namespace.
+    /// Reads `host[:port[:weight]]` or an SRV name. The host ends before a variable, which usually
+    /// holds the pod's own namespace.
     fn parse(address: &str, tls: bool) -> Self {
         let mut parts = address.rsplit('@').next().unwrap_or_default().split([':', ' ']);
         let labels =

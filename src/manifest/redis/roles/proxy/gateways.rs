@@ -1,4 +1,5 @@
-//! Knows the web consoles and tunnels through which the outside can use Redis, and reads which addresses they are given.
+//! Knows the web consoles and tunnels through which the outside can use Redis, and reads which
+//! addresses they are given.
 
 use super::{config::Upstream, program, texts_with_variables};
 use crate::manifest::{Container, Index};
@@ -17,7 +18,8 @@ const TUNNELS: [&str; 7] =
     ["cloudflared", "ngrok", "frpc", "inlets", "chisel", "rathole", "autossh"];
 /// These also forward in the other direction.
 const TWO_WAY_TUNNELS: [(&str, ()); 2] = [("chisel", ()), ("autossh", ())];
-/// How the variables begin that a tunnel reads. Others may come from an env file that it shares with an application.
+/// How the variables begin that a tunnel reads. Others may come from an env file that it shares
+/// with an application.
 const TUNNEL_VARIABLES: [&str; 3] = ["TUNNEL_", "NGROK_", "FRP_"];
 
 /// The ports of a container that is a web console.
@@ -29,7 +31,8 @@ pub(crate) fn is_tunnel(container: &Container<'_>) -> bool {
     program(container, &TUNNELS.map(|name| (name, ()))).is_some()
 }
 
-/// Each word that may be a host; `None` if the console is given no address, and its users enter one.
+/// Each word that may be a host; `None` if the console is given no address, and its users enter
+/// one.
 pub(super) fn console_hosts(config: &str) -> Option<Vec<Upstream>> {
     let config = config.to_lowercase();
     let is_address = |line: &&str| {

@@ -1,4 +1,5 @@
-//! Finds every port at which a connection ends up in Redis: its own, and those of the proxies and relays before it.
+//! Finds every port at which a connection ends up in Redis: its own, and those of the proxies and
+//! relays before it.
 
 use super::{config::Upstream, gateways, is_host_of, kind, program, texts};
 use crate::manifest::{

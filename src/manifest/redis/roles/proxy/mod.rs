@@ -19,7 +19,8 @@ pub(crate) use listeners::{Listener, ListenerKind};
 #[derive(Clone, Debug)]
 pub(crate) struct Proxy {
     pub(crate) id: ContainerId,
-    /// The Services that lead to its Redis ports, the one for writes first. Empty if none is for writes.
+    /// The Services that lead to its Redis ports, the one for writes first. Empty if none is for
+    /// writes.
     pub(crate) services: Vec<ServicePort>,
     /// The Redis or Sentinel workloads that it names.
     pub(crate) backends: Vec<ObjectKey>,
@@ -101,7 +102,8 @@ fn program<T: Copy>(container: &Container<'_>, known: &[(&str, T)]) -> Option<T>
     found.filter(|_| !image.contains("exporter")).map(|(_, kind)| *kind)
 }
 
-/// The texts that may hold the configuration, with known variables filled in. An init container often copies it into place.
+/// The texts that may hold the configuration, with known variables filled in. An init container
+/// often copies it into place.
 fn texts(set: &Index<'_>, proxy: &Container<'_>) -> Vec<String> {
     texts_with_variables(set, proxy, |_| true)
 }

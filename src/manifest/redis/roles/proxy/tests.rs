@@ -12,23 +12,30 @@ metadata: { name: redis }
 spec:
   template:
     metadata: { labels: { app: redis } }
-    spec: { containers: [{ name: redis, image: redis }, { name: sentinel, image: redis, command: [redis-sentinel, /s.conf] }] }
+    spec: { containers: [{ name: redis, image: redis }, { name: sentinel, image: redis, command: \
+                     [redis-sentinel, /s.conf] }] }
 ---
-{ apiVersion: v1, kind: Service, metadata: { name: peers }, spec: { clusterIP: None, selector: { app: redis } } }
+{ apiVersion: v1, kind: Service, metadata: { name: peers }, spec: { clusterIP: None, selector: { \
+                     app: redis } } }
 ---
-{ apiVersion: v1, kind: Service, metadata: { name: first }, spec: { selector: { statefulset.kubernetes.io/pod-name: redis-0 } } }
+{ apiVersion: v1, kind: Service, metadata: { name: first }, spec: { selector: { \
+                     statefulset.kubernetes.io/pod-name: redis-0 } } }
 ---
-{ apiVersion: v1, kind: Service, metadata: { name: proxy }, spec: { selector: { app: proxy }, ports: [{ port: 1 }, { port: 2 }, { port: 3 }] } }
+{ apiVersion: v1, kind: Service, metadata: { name: proxy }, spec: { selector: { app: proxy }, \
+                     ports: [{ port: 1 }, { port: 2 }, { port: 3 }] } }
 ";
 
 const ENVOY: &str = "
 static_resources:
   listeners:
-  - { address: { socket_address: { port_value: 1 } }, filter_chains: [{ filters: [{ typed_config: { cluster: web } }] }] }
-  - { address: { socket_address: { port_value: 2 } }, filter_chains: [{ filters: [{ typed_config: { cluster: cache } }] }] }
+  - { address: { socket_address: { port_value: 1 } }, filter_chains: [{ filters: [{ typed_config: \
+                     { cluster: web } }] }] }
+  - { address: { socket_address: { port_value: 2 } }, filter_chains: [{ filters: [{ typed_config: \
+                     { cluster: cache } }] }] }
   clusters:
   - name: cache
-    load_assignment: { endpoints: [{ lb_endpoints: [{ endpoint: { address: { socket_address: { address: peers, port_value: 6379 } } } }] }] }
+    load_assignment: { endpoints: [{ lb_endpoints: [{ endpoint: { address: { socket_address: { \
+                     address: peers, port_value: 6379 } } } }] }] }
 ";
 
 #[rstest::rstest]

@@ -9,7 +9,8 @@ use crate::{
     manifest::{Container, Place},
 };
 
-/// Programs that start the one that they are given, with the number of words before it that are no options: a user, a time.
+/// Programs that start the one that they are given, with the number of words before it that are no
+/// options: a user, a time.
 const STARTERS: &[(&str, usize)] = &[
     ("env", 0),
     ("nice", 0),
@@ -147,7 +148,8 @@ impl Reader<'_> {
             "grep" | "pgrep" | "pkill" | "killall" | "which" | "type" | "command" | "ps" | "["
             | "[[" | "test" | "case" => Parts::new(),
             _ => {
-                // A script that nothing shows is taken to start the server that it is given; for other programs it is the name of a host.
+                // A script that nothing shows is taken to start the server that it is given; for
+                // other programs it is the name of a host.
                 let is_script = is_open(first)
                     || name.ends_with(".sh")
                     || (first.contains('/') && !is_of_system(first));
@@ -175,7 +177,8 @@ impl Reader<'_> {
                     let mut rest = words.split_off((option + 1).min(words.len()));
                     if !rest.is_empty() {
                         let (script, place) = rest.remove(0);
-                        // Of a text in several lines the place is that of its field; the first line of a block stands below it.
+                        // Of a text in several lines the place is that of its field; the first line
+                        // of a block stands below it.
                         let is_block = script.contains('\n') && self.guard.is_at_top();
                         let line = if is_block { place.line } else { place.line.saturating_sub(1) };
                         rest.drain(..rest.len().min(1));
@@ -200,7 +203,8 @@ impl Reader<'_> {
         }
     }
 
-    /// A script by its path, with its arguments; whether it is there. One that must be and is not is hidden.
+    /// A script by its path, with its arguments; whether it is there. One that must be and is not
+    /// is hidden.
     fn file(&mut self, mut words: Vec<Word>, must_be: bool) -> bool {
         if words.is_empty() {
             return false;
@@ -244,7 +248,8 @@ fn is_of_system(path: &str) -> bool {
         && !path.ends_with(".sh")
 }
 
-/// The command that a starter is given, behind its options and `operands` words; what follows an option may be its value.
+/// The command that a starter is given, behind its options and `operands` words; what follows an
+/// option may be its value.
 fn started(mut words: Vec<Word>, mut operands: usize) -> Vec<Word> {
     let is_program = |word: &str| {
         word.contains('/')

@@ -1,7 +1,8 @@
-//! Reads start scripts as texts: every command in the order in which it is written, with what the manifests fill in.
+//! Reads start scripts as texts: every command in the order in which it is written, with what the
+//! manifests fill in.
 //!
-//! It runs nothing and leaves
-//! no branch out; what depends on the running container stays open, and the running Redis reports it.
+//! It runs nothing and leaves no branch out; what depends on the running container stays open, and
+//! the running Redis reports it.
 
 mod command;
 mod output;
@@ -46,7 +47,8 @@ pub(crate) struct ServerCommand {
     pub(crate) end: usize,
 }
 
-/// The commands of a script, or of one line of it, that start a server. Other files are not read, and all variables are unknown.
+/// The commands of a script, or of one line of it, that start a server. Other files are not read,
+/// and all variables are unknown.
 pub(crate) fn server_commands(script: &str) -> Vec<ServerCommand> {
     let mut written = Written::new();
     let mut reader = Reader::new(
@@ -57,7 +59,8 @@ pub(crate) fn server_commands(script: &str) -> Vec<ServerCommand> {
     reader.script(script, &Place::default(), Vec::new())
 }
 
-/// The commands that the words of a probe or a hook run. No file is read, and all variables are unknown.
+/// The commands that the words of a probe or a hook run. No file is read, and all variables are
+/// unknown.
 pub(crate) fn commands_of(words: &[serde_json::Value]) -> Vec<Command> {
     let mut written = Written::new();
     let mut reader = Reader::new(
@@ -74,7 +77,8 @@ pub(crate) fn commands_of(words: &[serde_json::Value]) -> Vec<Command> {
     )
 }
 
-/// The script with these words at the end of each command that starts this server; `None` if no command does.
+/// The script with these words at the end of each command that starts this server; `None` if no
+/// command does.
 pub(crate) fn with_arguments(script: &str, runs: Runs, words: &str) -> Option<String> {
     let mut edited = script.to_owned();
     for command in server_commands(script).iter().rev().filter(|command| command.runs == runs) {
@@ -106,7 +110,8 @@ pub(super) struct Reader<'r> {
     pub(super) known: BTreeMap<String, String>,
     /// The image may set variables that the manifests do not name.
     pub(super) image_sets: bool,
-    /// The image's `docker-entrypoint.sh` starts Redis. Most official images have a script of that name.
+    /// The image's `docker-entrypoint.sh` starts Redis. Most official images have a script of that
+    /// name.
     pub(super) entrypoint_starts_redis: bool,
     pub(super) servers: Vec<Launch>,
     /// Scripts that nothing in the set holds, and programs that nobody knows.
@@ -115,7 +120,8 @@ pub(super) struct Reader<'r> {
     arguments: Vec<Word>,
     /// `NAME=(…)`
     lists: BTreeMap<String, Vec<Word>>,
-    /// How many groups were open where the function began that is being read; its `$1` is not the script's.
+    /// How many groups were open where the function began that is being read; its `$1` is not the
+    /// script's.
     function: Option<usize>,
     directory: Option<Word>,
     /// What was printed in each of the groups that are open.
@@ -190,14 +196,16 @@ impl<'r> Reader<'r> {
         self.disk.open(path).filter(|parts| self.affords(parts))
     }
 
-    /// Enters a nested text, and returns the guard to restore after it. A script that calls itself in the same way adds nothing new.
+    /// Enters a nested text, and returns the guard to restore after it. A script that calls itself
+    /// in the same way adds nothing new.
     fn enter(&mut self, text: &str, arguments: Option<&[Word]>) -> Option<Guard> {
         self.guard.spend(Cost::Text, text.len()).ok()?;
         let inner = self.guard.follow((text, arguments)).ok()?;
         Some(std::mem::replace(&mut self.guard, inner))
     }
 
-    /// Reads a script and returns its commands that start a server; `above` is the place of the line above its first.
+    /// Reads a script and returns its commands that start a server; `above` is the place of the
+    /// line above its first.
     fn script(&mut self, script: &str, above: &Place, arguments: Vec<Word>) -> Vec<ServerCommand> {
         self.script_in(Shell::Stays, script, above, arguments)
     }
@@ -449,7 +457,8 @@ impl<'r> Reader<'r> {
         }
     }
 
-    /// `${NAME}`, and the forms with a default; of any other form only the running container knows the value.
+    /// `${NAME}`, and the forms with a default; of any other form only the running container knows
+    /// the value.
     fn parameter(&mut self, inner: &str) -> String {
         let end = inner
             .find(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_')
@@ -558,7 +567,8 @@ impl<'r> Reader<'r> {
         }
     }
 
-    /// A command is complete; `pipes` where the next one reads what it prints. Returns the server that it starts, and its spans.
+    /// A command is complete; `pipes` where the next one reads what it prints. Returns the server
+    /// that it starts, and its spans.
     fn end(&mut self, command: &mut Pending, pipes: bool) -> Option<(Runs, Vec<Range<usize>>)> {
         let Pending { words, spans, input, output, background, parent } = std::mem::take(command);
         if let Some((path, _)) = output.as_ref().filter(|_| words.is_empty()) {

@@ -94,7 +94,8 @@ impl Reader<'_> {
                 },
             ) {
                 Some(edited) => vec![(edited, place)],
-                // Of any other edit only the running container knows what comes of it; the last word of a configuration counts.
+                // Of any other edit only the running container knows what comes of it; the last
+                // word of a configuration counts.
                 None => vec![(text, place.clone()), (unknown("(sed …)") + "\n", place)],
             };
             parts.into_iter().flat_map(one).collect()
@@ -132,7 +133,8 @@ fn substitution(edit: &str) -> Option<[String; 2]> {
     Some([from, to])
 }
 
-/// The one text that a pattern matches; `None` if it has a wildcard or an anchor. A dollar sign is an anchor only at the end.
+/// The one text that a pattern matches; `None` if it has a wildcard or an anchor. A dollar sign is
+/// an anchor only at the end.
 fn literal(pattern: &str) -> Option<String> {
     let (mut text, mut letters) = (String::new(), pattern.chars());
     while let Some(letter) = letters.next() {
@@ -146,7 +148,8 @@ fn literal(pattern: &str) -> Option<String> {
     Some(text).filter(|text| !text.is_empty())
 }
 
-/// What `s/text/another/` makes of a text, or `s/[letters]/\\&/g`, which puts backslashes before letters. `None` for all other edits.
+/// What `s/text/another/` makes of a text, or `s/[letters]/\\&/g`, which puts backslashes before
+/// letters. `None` for all other edits.
 fn replaced(text: &str, edit: &str, guard: &Guard) -> Option<String> {
     let [from, to] = substitution(edit).filter(|_| guard.check().is_ok())?;
     if let Some(letters) =
@@ -169,7 +172,8 @@ fn replaced(text: &str, edit: &str, guard: &Guard) -> Option<String> {
     Some(text.replace(&from, &to))
 }
 
-/// The text in which only the lines that a substitution may match have unknown values. `None` if it may match any line.
+/// The text in which only the lines that a substitution may match have unknown values. `None` if it
+/// may match any line.
 fn with_unknown_lines(text: &str, edit: &str) -> Option<String> {
     let [from, to] = substitution(edit)
         .filter(|[from, to]| !from.contains(['|', OPEN]) && !to.contains("\\n"))?;

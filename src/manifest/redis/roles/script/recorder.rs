@@ -1,4 +1,5 @@
-//! Lists the commands that the reader meets, and tells those with an effect from messages for the log.
+//! Lists the commands that the reader meets, and tells those with an effect from messages for the
+//! log.
 
 use super::{Word, shown};
 use crate::{base::products, manifest::Place};
@@ -13,7 +14,8 @@ const PRINTERS: &[&str] = &["echo", "printf", "cat", "hostname", "date", "logger
 /// One command of a script. Its words may hold secrets.
 #[derive(Clone, Default)]
 pub(crate) struct Command {
-    /// The program and its arguments, with variables filled in. An unknown value begins with `$`. An assignment is an `export`.
+    /// The program and its arguments, with variables filled in. An unknown value begins with `$`.
+    /// An assignment is an `export`.
     pub(crate) words: Vec<String>,
     pub(crate) place: Place,
     /// Its here-document, or what a pipe gives it.
@@ -26,7 +28,8 @@ pub(crate) struct Command {
     pub(crate) variables: Vec<String>,
     /// It calls a script or a function whose commands are listed too.
     pub(crate) is_followed: bool,
-    /// The innermost branch of an `if` or a `case` that it is in. Each branch of a script has its own number.
+    /// The innermost branch of an `if` or a `case` that it is in. Each branch of a script has its
+    /// own number.
     pub(crate) branch: Option<usize>,
     /// Its output goes to a file, a variable or another command.
     is_captured: bool,
@@ -57,7 +60,8 @@ impl Command {
         text.lines().filter(|line| !line.trim_start().starts_with('#')).map(str::to_owned).collect()
     }
 
-    /// Whether it is given these whole words, also within an argument such as the expression of `sed`.
+    /// Whether it is given these whole words, also within an argument such as the expression of
+    /// `sed`.
     pub(crate) fn is_given(&self, phrase: &str) -> bool {
         self.lines().iter().any(|line| has_words(line, phrase))
     }
@@ -77,7 +81,8 @@ fn is_log(path: &str) -> bool {
         || ["/dev/std", "/dev/null", "/proc/"].iter().any(|log| path.starts_with(log))
 }
 
-/// Whether a line has these whole words in a row. Case, punctuation and the dashes of an option do not count.
+/// Whether a line has these whole words in a row. Case, punctuation and the dashes of an option do
+/// not count.
 pub(crate) fn has_words(line: &str, phrase: &str) -> bool {
     let wanted: Vec<&str> = phrase.split(' ').collect();
     let parts = line.split(|letter: char| !letter.is_alphanumeric() && !"-_".contains(letter));
@@ -91,7 +96,8 @@ pub(crate) fn has_words(line: &str, phrase: &str) -> bool {
 /// The command that is being read.
 #[derive(Default)]
 pub(super) struct Current {
-    /// The index of the first command that it includes: of a `$(…)` in its words, or of the block that it closes.
+    /// The index of the first command that it includes: of a `$(…)` in its words, or of the block
+    /// that it closes.
     first: usize,
     /// Its own index, once its words are read.
     index: Option<usize>,
@@ -202,7 +208,8 @@ impl Recorder {
         }
     }
 
-    /// Begins a script that the current command runs, or a `$(…)` in its words. [`Self::leave`] takes the result.
+    /// Begins a script that the current command runs, or a `$(…)` in its words. [`Self::leave`]
+    /// takes the result.
     pub(super) fn enter(&mut self) -> Current {
         if let Some(caller) = self.current.index.map(|index| &mut self.commands[index]) {
             caller.is_followed = true;

@@ -1,8 +1,10 @@
-//! Decides whether a shell stays the parent of a command, and so gets the container's signals in its place.
+//! Decides whether a shell stays the parent of a command, and so gets the container's signals in
+//! its place.
 
 use crate::manifest::ImageRef;
 
-/// What stands between a command and the container's signals. Of nested scripts, the greatest counts.
+/// What stands between a command and the container's signals. Of nested scripts, the greatest
+/// counts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Parent {
     None,

@@ -85,8 +85,9 @@ fn a_script_is_read_in_its_order(#[case] script: &str, #[case] servers: &[&str])
 
 #[test]
 fn what_is_written_is_found_again_with_its_lines() {
-    let script = "cat > /etc/a.conf <<EOF\nport 1\nrequirepass $PASSWORD\nEOF\ncat <<'END' >> /etc/a.conf 2>/dev/null\n$PASSWORD\nEND\n\
-                  { echo a; echo b; } > /c\ncp /c /d/\ncat /etc/a.conf /d/c | redis-server -\n";
+    let script = "cat > /etc/a.conf <<EOF\nport 1\nrequirepass $PASSWORD\nEOF\ncat <<'END' >> \
+                  /etc/a.conf 2>/dev/null\n$PASSWORD\nEND\n{ echo a; echo b; } > /c\ncp /c \
+                  /d/\ncat /etc/a.conf /d/c | redis-server -\n";
     let (servers, _) = read(script, false);
     let found: Vec<(&str, u64)> =
         servers[0].input.iter().map(|(text, above)| (text.as_str(), above.line - 10)).collect();

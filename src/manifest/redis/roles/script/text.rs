@@ -29,7 +29,8 @@ pub(super) struct Text<'t> {
     /// From 1.
     line: u64,
     above: Place,
-    /// Where reading goes on after this line, and that line's number: behind the documents that belong to it.
+    /// Where reading goes on after this line, and that line's number: behind the documents that
+    /// belong to it.
     next: Option<(usize, u64)>,
 }
 
@@ -50,7 +51,8 @@ impl<'t> Text<'t> {
         self.at
     }
 
-    /// What was read since `start`, without a line continuation at its end; `None` if nothing else was read.
+    /// What was read since `start`, without a line continuation at its end; `None` if nothing else
+    /// was read.
     pub(super) fn span_from(&self, start: usize) -> Option<Range<usize>> {
         let word = self.all[start..self.at].trim_end_matches(['\\', '\n']);
         (!word.is_empty()).then_some(start..start + word.len())

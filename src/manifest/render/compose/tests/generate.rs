@@ -1,12 +1,14 @@
 //! Generates valid Compose projects from a seed.
 //!
-//! Values are numbered and each target has one spelling, to avoid two cases in which Compose 5.5 does not let the last entry win:
-//! `docs/decisions/0012-compose.md`.
+//! Values are numbered and each target has one spelling, to avoid two cases in which Compose 5.5
+//! does not let the last entry win: `docs/decisions/0012-compose.md`.
 
 use std::{collections::BTreeMap, fmt::Write as _};
 
-/// In the templates below, `‹a¦b›` is one of several texts, `№` a number that is used once, and `§` one of these.
-const VALUE: &str = "‹v№¦$A¦${B}x¦${C:-d№}¦${EMPTY:-e}¦${EMPTY-e}¦${A:+p${B}}¦${C+q}¦${UNSET_ONE:-${B:-n}}¦$$A¦${COMPOSE_PROJECT_NAME}›";
+/// In the templates below, `‹a¦b›` is one of several texts, `№` a number that is used once, and `§`
+/// one of these.
+const VALUE: &str = "‹v№¦$A¦${B}x¦${C:-d№}¦${EMPTY:-e}¦${EMPTY-e}¦${A:+p${B}}¦${C+q}¦${UNSET_ONE:\
+                     -${B:-n}}¦$$A¦${COMPOSE_PROJECT_NAME}›";
 const WORD: &str = r#"‹--flag¦§¦#hash¦a#b¦""¦''a "b" \c''¦"a \"b\" \c\n"¦a\ b¦$$(cat "f" x)¦`a b`¦${LINES}¦x && y¦2>log¦>pw¦a;b¦é›"#;
 const MOUNT: &str = r"‹'‹data¦${VOLUME:-logs}¦./d№¦../d№¦.¦/srv/d№¦C:\d№¦\\host\d№›:/‹data¦logs/¦x/../srv›:‹¦ro,¦z,ro,¦rw,›o№'¦'‹data¦./d¦D:/d›:/p№'¦/cache¦{type: bind, source: ‹¦./¦/›d№, target: /‹data¦etc›, read_only: ‹true¦'${NO:-false}'¦'${YES:-true}'›}¦{type: tmpfs, target: /t№}¦{type: volume, source: data, target: /v№}›";
 
@@ -15,22 +17,26 @@ const FIELDS: &[(&str, &str)] = &[
     ("entrypoint", "‹'start WORD'¦[start, '§']¦''›"),
     (
         "environment",
-        "‹['‹X¦Y›=№§', 'Z=№=§', ‹A¦C¦UNSET_ONE›, '${KEY:-K}=№']¦{‹X¦Y›: '№§', Z: №, ‹Q: null¦T: 1›, T№: ‹№¦true¦yes¦1.50¦''¦'$PATH'¦null›}›",
+        "‹['‹X¦Y›=№§', 'Z=№=§', ‹A¦C¦UNSET_ONE›, '${KEY:-K}=№']¦{‹X¦Y›: '№§', Z: №, ‹Q: null¦T: \
+         1›, T№: ‹№¦true¦yes¦1.50¦''¦'$PATH'¦null›}›",
     ),
     (
         "env_file",
-        "‹a.env¦[a.env, b.env]¦['${FILE:-b}.env']¦[{path: raw.env, format: raw}, {path: no.env, required: false}]›",
+        "‹a.env¦[a.env, b.env]¦['${FILE:-b}.env']¦[{path: raw.env, format: raw}, {path: no.env, \
+         required: false}]›",
     ),
     ("volumes", "[MOUNT‹¦, MOUNT¦, MOUNT, MOUNT›]"),
     ("tmpfs", "‹/m№¦[/m№, /m№]›"),
     (
         "networks",
-        "‹[front]¦['${NETWORK:-back}', default]¦{back: {aliases: ['h§']}}¦{front: null, back: {aliases: [h№]}}›",
+        "‹[front]¦['${NETWORK:-back}', default]¦{back: {aliases: ['h§']}}¦{front: null, back: \
+         {aliases: [h№]}}›",
     ),
     ("extra_hosts", "‹['h№:10.0.0.1']¦['h№=::1']¦{h№: 10.0.0.2}¦{h№: [10.0.0.3, 10.0.0.4]}›"),
     (
         "ports",
-        "[‹'№:80'¦'127.0.0.1:${PORT:-81}:81/udp'¦'7000-7001:90-91'¦82¦{target: '${PORT:-83}', published: '№'}›]",
+        "[‹'№:80'¦'127.0.0.1:${PORT:-81}:81/udp'¦'7000-7001:90-91'¦82¦{target: '${PORT:-83}', \
+         published: '№'}›]",
     ),
     ("depends_on", "‹[db]¦['${NEEDED:-db}']¦{db: {condition: service_healthy}}›"),
     ("secrets", "[‹key¦{source: key, target: /k№}¦{source: token, target: t№}›]"),
@@ -46,15 +52,19 @@ const FIELDS: &[(&str, &str)] = &[
 ];
 
 const RESOURCES: &str = "\
-volumes: {data: ‹null¦{name: 'n§'}¦{external: '${YES:-true}'}¦{external: '${NO:-false}'}›, logs: {}}
+volumes: {data: ‹null¦{name: 'n§'}¦{external: '${YES:-true}'}¦{external: '${NO:-false}'}›, logs: \
+                         {}}
 networks: {front: ‹null¦{name: 'n§'}¦{external: true}›, back: {internal: '${NO:-false}'}}
 secrets: {key: {file: '${KEYS:-./keys}/k№'}, token: {file: /t№}}
 configs: {conf: {file: ‹¦../›c№}, inline: {content: 'c §'}}
 ";
 
-const PROJECT_VARIABLES: &str = "‹¦export ›‹A¦B¦C›‹=¦: ¦ = ›‹v№¦'v№'¦\"v№$A\"¦${B:-w}№ # note›‹¦\r›\n\
-    ‹¦# A=1¦EMPTY=¦PATH=other¦PORT=№¦SIZE=128¦VOLUME=./v№¦NETWORK=front¦KEYS=k¦LINES=\"--a 1\n  --b 2\"›\n";
-const SERVICE_VARIABLES: &str = "‹¦export ›‹X¦Y¦P¦Q¦A¦a.b›‹=¦: ›‹§¦'§ \\' \\n'¦\"§ \\\" \\\\n \\t \\$A \\q\" # note¦'a\nb'¦${P}-${X}¦a#b #c¦›\n‹¦B\n¦\n›";
+const PROJECT_VARIABLES: &str = "‹¦export ›‹A¦B¦C›‹=¦: ¦ = ›‹v№¦'v№'¦\"v№$A\"¦${B:-w}№ # \
+                                 note›‹¦\r›\n‹¦# \
+                                 A=1¦EMPTY=¦PATH=other¦PORT=№¦SIZE=128¦VOLUME=./\
+                                 v№¦NETWORK=front¦KEYS=k¦LINES=\"--a 1\n  --b 2\"›\n";
+const SERVICE_VARIABLES: &str = "‹¦export ›‹X¦Y¦P¦Q¦A¦a.b›‹=¦: ›‹§¦'§ \\' \\n'¦\"§ \\\" \\\\n \\t \
+                                 \\$A \\q\" # note¦'a\nb'¦${P}-${X}¦a#b #c¦›\n‹¦B\n¦\n›";
 
 struct Generator {
     state: u64,
@@ -126,7 +136,8 @@ impl Generator {
         self.write(&format!("{folder}raw.env"), "# note\n‹P¦R›=‹\"a$A\" # b¦'§' ›\n");
     }
 
-    /// A file with its override in `folder`. Its paths begin at `directory`, and its first service is called `name`.
+    /// A file with its override in `folder`. Its paths begin at `directory`, and its first service
+    /// is called `name`.
     fn part(&mut self, folder: &str, directory: &str, name: &str, depth: usize) {
         let [file, upper] = ["yaml", "override.yaml"].map(|end| format!("{folder}{name}.{end}"));
         self.env_files(directory);
@@ -161,7 +172,8 @@ impl Generator {
         self.write(&format!("{from}{name}.env"), &PROJECT_VARIABLES.repeat(2));
         let file = format!("{name}/{name}.yaml");
         let fields = format!(
-            "path: ‹{file}¦[{file}, {name}/{name}.override.yaml]›‹¦, env_file: {name}.env¦, env_file: [{name}.env, .env]›"
+            "path: ‹{file}¦[{file}, {name}/{name}.override.yaml]›‹¦, env_file: {name}.env¦, \
+             env_file: [{name}.env, .env]›"
         );
         if is_moved {
             format!("{{{fields}, project_directory: .}}")
@@ -183,7 +195,8 @@ impl Generator {
             self.service(&file, service, field);
         }
         format!(
-            "extends: {{file: {name}-base/‹first.yaml, service: first¦second.yaml, service: second›}}"
+            "extends: {{file: {name}-base/‹first.yaml, service: first¦second.yaml, service: \
+             second›}}"
         )
     }
 }

@@ -133,7 +133,8 @@ fn of_service(service: &Value, folder: &Path) -> Value {
     facts
 }
 
-/// What we read of a model, with Compose's defaults. Compose leaves out unused resources, so those of `printed` count.
+/// What we read of a model, with Compose's defaults. Compose leaves out unused resources, so those
+/// of `printed` count.
 fn facts(model: &Value, printed: &Value, folder: &Path) -> Facts {
     let mut facts = Facts::from([("name".into(), model["name"].clone())]);
     for (name, service) in map(model, "/services") {

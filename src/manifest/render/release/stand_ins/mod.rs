@@ -1,4 +1,5 @@
-//! Stand-ins for the values that a chart requires and no file sets. None of them may decide what a Redis does.
+//! Stand-ins for the values that a chart requires and no file sets. None of them may decide what a
+//! Redis does.
 
 mod actions;
 mod search;
@@ -134,7 +135,8 @@ impl StandIns {
         self.0.values().map(|one| (one.at.clone(), one.value.clone())).collect()
     }
 
-    /// The key of a stand-in that may decide what a Redis among the chart's objects does, or that there is none.
+    /// The key of a stand-in that may decide what a Redis among the chart's objects does, or that
+    /// there is none.
     pub(super) fn deciding(&self, mut set: ManifestSet, chart: &Chart) -> Option<String> {
         // A value with the name of a password may turn out to be the key under which one is stored.
         let keys = set.objects.iter().flat_map(texts).filter(|(at, _)| at.ends_with("/key"));
@@ -196,7 +198,8 @@ impl StandIns {
         suspects.find(decides).map(StandIn::key)
     }
 
-    /// Puts a variable in the place of each stand-in that is no name, so that no rule takes it for a real value.
+    /// Puts a variable in the place of each stand-in that is no name, so that no rule takes it for
+    /// a real value.
     pub(super) fn make_unknown(&self, objects: &mut [Object]) {
         for object in objects.iter_mut().filter(|_| !self.0.is_empty()) {
             let mut changed = Vec::new();
@@ -224,7 +227,8 @@ impl StandIns {
             changed
                 .into_iter()
                 .for_each(|(at, text)| _ = pointer::set(&mut object.json, &at, text.into()));
-            // The API server must not refuse an object because of a stand-in. Most such fields take a number; the others have a default.
+            // The API server must not refuse an object because of a stand-in. Most such fields take
+            // a number; the others have a default.
             let refused = |object: &Object| {
                 let refusals = if pointers.is_empty() { Vec::new() } else { object.refusals() };
                 refusals
@@ -263,7 +267,8 @@ fn is_incidental(at: &str) -> bool {
         || REFERENCES.iter().any(|end| at.ends_with(end))
 }
 
-/// The texts that decide who reaches a Redis: namespaces, the names and selectors that may lead to it, and the labels that those select by.
+/// The texts that decide who reaches a Redis: namespaces, the names and selectors that may lead to
+/// it, and the labels that those select by.
 fn addresses(set: &ManifestSet) -> Vec<String> {
     let may_lead_to_redis = |object: &&Object| {
         let text = || object.json.to_string();
@@ -312,7 +317,8 @@ fn texts(object: &Object) -> Vec<(String, &str)> {
     found
 }
 
-/// The texts by which an object decides what a server does. A ConfigMap or Secret counts as far as a server reads it.
+/// The texts by which an object decides what a server does. A ConfigMap or Secret counts as far as
+/// a server reads it.
 fn settings(object: &Object, index: &Index<'_>, roles: &Roles) -> Vec<String> {
     let containers = Workload::of(object).into_iter().flat_map(|workload| workload.containers());
     let is_server = |pointer: &str| {

@@ -95,7 +95,8 @@ impl<'c> Search<'c> {
             })
     }
 
-    /// The values that the failed action uses or its message names, each with whether no other value would do.
+    /// The values that the failed action uses or its message names, each with whether no other
+    /// value would do.
     fn of_template(&self, error: &str) -> Vec<(String, bool)> {
         let locations: Vec<(PathBuf, usize)> =
             error.split([' ', '(', ')']).filter_map(location).collect();
@@ -172,7 +173,8 @@ impl<'c> Search<'c> {
         described.unwrap_or(&Value::Null)
     }
 
-    /// The stand-ins for a value, the best first, each with whether it is a text that can be found in the objects.
+    /// The stand-ins for a value, the best first, each with whether it is a text that can be found
+    /// in the objects.
     fn proposals(&self, at: &str) -> Vec<(Value, bool)> {
         let schema = self.schema_of(at);
         let typed = match schema["type"].as_str().or(schema["type"][0].as_str()) {

@@ -1,4 +1,5 @@
-//! The variables of a Flux Kustomization's `postBuild`. A reference whose value is unknown stays in the objects as it is written.
+//! The variables of a Flux Kustomization's `postBuild`. A reference whose value is unknown stays in
+//! the objects as it is written.
 
 mod expression;
 mod unresolved;
@@ -108,7 +109,8 @@ impl Variables {
             .get(name)
             .map_or(self.others.as_ref().map_or(Ok(""), Err), |value| value.as_deref())
         {
-            // Any password does for a test. Many repositories give all variables of a Secret that prefix.
+            // Any password does for a test. Many repositories give all variables of a Secret that
+            // prefix.
             Err(_) if is_password(name.trim_start_matches("SECRET_")) => Ok(STAND_IN_PASSWORD),
             value => value.map_err(Unknown::clone),
         }
@@ -142,7 +144,8 @@ impl Variables {
         });
         for refusal in if retyped.is_empty() { Vec::new() } else { object.refusals() } {
             let Some(written) = retyped.remove(&refusal.pointer) else { continue };
-            let reason = "Flux drops the quotes around it, and the API server refuses the result; put quotes into the variable's value";
+            let reason = "Flux drops the quotes around it, and the API server refuses the result; \
+                          put quotes into the variable's value";
             let version = object.at(&refusal.pointer).map(plain).unwrap_or_default();
             pointer::set(&mut object.json, &refusal.pointer, written.as_str().into());
             unresolved.insert(&written, Unknown { reason: reason.into(), version });
@@ -212,7 +215,8 @@ impl Substitution<'_> {
         Ok(())
     }
 
-    /// Flux substitutes in YAML that it has written with only the quotes that are needed, and parses the result.
+    /// Flux substitutes in YAML that it has written with only the quotes that are needed, and
+    /// parses the result.
     fn scalar(&mut self, written: &str, at: &str) -> Result<Value, Refused> {
         let unquoted = |text: &str| {
             yaml::embedded(&format!("key: {text}"))
@@ -226,9 +230,9 @@ impl Substitution<'_> {
             return Ok(text.into());
         }
         let value = unquoted(&text).unwrap_or_else(|| {
-            let reason =
-                "with its value the object is no valid YAML; put quotes into the variable's value"
-                    .into();
+            let reason = "with its value the object is no valid YAML; put quotes into the \
+                          variable's value"
+                .into();
             self.unresolved.insert(written, Unknown { reason, version: text.clone() });
             written.into()
         });

@@ -33,7 +33,8 @@ impl Unresolved {
         self.unset.append(&mut other.unset);
     }
 
-    /// Gives an obstacle to each server whose workload, configuration or claim has such a reference.
+    /// Gives an obstacle to each server whose workload, configuration or claim has such a
+    /// reference.
     pub(in crate::manifest) fn mark(&self, set: &mut ManifestSet) {
         if self.references.is_empty() {
             return;

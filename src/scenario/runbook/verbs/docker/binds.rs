@@ -1,4 +1,5 @@
-//! The folders that `docker run -v` binds. A pod cannot mount them, so their files are copied in, and the changed ones out again.
+//! The folders that `docker run -v` binds. A pod cannot mount them, so their files are copied in,
+//! and the changed ones out again.
 
 use super::{
     super::{
@@ -43,7 +44,8 @@ impl Bind {
             .any(|folder| folder.exists() && resolved(folder).starts_with(&local));
         if has_own_data || is_own_data(call, &local) {
             return Err(refused(
-                "it holds the data of your own Redis; use `--volumes-from`, or `docker compose run`",
+                "it holds the data of your own Redis; use `--volumes-from`, or `docker compose \
+                 run`",
             ));
         }
         if local.exists() && !local.is_dir() {
@@ -85,7 +87,8 @@ impl Bind {
             return Err(Halt::refused(
                 "run",
                 format!(
-                    "its command deleted {deleted} in a bound folder; do that outside the container"
+                    "its command deleted {deleted} in a bound folder; do that outside the \
+                     container"
                 ),
             ));
         }

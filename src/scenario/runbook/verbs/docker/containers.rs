@@ -160,7 +160,8 @@ pub(super) async fn services_named(call: &Call, names: &[String]) -> Result<Vec<
         if pods_of(call, service).await?.iter().any(|pod| ContainerStatus::only(pod).lacks_image())
         {
             return Err(Halt::Refused(format!(
-                "the scenario has no image for {name}; name a program or an archive for it under `images:`"
+                "the scenario has no image for {name}; name a program or an archive for it under \
+                 `images:`"
             )));
         }
         chosen.push(service.clone());

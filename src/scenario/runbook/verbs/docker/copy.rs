@@ -1,4 +1,5 @@
-//! `docker cp`. Docker copies as root, also for a stopped container; here a pod with the same volumes does that.
+//! `docker cp`. Docker copies as root, also for a stopped container; here a pod with the same
+//! volumes does that.
 
 use super::{
     super::{
@@ -37,7 +38,9 @@ pub(super) async fn run(call: &Call, naming: Naming, args: &Args) -> Result<(), 
         (Some(remote), None) => (remote, to, false),
         (None, Some(remote)) => (remote, from, true),
         _ => {
-            return Err(Halt::error("exactly one of source and destination must be in a container"));
+            return Err(Halt::error(
+                "exactly one of source and destination must be in a container",
+            ));
         }
     };
     let transfer = Transfer {
@@ -67,7 +70,8 @@ impl Transfer {
             return self.through(call, &container.reference).await;
         }
         let why = format!(
-            "{} is stopped or has a `user`, so only its named volumes can be reached; put the path on one",
+            "{} is stopped or has a `user`, so only its named volumes can be reached; put the \
+             path on one",
             container.name
         );
         let pod = pod_with_volume(container, path)

@@ -33,7 +33,8 @@ pub(super) fn extended(
     }
 }
 
-/// Groups of services that start together, each after those that it depends on. They stop in the opposite order.
+/// Groups of services that start together, each after those that it depends on. They stop in the
+/// opposite order.
 pub(super) fn in_order(mut services: Vec<Object>) -> Vec<Vec<Object>> {
     let mut groups = Vec::new();
     while !services.is_empty() {

@@ -47,7 +47,8 @@ pub(super) async fn execute(
     } else {
         Vec::new()
     };
-    // Compose ignores `-t`. It gives a terminal only to output that goes to one, which a script cannot read.
+    // Compose ignores `-t`. It gives a terminal only to output that goes to one, which a script
+    // cannot read.
     let has_terminal = naming == Naming::Containers && args.is("tty", false)?;
     if has_terminal && !stdin.is_empty() {
         return Err(Halt::Says("the input device is not a TTY".into()));
@@ -100,7 +101,8 @@ fn prefix(args: &Args) -> Result<Vec<&str>, Halt> {
     Ok(words)
 }
 
-/// A terminal has one stream, and puts a carriage return before each line feed, also in binary data.
+/// A terminal has one stream, and puts a carriage return before each line feed, also in binary
+/// data.
 fn through_terminal(output: &ExecOutput) -> ExecOutput {
     let mut stdout = Vec::new();
     for byte in output.stderr.iter().chain(&output.stdout) {

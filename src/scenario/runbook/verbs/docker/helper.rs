@@ -23,7 +23,8 @@ pub(super) struct Helper {
 }
 
 impl Helper {
-    /// Starts a pod with this `spec`, whose one container only sleeps. It has no labels, so that no name leads to it.
+    /// Starts a pod with this `spec`, whose one container only sleeps. It has no labels, so that no
+    /// name leads to it.
     pub(super) async fn start(call: &Call, namespace: &str, mut spec: Value) -> Result<Self, Halt> {
         static HELPERS: AtomicU64 = AtomicU64::new(1);
         let name = format!("docker-{}", HELPERS.fetch_add(1, Ordering::Relaxed));
@@ -41,7 +42,8 @@ impl Helper {
         if !helper.applied.without_program.is_empty() {
             helper.remove(call).await?;
             return Err(Halt::Here(format!(
-                "the image {image} is not available; name a program or an archive for it under `images:`"
+                "the image {image} is not available; name a program or an archive for it under \
+                 `images:`"
             )));
         }
 

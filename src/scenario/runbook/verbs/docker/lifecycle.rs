@@ -1,4 +1,5 @@
-//! `stop`, `kill`, `start`, `restart` and `up`. A stopped container keeps its files and its volumes.
+//! `stop`, `kill`, `start`, `restart` and `up`. A stopped container keeps its files and its
+//! volumes.
 
 use super::{
     super::{Call, Halt, flags::Args},
@@ -148,7 +149,8 @@ pub(super) async fn up(call: &mut Call, args: &Args) -> Result<(), Halt> {
     let does_nothing = !containers.is_empty()
         && containers.iter().all(|container| container.status().is_running());
     if does_nothing && !has_removed_service(call, &named).await? {
-        let why = "was not recreated: `up` does not read changes of variables here; for a new container, add `--force-recreate`";
+        let why = "was not recreated: `up` does not read changes of variables here; for a new \
+                   container, add `--force-recreate`";
         call.applied
             .assumed
             .extend(named.first().map(|service| Assumption::not_asked(service.subject(), why)));
@@ -210,7 +212,8 @@ pub(super) async fn bring_up(
     Ok(())
 }
 
-/// The services that the arguments name, or else all. It records those that the config file keeps out of all.
+/// The services that the arguments name, or else all. It records those that the config file keeps
+/// out of all.
 pub(super) async fn selected(call: &mut Call, args: &Args) -> Result<Vec<Object>, Halt> {
     for service in call
         .scope
@@ -219,7 +222,8 @@ pub(super) async fn selected(call: &mut Call, args: &Args) -> Result<Vec<Object>
         .filter(|_| args.words.is_empty())
         .filter_map(|key| call.scope.set.get(key))
     {
-        let why = "was not stopped or restarted with the others; add it to `start` in the config file, or name the services";
+        let why = "was not stopped or restarted with the others; add it to `start` in the config \
+                   file, or name the services";
         call.applied.assumed.push(Assumption::not_asked(service.subject(), why));
     }
     containers::services_named(call, &args.words).await

@@ -22,7 +22,8 @@ pub(super) const VERBS: &[(&str, &str)] = &[
     ("exec", "interactive|i tty|t no-TTY|T no-tty env|e= workdir|w= user|u= index="),
     (
         "run",
-        "rm name= no-deps interactive|i tty|t no-TTY|T no-tty env|e= workdir|w= user|u= entrypoint= volume|v= volumes-from= network=",
+        "rm name= no-deps interactive|i tty|t no-TTY|T no-tty env|e= workdir|w= user|u= \
+         entrypoint= volume|v= volumes-from= network=",
     ),
     ("logs", "tail|n= no-color no-log-prefix index="),
     ("cp", "quiet|q index="),

@@ -84,7 +84,8 @@ async fn remove(call: &mut Call, services: &[Object]) -> Result<(), Halt> {
     for service in services {
         for file in service.copied_files() {
             let text = format!(
-                "Docker keeps what {} writes into the bound file {file}; here a new container lacks it",
+                "Docker keeps what {} writes into the bound file {file}; here a new container \
+                 lacks it",
                 service.subject()
             );
             call.applied.assumed.push(Assumption::new(Kind::LostFiles, Effect::Helps, file, text));

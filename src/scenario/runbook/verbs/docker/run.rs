@@ -1,4 +1,5 @@
-//! `docker run` and `docker compose run`, for one command that ends. Its container is removed afterwards.
+//! `docker run` and `docker compose run`, for one command that ends. Its container is removed
+//! afterwards.
 
 use super::{
     super::{
@@ -78,7 +79,8 @@ async fn run_in(
 
 fn pod_of_image(set: &ManifestSet, image: &str, args: &Args) -> Result<Value, Halt> {
     let networks = network_names(set);
-    // Docker's default network has no names of services. No name server answers a pod with this policy.
+    // Docker's default network has no names of services. No name server answers a pod with this
+    // policy.
     let dns_policy = match args.one("network") {
         None | Some("bridge" | "none") => {
             refuse_addresses(args, &networks)?;
@@ -97,7 +99,8 @@ fn pod_of_image(set: &ManifestSet, image: &str, args: &Args) -> Result<Value, Ha
     )
 }
 
-/// Docker keeps a container outside the networks of the project from their addresses. A pod would reach them.
+/// Docker keeps a container outside the networks of the project from their addresses. A pod would
+/// reach them.
 fn refuse_addresses(args: &Args, networks: &[String]) -> Result<(), Halt> {
     let words = args.words.iter().skip(1).map(String::as_str).chain(args.all("env"));
     for part in words.flat_map(|word| {
@@ -106,7 +109,8 @@ fn refuse_addresses(args: &Args, networks: &[String]) -> Result<(), Halt> {
         let Ok(address) = part.parse::<Ipv4Addr>() else { continue };
         if !address.is_loopback() && !address.is_unspecified() && address != HOST_GATEWAY {
             let why = format!(
-                "outside the project's networks it cannot reach {address}; give `--network` one of: {}",
+                "outside the project's networks it cannot reach {address}; give `--network` one \
+                 of: {}",
                 networks.join(", ")
             );
             return Err(Halt::refused("run", why));
@@ -146,7 +150,8 @@ async fn pod_of_service(call: &mut Call, name: &str, args: &Args) -> Result<Valu
     if services[0].has_bind_mounts() {
         let subject = services[0].subject();
         let text = format!(
-            "the folders that {subject} binds are copies here, and its files do not reach this machine; bind one with `run -v`"
+            "the folders that {subject} binds are copies here, and its files do not reach this \
+             machine; bind one with `run -v`"
         );
         call.applied
             .assumed
@@ -155,7 +160,8 @@ async fn pod_of_service(call: &mut Call, name: &str, args: &Args) -> Result<Valu
     Ok(spec)
 }
 
-/// The entry point and its arguments. Only an image's entry point that passes any command on can be left out.
+/// The entry point and its arguments. Only an image's entry point that passes any command on can be
+/// left out.
 fn command_line(container: &Value, arguments: &[String], args: &Args) -> Result<Vec<String>, Halt> {
     let written = |field| -> Vec<String> {
         list(container, field)

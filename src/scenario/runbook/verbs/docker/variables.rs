@@ -1,4 +1,5 @@
-//! Finds the variables that a block sets for `docker compose up`. The scenario has read its project without them.
+//! Finds the variables that a block sets for `docker compose up`. The scenario has read its project
+//! without them.
 
 use super::super::Call;
 use crate::{
@@ -33,7 +34,8 @@ pub(super) fn unread(call: &Call, services: &[Object]) -> Vec<Assumption> {
         }
         let at_start = call.scope.variables.get(name).cloned().or_else(|| env::var(name).ok());
         if at_start.as_ref() != Some(value) {
-            let why = "was not used: `up` starts the services as the scenario read them; apply a variant instead";
+            let why = "was not used: `up` starts the services as the scenario read them; apply a \
+                       variant instead";
             records.push(Assumption::not_asked(format!("the variable {name}"), why));
         }
     }

@@ -1,6 +1,8 @@
-//! `kubectl`'s own JSONPath templates: `{.items[0].metadata.name}`, `{range .items[*]}…{end}`, filters, slices and quoted text.
+//! `kubectl`'s own JSONPath templates: `{.items[0].metadata.name}`, `{range .items[*]}…{end}`,
+//! filters, slices and quoted text.
 //!
-//! It is a dialect: a path needs no `$`, a backslash escapes a dot, missing fields print nothing, and an index out of bounds is an error.
+//! It is a dialect: a path needs no `$`, a backslash escapes a dot, missing fields print nothing,
+//! and an index out of bounds is an error.
 
 mod eval;
 mod parse;
@@ -50,7 +52,8 @@ impl Template {
         parse::template(text).map(Self)
     }
 
-    /// Reads a single path, with or without braces and first dot, as `wait --for=jsonpath=` takes it.
+    /// Reads a single path, with or without braces and first dot, as `wait --for=jsonpath=` takes
+    /// it.
     pub(super) fn parse_relaxed(text: &str) -> Result<Self, String> {
         let inner =
             text.strip_prefix('{').and_then(|inner| inner.strip_suffix('}')).unwrap_or(text);
@@ -75,7 +78,8 @@ impl Template {
     }
 }
 
-/// A value as a template prints it: bare text and numbers, everything else as JSON with sorted keys.
+/// A value as a template prints it: bare text and numbers, everything else as JSON with sorted
+/// keys.
 pub(super) fn printed(value: &Value) -> String {
     match value {
         Value::Null => String::new(),

@@ -55,7 +55,8 @@ struct Quotes {
 }
 
 impl Quotes {
-    /// Takes the next letter; whether it stands for itself, outside of quotes and behind no backslash.
+    /// Takes the next letter; whether it stands for itself, outside of quotes and behind no
+    /// backslash.
     fn is_bare(&mut self, letter: char) -> bool {
         match (self.open, letter) {
             _ if self.escaped => self.escaped = false,

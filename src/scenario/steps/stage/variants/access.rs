@@ -21,7 +21,8 @@ pub(in crate::scenario::steps) const TLS_SECRET: &str = "redis-tls";
 pub(in crate::scenario::steps) const DERIVED_POLICY: &str = "redis-conformance-restricted";
 const TLS_FOLDER: &str = "/redis-conformance-tls";
 
-/// The containers that are configured for Redis, and the document's servers, which find it by default.
+/// The containers that are configured for Redis, and the document's servers, which find it by
+/// default.
 fn clients(set: &ManifestSet, built_ins: BuiltIns) -> Vec<ContainerId> {
     let roles = Roles::of(set);
     let is_known = |port| built_ins.systems().any(|system| system.client_ports.contains(&port));
@@ -100,7 +101,8 @@ pub(super) fn restrict_network(set: &mut ManifestSet, built_ins: BuiltIns) -> St
     Ok(())
 }
 
-/// Moves Redis and Sentinel to TLS on their own ports, together with their probes, scripts and exporters.
+/// Moves Redis and Sentinel to TLS on their own ports, together with their probes, scripts and
+/// exporters.
 pub(super) fn enable_tls(set: &mut ManifestSet) -> Step {
     let (redis, roles) = (Redis::in_set(set, None)?, Roles::of(set));
     if redis.role.server.tls.is_some() {
@@ -110,8 +112,9 @@ pub(super) fn enable_tls(set: &mut ManifestSet) -> Step {
     let sentinels = roles.sentinels.iter().map(|sentinel| (&sentinel.server, Program::Sentinel));
     for (server, program) in sentinels.chain([(&redis.role.server, Program::Redis)]) {
         let options = format!(
-            "--port 0 --tls-port {} --tls-cert-file {TLS_FOLDER}/tls.crt --tls-key-file {TLS_FOLDER}/tls.key \
-             --tls-ca-cert-file {TLS_FOLDER}/ca.crt --tls-replication yes --tls-auth-clients no",
+            "--port 0 --tls-port {} --tls-cert-file {TLS_FOLDER}/tls.crt --tls-key-file \
+             {TLS_FOLDER}/tls.key --tls-ca-cert-file {TLS_FOLDER}/ca.crt --tls-replication yes \
+             --tls-auth-clients no",
             server.port
         );
         add_options(set, &server.id, program, &options.split(' ').collect::<Vec<_>>())?;

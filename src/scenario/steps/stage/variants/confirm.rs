@@ -1,4 +1,5 @@
-//! Confirms that a derived variant took effect. Until then a failure may be the fault of our change, and is no violation.
+//! Confirms that a derived variant took effect. Until then a failure may be the fault of our
+//! change, and is no violation.
 
 use super::{APPENDFSYNC_ALWAYS, NO_PERSISTENCE, SINGLE};
 use crate::{
@@ -15,7 +16,8 @@ impl Stage {
         };
         self.note(format!("the variant {name} {what}"));
         let text = format!(
-            "the variant {name} that was derived from the manifests may not work (add your own as overlays/{name})"
+            "the variant {name} that was derived from the manifests may not work (add your own as \
+             overlays/{name})"
         );
         self.assumed.withdraw(Kind::UnconfirmedVariant);
         self.assumed.add(Assumption::new(Kind::UnconfirmedVariant, Effect::Hinders, name, text));

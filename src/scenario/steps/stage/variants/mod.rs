@@ -1,4 +1,5 @@
-//! Makes a variant that a document names out of a tree that has no such overlay: one typed change of the set.
+//! Makes a variant that a document names out of a tree that has no such overlay: one typed change
+//! of the set.
 
 pub(in crate::scenario::steps) mod access;
 pub(in crate::scenario::steps) mod confirm;
@@ -47,7 +48,8 @@ const NEED_CONFIRMATION: &[(&str, &str, Change)] = &[
     ),
     (
         "tls",
-        "turns TLS on for Redis, Sentinel, redis-cli and the exporter; applications are not changed",
+        "turns TLS on for Redis, Sentinel, redis-cli and the exporter; applications are not \
+         changed",
         |set, _| access::enable_tls(set),
     ),
     ("five", "has 5 replicas; the quorum and the disruption budget are not changed", |set, _| {
@@ -105,7 +107,8 @@ fn pod_spec<'set>(set: &'set mut ManifestSet, redis: &Redis) -> Step<&'set mut V
     edit::field(set, &redis.role.server.id, &format!("{}/spec", redis.template))
 }
 
-/// The volume under the data becomes an emptyDir, as in the document's *before*. If there is none, one is mounted.
+/// The volume under the data becomes an emptyDir, as in the document's *before*. If there is none,
+/// one is mounted.
 fn data_on_an_empty_dir(set: &mut ManifestSet) -> Step {
     let redis = Redis::in_set(set, None)?;
     if change::data_on_empty_dir(set, &redis.role) {
@@ -135,7 +138,8 @@ fn name_class(set: &mut ManifestSet, class: &str) -> Step {
     Ok(())
 }
 
-/// The document's one change, with what it needs to work: a group that may write, and never two Redis on one claim.
+/// The document's one change, with what it needs to work: a group that may write, and never two
+/// Redis on one claim.
 fn persist(set: &mut ManifestSet) -> Step {
     persist_literally(set)?;
     let redis = Redis::in_set(set, None)?;
@@ -185,7 +189,8 @@ pub(in crate::scenario::steps) fn persist_literally(set: &mut ManifestSet) -> St
 }
 
 declare!(the_manifests_of_the_variant: OnlyReads, MayAddPods, Names(1, "variant"));
-/// Reads a variant of the config file, or an overlay, without applying it. A chart may render to nothing.
+/// Reads a variant of the config file, or an overlay, without applying it. A chart may render to
+/// nothing.
 #[given(expr = "the manifests of the variant {string}")]
 async fn the_manifests_of_the_variant(world: &mut World, name: String) -> Step {
     world.stage.read_set(&name).await?;
@@ -200,7 +205,8 @@ async fn the_manifests_of_the_variant(world: &mut World, name: String) -> Step {
 }
 
 impl Stage {
-    /// Applies the variant with this name after one more change. Later steps see the changed manifests.
+    /// Applies the variant with this name after one more change. Later steps see the changed
+    /// manifests.
     pub(in crate::scenario::steps) async fn apply_changed(
         &mut self,
         name: &str,
@@ -237,7 +243,8 @@ spec:
     metadata: { labels: { app: redis } }
     spec:
       containers:
-        - { name: redis, image: 'redis:7', volumeMounts: [{ name: b, mountPath: /backup }, { name: d, mountPath: /data }] }
+        - { name: redis, image: 'redis:7', volumeMounts: [{ name: b, mountPath: /backup }, { name: \
+                              d, mountPath: /data }] }
       volumes:
         - { name: b, persistentVolumeClaim: { claimName: backup } }
         - { name: d, persistentVolumeClaim: { claimName: data } }

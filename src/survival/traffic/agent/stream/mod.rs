@@ -1,4 +1,5 @@
-//! The bytes of one connection, with TLS or without, and whether any of them have left; it knows nothing of Redis.
+//! The bytes of one connection, with TLS or without, and whether any of them have left; it knows
+//! nothing of Redis.
 
 use super::{tls::client_config, wire::TlsSettings};
 use futures::FutureExt as _;
@@ -32,8 +33,9 @@ trait Both: AsyncRead + AsyncWrite + Unpin + Send + Sync {}
 impl<T: AsyncRead + AsyncWrite + Unpin + Send + Sync> Both for T {}
 
 impl Stream {
-    /// Over a socket that is connected. With TLS it first makes sure whom it speaks to: `host`, unless another name is to be expected. The
-    /// error says why not; nothing but TLS' own first words was sent then.
+    /// Over a socket that is connected. With TLS it first makes sure whom it speaks to: `host`,
+    /// unless another name is to be expected. The error says why not; nothing but TLS' own first
+    /// words was sent then.
     pub(super) async fn over(
         socket: TcpStream,
         tls: Option<&TlsSettings>,
@@ -68,13 +70,15 @@ impl Stream {
         self.left.load(Ordering::Relaxed)
     }
 
-    /// Sends all of it. After an error, or dropped on its way, the rest may wait within TLS and would go with whatever is sent next.
+    /// Sends all of it. After an error, or dropped on its way, the rest may wait within TLS and
+    /// would go with whatever is sent next.
     pub(super) async fn send(&mut self, bytes: &[u8]) -> io::Result<()> {
         self.both.write_all(bytes).await?;
         self.both.flush().await
     }
 
-    /// Adds what comes next; nothing where the other side has closed the connection, with a farewell or without.
+    /// Adds what comes next; nothing where the other side has closed the connection, with a
+    /// farewell or without.
     pub(super) async fn receive(&mut self, into: &mut Vec<u8>) -> io::Result<usize> {
         let received = self.both.read_buf(into).await;
         match received {
@@ -87,14 +91,16 @@ impl Stream {
         }
     }
 
-    /// Whether the other side has refused TLS after all. A client has shaken hands before the server has looked at what it showed.
+    /// Whether the other side has refused TLS after all. A client has shaken hands before the
+    /// server has looked at what it showed.
     pub(super) fn is_refused(&self) -> bool {
         self.refused
     }
 
     /// Whether nothing has come that was not read: neither bytes nor an end.
     pub(super) fn is_quiet(&mut self) -> bool {
-        // Through TLS, whose own messages are no words of the other side; and never put off in favour of other tasks.
+        // Through TLS, whose own messages are no words of the other side; and never put off in
+        // favour of other tasks.
         unconstrained(self.both.read(&mut [0])).now_or_never().is_none()
     }
 }
@@ -133,7 +139,8 @@ fn refusal(error: &io::Error, name: &str) -> String {
     }
 }
 
-/// A socket that counts what it has taken: TLS accepts bytes long before it sends them, so that only here can be seen whether one has left.
+/// A socket that counts what it has taken: TLS accepts bytes long before it sends them, so that
+/// only here can be seen whether one has left.
 struct Counted {
     socket: TcpStream,
     left: Arc<AtomicU64>,

@@ -1,6 +1,8 @@
-//! The messages between a driver and its agent: one JSON object a line, both ways; nothing here does anything.
+//! The messages between a driver and its agent: one JSON object a line, both ways; nothing here
+//! does anything.
 //!
-//! Each request has an id. Every record that answers it bears that id, and the last one is `done`: a stream that ends without it was cut.
+//! Each request has an id. Every record that answers it bears that id, and the last one is `done`:
+//! a stream that ends without it was cut.
 
 mod question;
 mod reply;
@@ -37,20 +39,23 @@ pub(crate) enum Op {
     Fill(Fill),
     /// Writes until stopped or counted out: `connected` and `written` as they happen, `done`.
     Write(WritePlan),
-    /// Ends a `write`, a `hold`, an `observe` or a `relay`: `done`, and the ended request's own `done` once it has said everything.
+    /// Ends a `write`, a `hold`, an `observe` or a `relay`: `done`, and the ended request's own
+    /// `done` once it has said everything.
     Stop { of: u64 },
     /// What Redis has now: a `found` for each key, `done`.
     ReadBack { address: Address, databases: Vec<Wanted>, limits: Limits },
     /// Asks for replies and reads none: `held`, then `done` once stopped.
     Hold { address: Address, bytes: u64, limits: Limits },
-    /// Looks at several servers repeatedly until stopped: an `observed` for each time that one stood alike, a `published` for each word
-    /// of a Sentinel, `done`.
+    /// Looks at several servers repeatedly until stopped: an `observed` for each time that one
+    /// stood alike, a `published` for each word of a Sentinel, `done`.
     Observe { servers: Vec<Server>, every_ms: u64, limits: Limits },
     /// One HTTP/1.1 request: `http`, `done`.
     Http(HttpCall),
-    /// Opens a connection for the driver's own bytes: `relaying`, a `received` for all that comes, `done` once it is closed or stopped.
+    /// Opens a connection for the driver's own bytes: `relaying`, a `received` for all that comes,
+    /// `done` once it is closed or stopped.
     Relay { address: Address, limits: Limits },
-    /// Sends bytes on the connection of that request, or closes this direction if there are none: `done`.
+    /// Sends bytes on the connection of that request, or closes this direction if there are none:
+    /// `done`.
     Send { relay: u64, bytes: Bytes },
 }
 
@@ -84,7 +89,8 @@ pub(crate) enum What {
     Held { bytes: u64, broke: Option<String> },
     /// A server stood so for a time.
     Observed(Observed),
-    /// What the Sentinel of that number in the request has published: `+sdown`, `master mymaster 10.0.0.1 6379`.
+    /// What the Sentinel of that number in the request has published: `+sdown`,
+    /// `master mymaster 10.0.0.1 6379`.
     Published { server: usize, channel: String, message: String, at_ns: u64 },
     /// An HTTP answer.
     Http { status: u16, headers: Vec<(String, String)>, body: Bytes },
@@ -107,7 +113,8 @@ pub struct Reply {
     pub run_id: Option<String>,
 }
 
-/// Where a Redis is, with the credentials in clear: it goes over the agent's standard input only, never into evidence.
+/// Where a Redis is, with the credentials in clear: it goes over the agent's standard input only,
+/// never into evidence.
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct Address {
     pub(crate) host: String,
@@ -164,7 +171,8 @@ pub(crate) struct TlsSettings {
 pub enum Verify {
     /// The CA and the host name.
     Full,
-    /// The CA only, as `redis-cli` does. A certificate that is itself in [`Tls::authority`] passes too.
+    /// The CA only, as `redis-cli` does. A certificate that is itself in [`Tls::authority`] passes
+    /// too.
     Ca,
     /// Nothing: for pods that make a new certificate at each start.
     Nothing,
@@ -175,7 +183,8 @@ pub enum Verify {
 pub struct Tls {
     /// The certificates, as PEM, of the authority that must vouch for the server.
     pub authority: String,
-    /// The name that the server's certificate must have, where it is not the host that is connected to: a pod asked by its address.
+    /// The name that the server's certificate must have, where it is not the host that is connected
+    /// to: a pod asked by its address.
     pub name: Option<String>,
 }
 
@@ -189,9 +198,11 @@ pub struct Limits {
 }
 
 impl Limits {
-    /// For questions whose answer matters and whose time does not: a machine under load may hold a healthy Redis up for seconds.
+    /// For questions whose answer matters and whose time does not: a machine under load may hold a
+    /// healthy Redis up for seconds.
     pub const PATIENT: Self = Self { connect_ms: 15_000, answer_ms: 30_000 };
-    /// Short, because a packet to a pod that has gone gets no answer, and the next attempt may reach the new one.
+    /// Short, because a packet to a pod that has gone gets no answer, and the next attempt may
+    /// reach the new one.
     pub(crate) const THROUGH_SERVICE: Self = Self { connect_ms: 5000, answer_ms: 5000 };
 
     pub(crate) fn connect(self) -> Duration {
@@ -209,7 +220,8 @@ impl Limits {
 }
 
 impl Default for Limits {
-    /// One second each: longer than any healthy Redis on a loaded machine, shorter than any probe's period.
+    /// One second each: longer than any healthy Redis on a loaded machine, shorter than any probe's
+    /// period.
     fn default() -> Self {
         Self { connect_ms: 1000, answer_ms: 1000 }
     }
@@ -218,7 +230,8 @@ impl Default for Limits {
 /// The same command over a range of numbers, many at once.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Load {
-    /// The command; `{}` becomes the number, an argument `{value}` a value of [`Self::value_bytes`] that belongs to it.
+    /// The command; `{}` becomes the number, an argument `{value}` a value of [`Self::value_bytes`]
+    /// that belongs to it.
     pub args: Vec<String>,
     /// The first number.
     pub from: u64,
@@ -267,7 +280,8 @@ pub struct Tally {
     pub unknown: u64,
     /// Why the first of them is not known.
     pub first_unknown: Option<String>,
-    /// The numbers, as ranges with both ends in them and in order, whose reply was neither nil, nor 0, nor an error.
+    /// The numbers, as ranges with both ends in them and in order, whose reply was neither nil, nor
+    /// 0, nor an error.
     pub hits: Vec<(u64, u64)>,
 }
 
@@ -406,7 +420,8 @@ pub enum Standing {
     Silent,
 }
 
-/// A server of that number in the request stood so from its first answer until it was asked for the last one.
+/// A server of that number in the request stood so from its first answer until it was asked for the
+/// last one.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Observed {
     pub(crate) server: usize,

@@ -11,7 +11,8 @@ pub(crate) struct Question {
     pub(crate) connections: usize,
     /// Whether to ask for RESP 3. A server that refuses it answers in RESP 2.
     pub(crate) wants_types: bool,
-    /// The argument that is a cursor. The reply then has the items of all pages, or else a cursor that is not 0.
+    /// The argument that is a cursor. The reply then has the items of all pages, or else a cursor
+    /// that is not 0.
     pub(crate) cursor: Option<usize>,
     pub(crate) session: Session,
     pub(crate) limits: Limits,
@@ -21,7 +22,8 @@ pub(crate) struct Question {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum Session {
     None,
-    /// The connection stays open under this name. One that is open to the same address is used again.
+    /// The connection stays open under this name. One that is open to the same address is used
+    /// again.
     Keep(String),
     /// Only the connection of this name will do.
     Resume(String),

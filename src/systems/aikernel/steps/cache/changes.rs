@@ -21,7 +21,8 @@ struct Seen {
     hits: u64,
     /// From each change until it was seen; until now for one that was not.
     latencies_ms: Vec<u64>,
-    /// The longest time from a change to an old answer from the cache. An older image of the client does not report it.
+    /// The longest time from a change to an old answer from the cache. An older image of the client
+    /// does not report it.
     stale_ms: Option<u64>,
 }
 
@@ -46,7 +47,8 @@ async fn seen(services: &[Service]) -> Step<Vec<Seen>> {
     try_join_all(services.iter().map(|service| service.get("/watch"))).await
 }
 
-/// Makes the cache clients change and read values in the background. Later steps check how soon each change is seen.
+/// Makes the cache clients change and read values in the background. Later steps check how soon
+/// each change is seen.
 #[given("cached items keep changing while every client reads them")]
 async fn cached_items_keep_changing(world: &mut World) -> Step {
     let services = cache_clients(world).await?;
@@ -96,7 +98,8 @@ async fn every_client_reads_again(world: &mut World) -> Step {
     Ok(())
 }
 
-/// Watches the clients for three times as long. Fails if any of them sees a change later than this limit.
+/// Watches the clients for three times as long. Fails if any of them sees a change later than this
+/// limit.
 #[then(expr = "every client sees each change within {int} seconds")]
 async fn every_client_sees_each_change(world: &mut World, seconds: u64) -> Step {
     let services = cache_clients(world).await?;
@@ -124,7 +127,8 @@ async fn every_client_sees_each_change(world: &mut World, seconds: u64) -> Step 
     }
     let within = |percent: usize| latencies[(latencies.len() - 1) * percent / 100];
     let words = format!(
-        "{} clients saw {} changes: half of them within {} ms, 99 of 100 within {} ms, the last after {longest} ms",
+        "{} clients saw {} changes: half of them within {} ms, 99 of 100 within {} ms, the last \
+         after {longest} ms",
         services.len(),
         latencies.len(),
         within(50),

@@ -52,7 +52,8 @@ async fn share(services: &[Service], path: &str) -> Step<Tally> {
     }))
 }
 
-/// Makes the clients request more items than the cache can hold, some of them far more often than others.
+/// Makes the clients request more items than the cache can hold, some of them far more often than
+/// others.
 #[when("clients request more items than the cache can hold")]
 async fn clients_ask_for_more(world: &mut World) -> Step {
     let services = cache_clients(world).await?;
@@ -128,8 +129,10 @@ async fn the_hit_rate_is_at_least(world: &mut World, wanted: u32) -> Step {
             tally.resources
         )));
     }
-    world
-        .stage
-        .note(format!("{words}, of at least {wanted}; it held {keys} of {} things and evicted {evicted} meanwhile", tally.resources));
+    world.stage.note(format!(
+        "{words}, of at least {wanted}; it held {keys} of {} things and evicted {evicted} \
+         meanwhile",
+        tally.resources
+    ));
     Ok(())
 }

@@ -9,7 +9,8 @@ use crate::{
 use cucumber::{gherkin, then, when};
 use std::time::{Duration, Instant};
 
-/// Kinds of things as the document names them and as clients do, with the setting of their lifetime.
+/// Kinds of things as the document names them and as clients do, with the setting of their
+/// lifetime.
 const KINDS: [(&str, &str, &str); 5] = [
     ("resources", "resource", "ResourceCacheTtlSeconds"),
     ("search results", "search", "SearchResultsTtlSeconds"),
@@ -17,7 +18,8 @@ const KINDS: [(&str, &str, &str); 5] = [
     ("lineage queries", "lineage", "LineageQueryTtlSeconds"),
     ("relationships", "relationship", "RelationshipCacheTtlSeconds"),
 ];
-/// So many of each kind: short and long texts, two of them on either side of the document's threshold.
+/// So many of each kind: short and long texts, two of them on either side of the document's
+/// threshold.
 const OF_EACH: usize = 8;
 /// What every gzip file begins with.
 const GZIP: [u8; 2] = [0x1f, 0x8b];
@@ -47,7 +49,8 @@ fn kept(world: &World) -> Step<&Kept> {
         .ok_or_else(|| Failure::broken("no earlier step let clients cache anything"))
 }
 
-/// Makes the clients load 8 items of each kind, from resources to relationships, and store them in Redis.
+/// Makes the clients load 8 items of each kind, from resources to relationships, and store them in
+/// Redis.
 #[when("clients have requested items of every kind")]
 async fn clients_have_asked(world: &mut World) -> Step {
     let services = cache_clients(world).await?;
@@ -82,7 +85,8 @@ async fn every_key_begins_with(world: &mut World, prefix: String) -> Step {
     }
 }
 
-/// Checks how long Redis keeps each kind of item. Needs a table with the columns `what` and `seconds`.
+/// Checks how long Redis keeps each kind of item. Needs a table with the columns `what` and
+/// `seconds`.
 #[then("the cached items have these TTLs")]
 async fn the_items_have_these_ttls(world: &mut World, step: &gherkin::Step) -> Step {
     let mut rows = rows(step)?;
@@ -136,7 +140,8 @@ async fn the_items_have_these_ttls(world: &mut World, step: &gherkin::Step) -> S
     Failure::all(failures)
 }
 
-/// Texts up to this size must be stored as plain text and longer ones as gzip. Another client must be able to read both.
+/// Texts up to this size must be stored as plain text and longer ones as gzip. Another client must
+/// be able to read both.
 #[then(
     expr = "values of up to {int} bytes are stored as plain text, and longer ones are compressed"
 )]
@@ -171,7 +176,8 @@ async fn texts_can_be_read(world: &mut World, threshold: usize) -> Step {
                 failure.fixed_by(format!("Raise `CompressionThresholdBytes` to {threshold}."))
             } else {
                 failure.fixed_by(format!(
-                    "Compress every text above {threshold} bytes: see `EnableCompression` and `CompressionThresholdBytes`."
+                    "Compress every text above {threshold} bytes: see `EnableCompression` and \
+                     `CompressionThresholdBytes`."
                 ))
             });
         }

@@ -159,7 +159,8 @@ impl Service {
     }
 }
 
-/// Whether a client has run all the time; one that ends when Redis is away takes its whole service with it.
+/// Whether a client has run all the time; one that ends when Redis is away takes its whole service
+/// with it.
 fn has_not_ended(pod: &Value) -> Step {
     let status = ContainerStatus::only(pod);
     match status.exit().or(status.last_exit) {

@@ -94,8 +94,8 @@ async fn interval(service: &Service, seconds: u32, place: Option<Place>) -> Step
     Ok(between)
 }
 
-/// Reads `/metrics` of each client until its cache figures change. The interval may differ by 2 seconds.
-/// Fix: Set `PublishIntervalSeconds` to {1}.
+/// Reads `/metrics` of each client until its cache figures change. The interval may differ by 2
+/// seconds. Fix: Set `PublishIntervalSeconds` to {1}.
 #[then(expr = "the clients publish their statistics every {int} seconds")]
 async fn statistics_are_published_every(world: &mut World, seconds: u32) -> Step {
     let (services, place) = (

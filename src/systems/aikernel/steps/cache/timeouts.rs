@@ -32,7 +32,8 @@ async fn redis_is_started_too(world: &mut World) -> Step {
     world.redis_becomes_ready(None).await
 }
 
-/// Each client must give up connecting after exactly this number of attempts and then answer without the cache.
+/// Each client must give up connecting after exactly this number of attempts and then answer
+/// without the cache.
 #[then(expr = "each client answers without Redis after {int} connection attempts")]
 async fn each_answers_without_redis(world: &mut World, attempts: u32) -> Step {
     let place = world.stage.place_of_service_setting("ConnectRetry");
@@ -86,7 +87,8 @@ async fn every_redis_is_frozen(world: &mut World) -> Step {
     world.inject_with(Some(FaultKind::Freeze.event()), freeze).await
 }
 
-/// Measures how long the clients wait for a frozen Redis. They may take up to 1 second longer than this limit.
+/// Measures how long the clients wait for a frozen Redis. They may take up to 1 second longer than
+/// this limit.
 #[then(expr = "each client waits {int} ms for an answer, and as long for a connection")]
 async fn each_client_waits(world: &mut World, wanted: u64) -> Step {
     let services = cache_clients(world).await?;
@@ -122,7 +124,8 @@ fn is_about(took: u64, wanted: u64) -> bool {
     took.checked_sub(wanted).is_some_and(|more| Duration::from_millis(more) <= SLACK)
 }
 
-/// How long a client that has a connection waits for an answer and, if that is as wanted, for another connection.
+/// How long a client that has a connection waits for an answer and, if that is as wanted, for
+/// another connection.
 async fn waits_of(service: &Service, wanted: u64) -> Step<(u64, u64)> {
     let before: Status = service.get("/redis").await?;
     if !before.is_used {

@@ -28,7 +28,8 @@ impl Expected {
     }
 }
 
-/// Many tools return their errors as ordinary results, such as `{"success": false}`. Those count as refusals.
+/// Many tools return their errors as ordinary results, such as `{"success": false}`. Those count as
+/// refusals.
 pub(super) fn interpret(called: Called) -> Called {
     let Called::Done(answer) = called else { return called };
     let answer = unwrapped(answer);
@@ -158,7 +159,8 @@ pub(super) fn is_outage_warning(line: &str) -> bool {
         && !is_of_backend
 }
 
-/// The first argument that the stored JSON lacks. Fields may be renamed, nested or joined to a URL. The key holds the tenant's id.
+/// The first argument that the stored JSON lacks. Fields may be renamed, nested or joined to a URL.
+/// The key holds the tenant's id.
 pub(super) fn difference(tenant: &str, arguments: &Value, stored: &Value) -> Option<String> {
     let fields = scalars("", stored);
     scalars("", arguments).into_iter().filter(|(_, value)| **value != tenant).find_map(
@@ -166,7 +168,8 @@ pub(super) fn difference(tenant: &str, arguments: &Value, stored: &Value) -> Opt
             let text = as_text(value);
             let text = text.trim_start_matches("http://");
             let is_secret = mentions(name, ANY) || words(name).iter().any(|word| word == "dsn");
-            // The document recommends encrypting secrets. A cipher text is longer than its secret, and a mask is not.
+            // The document recommends encrypting secrets. A cipher text is longer than its secret,
+            // and a mask is not.
             let is_cipher = |(field, kept): &(&str, &Value)| {
                 field.contains(name) && kept.as_str().is_some_and(|kept| kept.len() > text.len())
             };

@@ -1,4 +1,5 @@
-//! The backend of a tenant: a real PostgreSQL or an object store in a pod of the scenario, and the values that lead to it.
+//! The backend of a tenant: a real PostgreSQL or an object store in a pod of the scenario, and the
+//! values that lead to it.
 
 use super::{Register, Server};
 use crate::{
@@ -15,7 +16,8 @@ use serde_json::{Map, Value, json};
 
 /// Any user but root.
 const UID: u32 = 70;
-/// Creates a database with one table and serves it without syncing. Servers may open a full pool for each tenant.
+/// Creates a database with one table and serves it without syncing. Servers may open a full pool
+/// for each tenant.
 const DATABASE: &str = r#"
 umask 077
 printf %s "$PASSWORD" > /tmp/password
@@ -97,7 +99,8 @@ impl Values {
         })
     }
 
-    /// A message with placeholders for what differs between scenarios, so that the report shows it once.
+    /// A message with placeholders for what differs between scenarios, so that the report shows it
+    /// once.
     pub(super) fn generalize(&self, message: &str) -> String {
         let message = ["\"", "'"].iter().fold(message.to_owned(), |text, quote| {
             text.replace(&format!("{quote}{}{quote}", self.tenant), "{tenant}")
@@ -159,7 +162,8 @@ impl Stage {
                         { "name": "MINIO_ROOT_USER", "value": USER }, { "name": "MINIO_ROOT_PASSWORD", "value": PASSWORD },
                         { "name": "HOME", "value": "/tmp" },
                     ],
-                    // Each folder is a bucket. A mount creates one without a shell, which a stand-in may lack.
+                    // Each folder is a bucket. A mount creates one without a shell, which a
+                    // stand-in may lack.
                     "volumeMounts": [data, { "name": "data", "mountPath": "/bucket", "subPath": marker }],
                 }),
             ),

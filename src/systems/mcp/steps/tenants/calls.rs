@@ -48,7 +48,8 @@ pub(super) async fn invoke(
     Ok(answer)
 }
 
-/// Calls the tool that works only for a known tenant. The call does not say where the tenant's backend is.
+/// Calls the tool that works only for a known tenant. The call does not say where the tenant's
+/// backend is.
 pub(super) async fn call_for(world: &mut World, server: &Server, tenant: &str) -> Step<Called> {
     invoke(
         world,
@@ -88,7 +89,8 @@ fn record_tenant(world: &mut World, server: &Server, tenant: &str, is_kept: bool
     }
 }
 
-/// Calls the server's tool for this tenant. The answer must show the same table, bucket or text as after its registration.
+/// Calls the server's tool for this tenant. The answer must show the same table, bucket or text as
+/// after its registration.
 #[then(expr = "the {string} server works for the tenant {string} as before")]
 async fn the_server_works_as_before(world: &mut World, server: String, tenant: String) -> Step {
     let mut failures = Vec::new();
@@ -119,8 +121,9 @@ async fn the_server_works_as_before(world: &mut World, server: String, tenant: S
     Failure::all(failures)
 }
 
-/// Calls the server's tool for this tenant. The answer must show this text, or the table or bucket that is named after it.
-/// Fix: In the server's code, let the environment win at the start, and look in Redis for a tenant that is not in memory.
+/// Calls the server's tool for this tenant. The answer must show this text, or the table or bucket
+/// that is named after it. Fix: In the server's code, let the environment win at the start, and
+/// look in Redis for a tenant that is not in memory.
 #[then(expr = "the {string} server answers for the tenant {string} with the text {string}")]
 async fn the_server_answers_with_the_text(
     world: &mut World,
@@ -171,8 +174,9 @@ async fn the_server_answers_with_the_text(
     Failure::all(failures)
 }
 
-/// Calls the server's tool for this tenant. The server must answer with an error.
-/// Unsafe fix: Let the server refuse an unknown tenant. If Redis has kept this one, correct the document or use an `emptyDir`.
+/// Calls the server's tool for this tenant. The server must answer with an error. Unsafe fix: Let
+/// the server refuse an unknown tenant. If Redis has kept this one, correct the document or use an
+/// `emptyDir`.
 #[then(expr = "the {string} server knows no tenant {string}")]
 pub(super) async fn the_server_knows_no_tenant(
     world: &mut World,
@@ -199,7 +203,8 @@ pub(super) async fn the_server_knows_no_tenant(
     Failure::all(failures)
 }
 
-/// The failure for a tenant that should be unknown. The volume is to blame only if Redis has kept the key.
+/// The failure for a tenant that should be unknown. The volume is to blame only if Redis has kept
+/// the key.
 async fn still_works(world: &mut World, server: &Server, tenant: &str, seen: String) -> Failure {
     let title = format!("{server} still works for {tenant:?}");
     let stored = world.stored_tenant(server, tenant).await;

@@ -18,7 +18,8 @@ pub(super) fn containers(spec: &mut Value) -> impl Iterator<Item = &mut Value> {
 }
 
 impl Stage {
-    /// The problem of a server that leaves `REDIS_PORT` to its default, if Kubernetes sets that variable for a Service named `redis`.
+    /// The problem of a server that leaves `REDIS_PORT` to its default, if Kubernetes sets that
+    /// variable for a Service named `redis`.
     pub(super) fn injected_port(&self, server: &ObjectKey) -> Step<Option<(String, Place)>> {
         let set = self.set()?;
         let Some(workload) = set.get(server).and_then(Workload::of) else { return Ok(None) };
@@ -40,15 +41,17 @@ impl Stage {
             return Ok(None);
         }
         let text = format!(
-            "Kubernetes gives {server} REDIS_PORT=tcp://…, not 6379; set REDIS_PORT or enableServiceLinks: false"
+            "Kubernetes gives {server} REDIS_PORT=tcp://…, not 6379; set REDIS_PORT or \
+             enableServiceLinks: false"
         );
         let host = variable(&set, &workload, "REDIS_HOST").map(|(_, place)| place);
         Ok(Some((text, host.unwrap_or_else(|| workload.object.place_of(&workload.pod_spec())))))
     }
 }
 
-/// Kubernetes sets it to `tcp://…` for a Service named `redis`. A server that gets it and crashes is a violation, any other a warning.
-/// Fix: Set `REDIS_PORT` for the server, or `enableServiceLinks: false` for its pod.
+/// Kubernetes sets it to `tcp://…` for a Service named `redis`. A server that gets it and crashes
+/// is a violation, any other a warning. Fix: Set `REDIS_PORT` for the server, or
+/// `enableServiceLinks: false` for its pod.
 #[then("no server depends on the default of REDIS_PORT")]
 async fn no_server_gets_the_injected_port(world: &mut World) -> Step {
     let mut failures = Vec::new();
@@ -89,7 +92,8 @@ async fn run_with(world: &mut World, removed: &[&str], change: impl Fn(&mut Valu
         for container in
             workload.containers().filter(|container| !container.init && !removed.is_empty())
         {
-            // Redis may use the same ConfigMap or Secret, so `envFrom` becomes references to single keys.
+            // Redis may use the same ConfigMap or Secret, so `envFrom` becomes references to single
+            // keys.
             let own = list(container.json, "/env");
             let imported = original
                 .environment(&container)
@@ -132,14 +136,16 @@ async fn run_with_defaults(world: &mut World, service_links: bool) -> Step {
 }
 
 declare!(servers_have_no_settings: StartsRedis);
-/// Starts the servers without `REDIS_HOST`, `REDIS_PORT`, `REDIS_DB` and `REDIS_PASSWORD`, as far as the defaults fit this Redis.
+/// Starts the servers without `REDIS_HOST`, `REDIS_PORT`, `REDIS_DB` and `REDIS_PASSWORD`, as far
+/// as the defaults fit this Redis.
 #[given("Redis runs and the servers have no Redis settings")]
 async fn servers_have_no_settings(world: &mut World) -> Step {
     run_with_defaults(world, false).await
 }
 
 declare!(servers_have_the_variables_of_kubernetes: StartsRedis);
-/// Removes the servers' own settings for Redis. Only the variables that Kubernetes adds for each Service are left.
+/// Removes the servers' own settings for Redis. Only the variables that Kubernetes adds for each
+/// Service are left.
 #[given("Redis runs and the servers have only the variables that Kubernetes sets")]
 async fn servers_have_the_variables_of_kubernetes(world: &mut World) -> Step {
     run_with_defaults(world, true).await

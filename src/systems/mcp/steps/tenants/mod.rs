@@ -1,4 +1,5 @@
-//! Steps about the tenants of any MCP server. They judge by what can be observed: keys in Redis, and calls that work.
+//! Steps about the tenants of any MCP server. They judge by what can be observed: keys in Redis,
+//! and calls that work.
 
 mod answer;
 mod backend;

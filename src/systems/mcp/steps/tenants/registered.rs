@@ -72,7 +72,8 @@ pub(super) async fn register_tenant(
         .titled(&format!("{server} {problem}")))
 }
 
-/// Records a tenant that the server has accepted and works for. The inner error says what it did instead.
+/// Records a tenant that the server has accepted and works for. The inner error says what it did
+/// instead.
 async fn confirm(
     world: &mut World,
     server: &Server,
@@ -106,7 +107,8 @@ async fn confirm(
     Ok(Ok(()))
 }
 
-/// An answer that does not show the tenant's backend proves something only if an unknown tenant gets an error.
+/// An answer that does not show the tenant's backend proves something only if an unknown tenant
+/// gets an error.
 async fn expected_without_text(
     world: &mut World,
     server: &Server,
@@ -168,7 +170,8 @@ fn has_warned(world: &World, Attempt { server, tenant, answer }: &Attempt) -> bo
 }
 
 declare!(the_tenant_is_registered: StartsBackend);
-/// Registers a tenant at `postgres`, `minio` or `pdf-generator`. In all these steps, `MCP` stands for each server that can run.
+/// Registers a tenant at `postgres`, `minio` or `pdf-generator`. In all these steps, `MCP` stands
+/// for each server that can run.
 #[given(expr = "the tenant {string} is registered at the {string} server")]
 #[when(expr = "the tenant {string} is registered at the {string} server")]
 async fn the_tenant_is_registered(world: &mut World, tenant: String, server: String) -> Step {
@@ -176,7 +179,8 @@ async fn the_tenant_is_registered(world: &mut World, tenant: String, server: Str
 }
 
 declare!(the_tenant_is_registered_with_the_text: StartsBackend);
-/// Registers a tenant with a text that later steps can check. It names the tenant's table or bucket, if it has one.
+/// Registers a tenant with a text that later steps can check. It names the tenant's table or
+/// bucket, if it has one.
 #[given(expr = "the tenant {string} is registered at the {string} server with the text {string}")]
 async fn the_tenant_is_registered_with_the_text(
     world: &mut World,
@@ -189,9 +193,8 @@ async fn the_tenant_is_registered_with_the_text(
 
 declare!(the_tenant_is_registered_with_much: StartsBackend);
 /// Registers a tenant with a long text full of quotes, emoji, control characters and shell syntax.
-#[when(
-    expr = "the tenant {string} is registered at the {string} server with 64 KiB of special characters"
-)]
+#[when(expr = "the tenant {string} is registered at the {string} server with 64 KiB of special \
+               characters")]
 async fn the_tenant_is_registered_with_much(
     world: &mut World,
     tenant: String,
@@ -203,9 +206,8 @@ async fn the_tenant_is_registered_with_much(
 
 declare!(the_tenant_is_registered_at_once: StartsBackend);
 /// Sends the registration to all three servers at the same time. Each must accept it.
-#[when(
-    expr = "the tenant {string} is registered at the {string}, {string} and {string} servers at once"
-)]
+#[when(expr = "the tenant {string} is registered at the {string}, {string} and {string} servers \
+               at once")]
 async fn the_tenant_is_registered_at_once(
     world: &mut World,
     tenant: String,
@@ -248,7 +250,8 @@ async fn the_tenant_is_registered_at_once(
 }
 
 declare!(a_client_tries_to_register_these: StartsBackend);
-/// Tries to register tenants with unusual names. Needs a table: a name, and how often it is repeated in the full name.
+/// Tries to register tenants with unusual names. Needs a table: a name, and how often it is
+/// repeated in the full name.
 #[when(expr = "a client tries to register these tenants at the {string} server")]
 async fn a_client_tries_to_register_these(
     world: &mut World,
@@ -288,8 +291,9 @@ async fn a_client_tries_to_register_these(
     Failure::all(failures)
 }
 
-/// For each registration of the earlier step: Redis must hold this tenant, or the server must have refused it and stored nothing.
-/// Fix: In the server's code, store a tenant if and only if its registration succeeds.
+/// For each registration of the earlier step: Redis must hold this tenant, or the server must have
+/// refused it and stored nothing. Fix: In the server's code, store a tenant if and only if its
+/// registration succeeds.
 #[then("each tenant is stored under its own name, or refused and not stored")]
 async fn each_is_kept_or_refused(world: &mut World) -> Step {
     let mut failures = Vec::new();
@@ -316,7 +320,8 @@ async fn each_is_kept_or_refused(world: &mut World) -> Step {
 }
 
 declare!(a_client_tries_to_register: StartsBackend);
-/// Sends a registration that the server may refuse. The tenant's database or object store is unreachable, unless a step gave it one.
+/// Sends a registration that the server may refuse. The tenant's database or object store is
+/// unreachable, unless a step gave it one.
 #[when(expr = "a client tries to register the tenant {string} at the {string} server")]
 async fn a_client_tries_to_register(world: &mut World, tenant: String, server: String) -> Step {
     world.state.get_mut::<Register>().last.clear();
@@ -351,7 +356,8 @@ async fn it_is_refused(world: &mut World, server: String, tenant: String) -> Ste
     the_server_knows_no_tenant(world, server, tenant).await
 }
 
-/// The server must have accepted the last registration with a warning that it is not saved, as while Redis is unavailable.
+/// The server must have accepted the last registration with a warning that it is not saved, as
+/// while Redis is unavailable.
 #[then("the server warns that the tenant is not stored yet")]
 async fn it_is_not_kept_yet(world: &mut World) -> Step {
     let attempts = last_attempts(world)?;
@@ -363,8 +369,9 @@ async fn it_is_not_kept_yet(world: &mut World) -> Step {
     }))
 }
 
-/// Redis must not hold the tenant of the last registration, and the server must have answered with an error or a warning.
-/// Fix: In the server's code, add a warning to the answer if Redis has not stored the tenant.
+/// Redis must not hold the tenant of the last registration, and the server must have answered with
+/// an error or a warning. Fix: In the server's code, add a warning to the answer if Redis has not
+/// stored the tenant.
 #[then("the caller learns that the tenant was not stored")]
 async fn the_caller_learns_that_it_was_not_stored(world: &mut World) -> Step {
     let mut failures = Vec::new();
@@ -378,8 +385,13 @@ async fn the_caller_learns_that_it_was_not_stored(world: &mut World) -> Step {
         if matches!(answer, Called::Done(_)) && !has_warned(world, &attempt) {
             failures.push(
                 server
-                    .violation(format!("{server} reports success although Redis has not stored {tenant:?}: {answer}"))
-                    .titled(&format!("{server} reports success although Redis has not stored {tenant:?}")),
+                    .violation(format!(
+                        "{server} reports success although Redis has not stored {tenant:?}: \
+                         {answer}"
+                    ))
+                    .titled(&format!(
+                        "{server} reports success although Redis has not stored {tenant:?}"
+                    )),
             );
             continue;
         }

@@ -34,7 +34,8 @@ async fn roll_out_servers(world: &mut World, changes: Vec<(Server, Map<String, V
                 json!({ "metadata": { "annotations": { "redis-conformance/restarted": uid } } });
             target.patch(&server.workload, &json!({ "spec": { "template": template } })).await?;
         } else {
-            // Not a patch: only `apply` gives host names the namespaces that they have on a cluster.
+            // Not a patch: only `apply` gives host names the namespaces that they have on a
+            // cluster.
             let mut workload = world.stage.with_one_replica(&server)?;
             let template = &mut workload.json["spec"]["template"];
             template["metadata"]["annotations"]["redis-conformance/reconfigured"] = uid.clone();
@@ -88,7 +89,8 @@ async fn the_server_is_killed(world: &mut World, server: String) -> Step {
 }
 
 declare!(the_server_is_restarted: InjectsFault);
-/// Ends an MCP server by SIGTERM, as `docker compose restart` does. The container restarts in the same pod.
+/// Ends an MCP server by SIGTERM, as `docker compose restart` does. The container restarts in the
+/// same pod.
 #[when(expr = "the {string} server is restarted")]
 async fn the_server_is_restarted(world: &mut World, server: String) -> Step {
     for server in server::running_servers(world, &server).await? {
@@ -103,7 +105,8 @@ async fn the_server_is_restarted(world: &mut World, server: String) -> Step {
     Ok(())
 }
 
-/// Asks for the variables that define a tenant, and suggests one for each argument of the registration.
+/// Asks for the variables that define a tenant, and suggests one for each argument of the
+/// registration.
 pub(super) fn unknown_environment(servers: &[Server]) -> Step<Failure> {
     let variable = |name: &str| words(name).join("_").to_uppercase();
     let mut sections = Vec::new();
@@ -123,10 +126,10 @@ pub(super) fn unknown_environment(servers: &[Server]) -> Step<Failure> {
 }
 
 declare!(the_server_has_a_tenant_in_its_environment: InjectsFault, StartsBackend);
-/// Adds a tenant to the server's environment, as `mcp.SERVER.environment` in the config file says, and waits for the new pod.
-#[when(
-    expr = "the {string} server is rolled out with the tenant {string} in its environment, with the text {string}"
-)]
+/// Adds a tenant to the server's environment, as `mcp.SERVER.environment` in the config file says,
+/// and waits for the new pod.
+#[when(expr = "the {string} server is rolled out with the tenant {string} in its environment, \
+               with the text {string}")]
 async fn the_server_has_a_tenant_in_its_environment(
     world: &mut World,
     server: String,

@@ -100,7 +100,8 @@ pub(super) fn needs_config(problem: &str, sections: &[(&Server, Vec<String>)]) -
     ))
 }
 
-/// No Service has the port that the documents give a server. That is a violation only if the server is in the manifests.
+/// No Service has the port that the documents give a server. That is a violation only if the server
+/// is in the manifests.
 pub(in crate::systems::mcp) fn missing_server(set: &ManifestSet, port: u64) -> Failure {
     let name = SERVERS
         .iter()
@@ -183,8 +184,9 @@ impl Stage {
         })
     }
 
-    /// The servers that [`EACH`] stands for, and the others. The user's own come before our examples, and the two that the documents describe in detail
-    /// before the third. If none can run, the first is returned, and starting it says why.
+    /// The servers that [`EACH`] stands for, and the others. The user's own come before our
+    /// examples, and the two that the documents describe in detail before the third. If none can
+    /// run, the first is returned, and starting it says why.
     fn testable_servers(&self) -> Step<(Vec<Server>, Vec<Server>)> {
         let mut all = Vec::new();
         for (name, ..) in SERVERS {
@@ -237,7 +239,8 @@ impl Stage {
         Ok(())
     }
 
-    /// Starts the server with this name if its own image is available, and returns whether it crashes.
+    /// Starts the server with this name if its own image is available, and returns whether it
+    /// crashes.
     pub(super) async fn crashes(&mut self, name: &str) -> Step<bool> {
         let server = self.find_server(name)?;
         if server.is_example
@@ -256,7 +259,8 @@ impl Stage {
         }
     }
 
-    /// Waits until the server has one pod, which is ready and is not the one with the uid `replaced`.
+    /// Waits until the server has one pod, which is ready and is not the one with the uid
+    /// `replaced`.
     pub(super) async fn ready_pod(
         &mut self,
         server: &Server,
@@ -277,7 +281,8 @@ impl Stage {
     }
 }
 
-/// The servers that a step's name stands for. They are started at their first use, and answer when this returns.
+/// The servers that a step's name stands for. They are started at their first use, and answer when
+/// this returns.
 pub(super) async fn running_servers(world: &mut World, name: &str) -> Step<Vec<Server>> {
     let (mut servers, others) = if name == EACH {
         world.stage.testable_servers()?
@@ -285,7 +290,11 @@ pub(super) async fn running_servers(world: &mut World, name: &str) -> Step<Vec<S
         (vec![world.stage.find_server(name)?], Vec::new())
     };
     for other in others.iter().filter(|server| server.kind != ServerKind::PdfGenerator) {
-        world.not_asked(other.to_string(), "is not tested: its image is not available; add it with `redis-conformance images load FILE`");
+        world.not_asked(
+            other.to_string(),
+            "is not tested: its image is not available; add it with `redis-conformance images \
+             load FILE`",
+        );
     }
     for server in servers
         .iter()
@@ -354,7 +363,8 @@ async fn find_endpoint(world: &mut World, server: &mut Server) -> Step {
     ))
 }
 
-/// Waits for an answer through the Service, which learns of a ready pod a moment later. The inner error is a rejection.
+/// Waits for an answer through the Service, which learns of a ready pod a moment later. The inner
+/// error is a rejection.
 async fn list_tools(world: &mut World, server: &Server) -> Step<Result<Vec<Tool>, (u16, String)>> {
     let client = world.client().await?;
     let wait = Until::within(world.stage.default_timeout()).every(Duration::from_millis(100));

@@ -29,7 +29,8 @@ const MAX_CALLS: usize = 50;
 /// A tenant under the key of another server.
 const STRANGER: &str = "stranger";
 
-/// A tenant as its server stores it. Entries that steps write are copies of one, since the documents do not name the fields.
+/// A tenant as its server stores it. Entries that steps write are copies of one, since the
+/// documents do not name the fields.
 struct Sample {
     id: String,
     json: String,
@@ -153,11 +154,10 @@ async fn write_stranger(world: &mut World, server: &Server, sample: &Sample) -> 
         .map(drop)
 }
 
-/// Reads this key in Redis. It must contain all data with which an earlier step registered the tenant.
-/// Fix: In the server's code, store all parameters as JSON under `{4}`, without an expiry.
-#[then(
-    expr = "database {int} holds the tenant {string} of the {string} server under {string}, with all its parameters"
-)]
+/// Reads this key in Redis. It must contain all data with which an earlier step registered the
+/// tenant. Fix: In the server's code, store all parameters as JSON under `{4}`, without an expiry.
+#[then(expr = "database {int} holds the tenant {string} of the {string} server under {string}, \
+               with all its parameters")]
 async fn the_database_holds_the_tenant(
     world: &mut World,
     database: u64,
@@ -172,8 +172,9 @@ async fn the_database_holds_the_tenant(
     Failure::all(failures)
 }
 
-/// The tenant's key must hold JSON with every value of its registration, under any names. Secrets may be encrypted.
-/// Fix: In the server's code, store every parameter of the registration as JSON, without an expiry.
+/// The tenant's key must hold JSON with every value of its registration, under any names. Secrets
+/// may be encrypted. Fix: In the server's code, store every parameter of the registration as JSON,
+/// without an expiry.
 #[then(expr = "the {string} server has stored the tenant {string} as JSON with all its parameters")]
 async fn the_tenant_is_stored_as_json(world: &mut World, server: String, tenant: String) -> Step {
     let mut failures = Vec::new();
@@ -203,7 +204,8 @@ async fn the_tenant_is_stored_in(
 }
 
 /// The tenant's key must be in database 0 for `postgres`, 1 for `minio` and 2 for `pdf-generator`.
-/// Fix: In the server's code, connect to `redis:6379` by default and write `mcp:SERVER:tenant:{2}` without an expiry.
+/// Fix: In the server's code, connect to `redis:6379` by default and write `mcp:SERVER:tenant:{2}`
+/// without an expiry.
 #[then(expr = "the {string} server has stored the tenant {string} in its own database")]
 async fn the_tenant_is_stored_in_its_own_database(
     world: &mut World,
@@ -221,7 +223,8 @@ async fn the_tenant_is_stored_in_its_own_database(
     Failure::all(failures)
 }
 
-/// Waits up to 30 seconds until the server has saved the tenant, for example after Redis was unavailable.
+/// Waits up to 30 seconds until the server has saved the tenant, for example after Redis was
+/// unavailable.
 #[then(expr = "Redis eventually has the tenant {string} of the {string} server")]
 async fn redis_has_the_tenant(world: &mut World, tenant: String, server: String) -> Step {
     for server in server::running_servers(world, &server).await? {
@@ -284,7 +287,8 @@ async fn the_server_stores_again(world: &mut World, server: String, seconds: u64
 }
 
 declare!(tenants_are_registered: StartsBackend);
-/// Registers tenants, and writes 5,000 unrelated keys and another server's tenant to the same database.
+/// Registers tenants, and writes 5,000 unrelated keys and another server's tenant to the same
+/// database.
 #[given(expr = "{int} tenants are registered at the {string} server, among other keys")]
 async fn tenants_are_registered(world: &mut World, count: u64, name: String) -> Step {
     for server in server::running_servers(world, &name).await? {
@@ -312,7 +316,8 @@ async fn tenants_are_registered(world: &mut World, count: u64, name: String) -> 
 }
 
 declare!(redis_holds_tenants: StartsBackend);
-/// Writes valid tenants directly to Redis, and damaged or foreign entries that the server must ignore.
+/// Writes valid tenants directly to Redis, and damaged or foreign entries that the server must
+/// ignore.
 #[given(expr = "Redis holds {int} tenants of the {string} server, and some invalid entries")]
 async fn redis_holds_tenants(world: &mut World, count: u64, server: String) -> Step {
     for server in server::running_servers(world, &server).await? {
@@ -349,9 +354,8 @@ async fn redis_holds_tenants(world: &mut World, count: u64, server: String) -> S
 
 declare!(another_server_writes: StartsBackend);
 /// Writes a tenant directly to Redis, as a second instance of the server would.
-#[when(
-    expr = "the tenant {string} of the {string} server is written to Redis by another server, with the text {string}"
-)]
+#[when(expr = "the tenant {string} of the {string} server is written to Redis by another server, \
+               with the text {string}")]
 async fn another_server_writes(
     world: &mut World,
     tenant: String,
@@ -365,8 +369,9 @@ async fn another_server_writes(
     Ok(())
 }
 
-/// The server must have the tenants of the earlier step in memory: each key is hidden during its call. At most 50 are called.
-/// Fix: In the server's code, load all keys with its own prefix at the start, and skip those that it cannot read.
+/// The server must have the tenants of the earlier step in memory: each key is hidden during its
+/// call. At most 50 are called. Fix: In the server's code, load all keys with its own prefix at the
+/// start, and skip those that it cannot read.
 #[then(expr = "the {string} server has these {int} tenants and no other")]
 async fn the_server_has_these_tenants(world: &mut World, server: String, count: usize) -> Step {
     world.premise(Premise::AtLeastOne("tenant"), count > 0);
@@ -396,7 +401,8 @@ async fn the_server_has_these_tenants(world: &mut World, server: String, count: 
             let not_loaded = |seen| {
                 server
                     .violation(format!(
-                        "{server} did not load {tenant:?} at its start. With the key hidden: {seen}"
+                        "{server} did not load {tenant:?} at its start. With the key hidden: \
+                         {seen}"
                     ))
                     .titled(&format!("{server} did not load {tenant:?} at its start"))
             };

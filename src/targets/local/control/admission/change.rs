@@ -81,7 +81,8 @@ pub(in super::super) fn check(before: &Value, after: &Value, store: &Store) -> R
     refusal.map_or(Ok(()), Err)
 }
 
-/// Whether two values are equal to the API server, which compares amounts by size and does not store most empty values.
+/// Whether two values are equal to the API server, which compares amounts by size and does not
+/// store most empty values.
 fn same(one: &Value, other: &Value) -> bool {
     meaning(one, "", "") == meaning(other, "", "")
 }
@@ -119,7 +120,8 @@ fn stateful_set(before: &Value, after: &Value) -> Result<(), Refusal> {
     if same(&kept(before), &kept(after)) {
         return Ok(());
     }
-    let fields = "'replicas', 'ordinals', 'template', 'updateStrategy', 'revisionHistoryLimit', 'persistentVolumeClaimRetentionPolicy' and 'minReadySeconds'";
+    let fields = "'replicas', 'ordinals', 'template', 'updateStrategy', 'revisionHistoryLimit', \
+                  'persistentVolumeClaimRetentionPolicy' and 'minReadySeconds'";
     Err(invalid(
         after,
         "/spec",
@@ -157,7 +159,10 @@ fn pod(before: &Value, after: &Value) -> Result<(), Refusal> {
     {
         return Ok(());
     }
-    let fields = "`spec.containers[*].image`,`spec.initContainers[*].image`,`spec.activeDeadlineSeconds`,`spec.tolerations` (only additions to existing tolerations),`spec.terminationGracePeriodSeconds` (allow it to be set to 1 if it was previously negative)";
+    let fields = "`spec.containers[*].image`,`spec.initContainers[*].image`,`spec.\
+                  activeDeadlineSeconds`,`spec.tolerations` (only additions to existing \
+                  tolerations),`spec.terminationGracePeriodSeconds` (allow it to be set to 1 if \
+                  it was previously negative)";
     Err(invalid(
         after,
         "/spec",
@@ -187,7 +192,8 @@ fn claim(before: &Value, after: &Value, store: &Store) -> Result<(), Refusal> {
     if !same(&others(before), &others(after))
         || (size(before) != size(after) && text(before, "/status/phase") != "Bound")
     {
-        let words = "spec is immutable after creation except resources.requests and volumeAttributesClassName for bound claims";
+        let words = "spec is immutable after creation except resources.requests and \
+                     volumeAttributesClassName for bound claims";
         return Err(invalid(after, "/spec", format!("Forbidden: {words}")));
     }
     let capacity = Quantity::of(&before["status"]["capacity"]["storage"]).unwrap_or_default();
@@ -208,7 +214,8 @@ fn claim(before: &Value, after: &Value, store: &Store) -> Result<(), Refusal> {
     {
         return Ok(());
     }
-    let words = "only dynamically provisioned pvc can be resized and the storageclass that provisions the pvc must support resize";
+    let words = "only dynamically provisioned pvc can be resized and the storageclass that \
+                 provisions the pvc must support resize";
     Err(forbidden(after, words))
 }
 

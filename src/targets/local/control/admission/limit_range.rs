@@ -1,4 +1,5 @@
-//! Applies the LimitRanges of a namespace to its pods and claims, as the LimitRanger admission plugin does.
+//! Applies the LimitRanges of a namespace to its pods and claims, as the LimitRanger admission
+//! plugin does.
 
 use super::super::{
     json::{self, list, map, text},
@@ -92,7 +93,8 @@ fn amounts(owner: &Value, field: &str) -> Amounts {
     amounts_at(owner, &format!("/resources/{field}"))
 }
 
-/// The most that a pod needs at any time. Init containers run one by one, beside the sidecars that started before them.
+/// The most that a pod needs at any time. Init containers run one by one, beside the sidecars that
+/// started before them.
 pub(super) fn pod_total(pod: &Value, field: &str) -> Amounts {
     let init = list(pod, "/spec/initContainers")
         .iter()

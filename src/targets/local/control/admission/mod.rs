@@ -1,4 +1,5 @@
-//! Refuses objects and changes in the API server's words: what an object must be stands in `src/manifest/object/refusal/`, what may change in `change`.
+//! Refuses objects and changes in the API server's words: what an object must be stands in
+//! `src/manifest/object/refusal/`, what may change in `change`.
 
 mod change;
 pub(super) mod limit_range;
@@ -22,7 +23,8 @@ pub(super) fn check_new(object: &Value) -> Result<(), Refusal> {
         .map_or(Ok(()), |refusal| Err(Refusal::Invalid(refusal)))
 }
 
-/// Our client pods are not part of what is tested, so the limits of a namespace neither stop nor count them.
+/// Our client pods are not part of what is tested, so the limits of a namespace neither stop nor
+/// count them.
 pub(super) fn is_client(pod: &Value) -> bool {
     text(pod, "/spec/containers/0/image") == CLIENT_IMAGE
 }

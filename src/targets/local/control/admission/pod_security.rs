@@ -16,12 +16,14 @@ const BOTH: &[&str] = &["baseline", "restricted"];
 const BASELINE: &[&str] = &["baseline"];
 const RESTRICTED: &[&str] = &["restricted"];
 
-const CAPABILITIES: &str = "AUDIT_WRITE CHOWN DAC_OVERRIDE FOWNER FSETID KILL MKNOD NET_BIND_SERVICE SETFCAP SETGID SETPCAP SETUID SYS_CHROOT";
+const CAPABILITIES: &str = "AUDIT_WRITE CHOWN DAC_OVERRIDE FOWNER FSETID KILL MKNOD \
+                            NET_BIND_SERVICE SETFCAP SETGID SETPCAP SETUID SYS_CHROOT";
 const VOLUMES: &str =
     "configMap csi downwardAPI emptyDir ephemeral image persistentVolumeClaim projected secret";
 const SYSCTLS: &str = "kernel.shm_rmid_forced net.ipv4.ip_local_port_range net.ipv4.ip_local_reserved_ports \
-    net.ipv4.ip_unprivileged_port_start net.ipv4.ping_group_range net.ipv4.tcp_fin_timeout net.ipv4.tcp_keepalive_intvl \
-    net.ipv4.tcp_keepalive_probes net.ipv4.tcp_keepalive_time net.ipv4.tcp_rmem net.ipv4.tcp_syncookies net.ipv4.tcp_wmem";
+     net.ipv4.ip_unprivileged_port_start net.ipv4.ping_group_range net.ipv4.tcp_fin_timeout \
+     net.ipv4.tcp_keepalive_intvl net.ipv4.tcp_keepalive_probes net.ipv4.tcp_keepalive_time \
+     net.ipv4.tcp_rmem net.ipv4.tcp_syncookies net.ipv4.tcp_wmem";
 
 /// One control of the Pod Security Standards.
 pub(in super::super) struct Control {
@@ -217,7 +219,8 @@ fn adds_beyond(container: &Value, allowed: &str) -> bool {
         .any(|name| !is_among(allowed, name))
 }
 
-/// Whether the part has a wrong value of its own, or is a container without one in a pod without one.
+/// Whether the part has a wrong value of its own, or is a container without one in a pod without
+/// one.
 fn lacks(pod: &Value, part: &Value, at: &str, is_right: fn(&Value) -> bool) -> bool {
     part.pointer(at).map_or_else(|| has(part, "/name") && !has(pod, at), |value| !is_right(value))
 }

@@ -1,4 +1,5 @@
-//! Holds objects to the ResourceQuotas of their namespace. It counts only what the run has applied, so a real namespace is at least as full.
+//! Holds objects to the ResourceQuotas of their namespace. It counts only what the run has applied,
+//! so a real namespace is at least as full.
 
 use super::{
     super::{
@@ -64,7 +65,8 @@ pub(in super::super) fn check(store: &Store, object: &Value) -> Result<(), Refus
             return Err(forbidden(
                 object,
                 format!(
-                    "exceeded quota: {name}, requested: {requested}, used: {used}, limited: {limited}"
+                    "exceeded quota: {name}, requested: {requested}, used: {used}, limited: \
+                     {limited}"
                 ),
             ));
         }
@@ -101,7 +103,8 @@ fn covers(quota: &Value, object: &Value) -> bool {
         && list(quota, "/spec/scopeSelector/matchExpressions").iter().all(meets)
 }
 
-/// Under a quota of CPU or memory, each container must state its own: `limits.memory for: exporter,redis`.
+/// Under a quota of CPU or memory, each container must state its own:
+/// `limits.memory for: exporter,redis`.
 fn unstated(pod: &Value, resource: &str) -> Option<String> {
     let (field, name) = resource.split_once('.').unwrap_or(("requests", resource));
     let containers = list(pod, "/spec/containers").iter().chain(list(pod, "/spec/initContainers"));

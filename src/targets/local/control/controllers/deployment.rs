@@ -17,7 +17,8 @@ use std::{sync::Arc, time::Duration};
 const SOURCE: &str = "deployment-controller";
 const HASH: &str = "pod-template-hash";
 const REVISION: &str = "/metadata/annotations/deployment.kubernetes.io~1revision";
-/// A kubelet takes about a second to report a new container. Timestamps have whole seconds, so this waits one to two.
+/// A kubelet takes about a second to report a new container. Timestamps have whole seconds, so this
+/// waits one to two.
 const KUBELET_LAG_SECONDS: i64 = 2;
 
 pub(super) fn reconcile(context: &Context<'_>, deployment: &Value) {
@@ -95,7 +96,8 @@ fn roll(
     }
 }
 
-/// How much longer a cluster would leave the old pods running. By then a new Redis has loaded a volume that the old one still writes.
+/// How much longer a cluster would leave the old pods running. By then a new Redis has loaded a
+/// volume that the old one still writes.
 fn kubelet_lag(context: &Context<'_>, new: &Value) -> Option<Duration> {
     let volumes = new["spec"]["template"]["spec"]["volumes"].as_array()?;
     volumes.iter().find(|volume| {

@@ -1,4 +1,5 @@
-//! Budgets: how many of the pods that they select are healthy, and how many may be taken away on purpose.
+//! Budgets: how many of the pods that they select are healthy, and how many may be taken away on
+//! purpose.
 
 use super::{
     super::{
@@ -50,14 +51,16 @@ pub(in super::super) struct Standing {
 }
 
 impl Standing {
-    /// As the disruption controller reckons: <https://kubernetes.io/docs/tasks/run-application/configure-pdb/>. A share is rounded up.
+    /// As the disruption controller reckons:
+    /// <https://kubernetes.io/docs/tasks/run-application/configure-pdb/>. A share is rounded up.
     pub(in super::super) fn of(store: &Store, budget: &Value) -> Self {
         let selected = selected(store, budget);
         let healthy = count(
             selected.iter().filter(|pod| pods::is_ready(pod) && !pods::is_terminating(pod)).count(),
         );
         let asked = |field: &str| budget["spec"].get(field).filter(|value| !value.is_null());
-        // What has no scale cannot be reckoned, and neither can a budget that asks for nothing: then no pod may go.
+        // What has no scale cannot be reckoned, and neither can a budget that asks for nothing:
+        // then no pod may go.
         let scale = scale(store, &selected).unwrap_or(0);
         let share = |asked: &Value| rollout::share(asked, scale, true).unwrap_or(0);
         let (expected, desired) = match (asked("maxUnavailable"), asked("minAvailable")) {
@@ -91,8 +94,9 @@ fn selected(store: &Store, budget: &Value) -> Vec<Arc<Value>> {
         .collect()
 }
 
-/// As many pods as their controllers are to have: a ReplicaSet's own, or those of the Deployment above it. `None` where a pod has no
-/// controller, or one without a number of replicas, as a DaemonSet.
+/// As many pods as their controllers are to have: a ReplicaSet's own, or those of the Deployment
+/// above it. `None` where a pod has no controller, or one without a number of replicas, as a
+/// DaemonSet.
 fn scale(store: &Store, selected: &[Arc<Value>]) -> Option<i64> {
     let mut scales = BTreeMap::new();
     for pod in selected {

@@ -1,4 +1,5 @@
-//! The controllers of one cluster: pure functions that reconcile the store towards what was asked for.
+//! The controllers of one cluster: pure functions that reconcile the store towards what was asked
+//! for.
 
 mod claims;
 mod daemon_set;

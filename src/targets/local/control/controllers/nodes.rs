@@ -1,4 +1,5 @@
-//! Nodes that stopped posting: marked, tainted, and their pods sent away when their tolerations end.
+//! Nodes that stopped posting: marked, tainted, and their pods sent away when their tolerations
+//! end.
 
 use super::{
     super::{
@@ -96,7 +97,8 @@ fn evict(context: &Context<'_>, node: &Value) {
         {
             let borne = taint::tolerates(pod, taint);
             if text(taint, "/key") == OUT_OF_SERVICE && borne.is_none() && !holds(node, "Ready") {
-                // The operator vouches that the node is off: its pods are let go without a kubelet's word.
+                // The operator vouches that the node is off: its pods are let go without a
+                // kubelet's word.
                 pods::delete(context.store, pod, Some(0));
                 continue;
             }

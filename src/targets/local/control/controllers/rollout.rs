@@ -12,7 +12,8 @@ pub(super) struct Limits {
 }
 
 impl Limits {
-    /// From `maxSurge` (rounded up) and `maxUnavailable` (rounded down); both zero would never move, so one may then be missing.
+    /// From `maxSurge` (rounded up) and `maxUnavailable` (rounded down); both zero would never
+    /// move, so one may then be missing.
     pub(super) fn of(replicas: i64, strategy: &Value) -> Self {
         if strategy["type"] == "Recreate" {
             return Self { surge: 0, unavailable: replicas };
@@ -60,7 +61,8 @@ pub(super) fn new_size(replicas: i64, limits: Limits, new: i64, old: i64) -> i64
     if room <= 0 { new } else { new + room.min(replicas - new) }
 }
 
-/// The sizes of the old sets (oldest first) after one step down: the unhealthy go first, then as many as availability leaves.
+/// The sizes of the old sets (oldest first) after one step down: the unhealthy go first, then as
+/// many as availability leaves.
 pub(super) fn old_sizes(replicas: i64, limits: Limits, new: Set, old: &[Set]) -> Vec<i64> {
     let mut sizes: Vec<i64> = old.iter().map(|set| set.wanted).collect();
     let all: i64 = new.wanted + sizes.iter().sum::<i64>();

@@ -1,4 +1,5 @@
-//! StatefulSets: pods with an ordinal, a name and claims of their own, in order unless they are `Parallel`.
+//! StatefulSets: pods with an ordinal, a name and claims of their own, in order unless they are
+//! `Parallel`.
 
 use super::{
     super::{

@@ -47,7 +47,8 @@ pub(super) fn start_counting(server: &mut dyn Server, quota: &Value) {
     server.control(quota, &json!({ "status": { "hard": quota["spec"]["hard"], "used": used } }));
 }
 
-/// One for each request. `ok` is followed by the defaults that differ from those of the kind's plain object; `!` marks one that is missing.
+/// One for each request. `ok` is followed by the defaults that differ from those of the kind's
+/// plain object; `!` marks one that is missing.
 pub(super) fn answers(server: &mut dyn Server, cases: &Cases) -> Vec<String> {
     let (mut answers, mut usual) =
         (Vec::<String>::new(), BTreeMap::<&str, BTreeSet<String>>::new());
@@ -94,7 +95,8 @@ fn bind(server: &mut dyn Server, claim: &Value) {
     }
 }
 
-/// `pointer=value` for each field that the server added, changed or dropped. `~` is the spec of a pod.
+/// `pointer=value` for each field that the server added, changed or dropped. `~` is the spec of a
+/// pod.
 fn defaults(cases: &Cases, sent: &Value, stored: &Value) -> Vec<String> {
     let [sent, stored] = [sent, stored].map(|object| {
         let mut found = BTreeMap::new();
@@ -150,7 +152,8 @@ pub(super) fn field(name: &str) -> String {
     without(name, "[", ']').replace("template.metadata", "template")
 }
 
-/// The field that the real server refuses too, if ours is that one, or above it, or below it. A refusal without fields has an empty one.
+/// The field that the real server refuses too, if ours is that one, or above it, or below it. A
+/// refusal without fields has an empty one.
 pub(super) fn shared_field<'r>(ours: &str, real: &'r str) -> Option<&'r str> {
     if real == MALFORMED
         || real.strip_prefix("forbidden ") == Some(without(ours, " (", ')').as_str())

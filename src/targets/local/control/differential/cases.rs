@@ -10,7 +10,8 @@ use std::{env, fs, path::PathBuf};
 
 /// One `apply`.
 pub(super) struct Request {
-    /// `resources StatefulSet c1 plain`: the topic, the kind, the case's choice or mistake, and what this request sends.
+    /// `resources StatefulSet c1 plain`: the topic, the kind, the case's choice or mistake, and
+    /// what this request sends.
     pub(super) title: String,
     pub(super) object: Value,
     pub(super) is_mistake: bool,
@@ -55,7 +56,8 @@ impl Cases {
                     {
                         let base = plain(&file, topic, kind);
                         let varied = varied(&base, topic, patch);
-                        // A creation, an update that takes the patch away, and one that brings it back.
+                        // A creation, an update that takes the patch away, and one that brings it
+                        // back.
                         let mut steps = vec![
                             ("new".to_owned(), varied.clone()),
                             ("plain".to_owned(), base),
@@ -81,7 +83,8 @@ impl Cases {
         random::hash(&sent.map(Value::to_string).collect::<String>())
     }
 
-    /// One of the items. It depends on the seed and the salt only, so a new patch leaves most other cases as they are.
+    /// One of the items. It depends on the seed and the salt only, so a new patch leaves most other
+    /// cases as they are.
     fn pick<'i, T>(&self, items: &'i [T], salt: &str) -> Option<&'i T> {
         let number: usize = random::hash(&format!("{} {salt}", self.seed))
             .bytes()

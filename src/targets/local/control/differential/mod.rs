@@ -1,6 +1,8 @@
-//! Sends the same creations and updates to our API server and to the real one, and compares the answers and the defaults.
+//! Sends the same creations and updates to our API server and to the real one, and compares the
+//! answers and the defaults.
 //!
-//! The real one's answers are recorded in `fixtures/apiserver/answers.tsv`. To record them again, and to try another seed:
+//! The real one's answers are recorded in `fixtures/apiserver/answers.tsv`. To record them again,
+//! and to try another seed:
 //!
 //! ```text
 //! UPDATE=1 cargo test --lib differential -- --ignored
@@ -24,7 +26,8 @@ const RECORD: &str = "UPDATE=1 cargo test --lib differential -- --ignored";
 const SEED: u64 = 1;
 
 /// The calls that refuse an object.
-const REFUSING: &str = "refuse refuse_as required needed forbidden invalid duplicate one_of not_negative port port_name name";
+const REFUSING: &str = "refuse refuse_as required needed forbidden invalid duplicate one_of \
+                        not_negative port port_name name";
 
 fn recorded(cases: &Cases) -> Vec<String> {
     let file = fs::read_to_string(fixture(RECORDED)).expect("the recorded answers");
@@ -66,7 +69,8 @@ fn our_answers_are_the_recorded_ones() {
     assert_agreement(&cases, &real);
 }
 
-/// A refusal blocks a change. So each line of the source that refuses must have met a request that the real server refuses for the same field.
+/// A refusal blocks a change. So each line of the source that refuses must have met a request that
+/// the real server refuses for the same field.
 #[test]
 fn the_real_server_confirms_every_refusal() {
     let cases = Cases::new(SEED);
@@ -110,7 +114,8 @@ fn the_real_server_confirms_every_refusal() {
     }
 }
 
-/// Adds `file:line` for each refusing call below a path. The files that define these calls are left out.
+/// Adds `file:line` for each refusing call below a path. The files that define these calls are left
+/// out.
 fn refusing_lines(path: &Path, found: &mut BTreeSet<String>) {
     if ["differential", "words.rs", "refusal/mod.rs", "admission/mod.rs"]
         .into_iter()

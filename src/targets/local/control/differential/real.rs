@@ -26,11 +26,14 @@ const LAST_APPLIED: &str =
 const APPLY: &str = "application/apply-patch+yaml";
 
 /// etcd listens on sockets in its folder.
-const ETCD: &str = "--data-dir=data --listen-client-urls=unix://client:0 --advertise-client-urls=unix://client:0 --enable-grpc-gateway=false \
-    --listen-peer-urls=unix://peer:0 --initial-advertise-peer-urls=unix://peer:0 --initial-cluster=default=unix://peer:0";
+const ETCD: &str = "--data-dir=data --listen-client-urls=unix://client:0 \
+                    --advertise-client-urls=unix://client:0 --enable-grpc-gateway=false \
+                    --listen-peer-urls=unix://peer:0 --initial-advertise-peer-urls=unix://peer:0 \
+                    --initial-cluster=default=unix://peer:0";
 const API_SERVER: &str = "--etcd-servers=unix://client:0 --bind-address=127.0.0.1 --advertise-address=127.0.0.1 \
-    --endpoint-reconciler-type=none --cert-dir=. --token-auth-file=users.csv --service-cluster-ip-range=10.96.0.0/12 --allow-privileged \
-    --service-account-issuer=test --service-account-key-file=accounts.key --service-account-signing-key-file=accounts.key";
+     --endpoint-reconciler-type=none --cert-dir=. --token-auth-file=users.csv \
+     --service-cluster-ip-range=10.96.0.0/12 --allow-privileged --service-account-issuer=test \
+     --service-account-key-file=accounts.key --service-account-signing-key-file=accounts.key";
 
 pub(super) struct Real {
     processes: Vec<Child>,
@@ -68,7 +71,8 @@ impl Real {
         real.spawn("kube-apiserver", &format!("{API_SERVER} --secure-port={port}"));
         real.wait_for("ok", "GET", "/readyz", &Value::Null).await;
 
-        // Admission reads quotas from a cache. This one is counted last, so all are in force once it is.
+        // Admission reads quotas from a cache. This one is counted last, so all are in force once
+        // it is.
         let metadata = json!({ "name": "last", "namespace": "last" });
         let quota = json!({ "apiVersion": "v1", "kind": "ResourceQuota", "metadata": metadata, "spec": { "hard": { "secrets": "0" } } });
         real.create(

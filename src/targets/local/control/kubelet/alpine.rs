@@ -1,4 +1,5 @@
-//! Gives the stand-in for an Alpine image the shell and tools of BusyBox. Without a BusyBox, imitates how its shell starts a server.
+//! Gives the stand-in for an Alpine image the shell and tools of BusyBox. Without a BusyBox,
+//! imitates how its shell starts a server.
 
 use super::super::{
     super::runtime::{ContainerSpec, Mount},
@@ -66,7 +67,8 @@ fn replaced_tools(store: &Store, pod: &Value, container: &Value) -> Option<Vec<&
     Some(shell::replaced_tools(&Index::of(&set), &container))
 }
 
-/// BusyBox's shell becomes the last command of `sh -c`, unless a line break follows it or a trap is set. Debian's shell never does.
+/// BusyBox's shell becomes the last command of `sh -c`, unless a line break follows it or a trap is
+/// set. Debian's shell never does.
 fn exec_last_command(command: &mut [String]) {
     let is_call = |words: &[String]| {
         words[0].rsplit('/').next() == Some("sh")

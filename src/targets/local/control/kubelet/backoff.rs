@@ -1,4 +1,5 @@
-//! How long a container that ended waits for its next start: at first not at all, then 10 s, doubled up to five minutes.
+//! How long a container that ended waits for its next start: at first not at all, then 10 s,
+//! doubled up to five minutes.
 
 use std::time::Duration;
 use tokio::time::Instant;

@@ -1,4 +1,5 @@
-//! Lets a container be ready before the delays of its probes have passed, and computes when a kubelet would have found it ready.
+//! Lets a container be ready before the delays of its probes have passed, and computes when a
+//! kubelet would have found it ready.
 
 use super::{
     super::{super::runtime::Running, json::text},
@@ -15,7 +16,8 @@ const FIRST_TRY: Duration = Duration::from_millis(100);
 const RAREST: Duration = Duration::from_secs(2);
 
 impl Worker {
-    /// Whether the container was made ready ahead of time. All its probes must pass, so that none is hidden which would kill it.
+    /// Whether the container was made ready ahead of time. All its probes must pass, so that none
+    /// is hidden which would kill it.
     pub(super) async fn becomes_ready_early(
         &self,
         spec: &Value,

@@ -1,4 +1,5 @@
-//! A container's environment: Services that are there, ConfigMaps, Secrets, fields and plain values.
+//! A container's environment: Services that are there, ConfigMaps, Secrets, fields and plain
+//! values.
 
 use super::{
     super::{
@@ -35,7 +36,8 @@ impl Environment {
     }
 }
 
-/// What the cluster gives a container beside its image's environment; the error is the kubelet's reason not to start it.
+/// What the cluster gives a container beside its image's environment; the error is the kubelet's
+/// reason not to start it.
 pub(super) fn of(store: &Store, pod: &Value, container: &Value) -> Result<Environment, String> {
     let namespace = text(pod, "/metadata/namespace");
     let services = services(store, namespace, pod["spec"]["enableServiceLinks"] != false);
@@ -125,7 +127,8 @@ fn referenced(
     Ok(None)
 }
 
-/// The variables that Kubernetes sets for existing Services: `REDIS_SERVICE_HOST`, `REDIS_PORT=tcp://…`.
+/// The variables that Kubernetes sets for existing Services: `REDIS_SERVICE_HOST`,
+/// `REDIS_PORT=tcp://…`.
 fn services(store: &Store, namespace: &str, links: bool) -> Environment {
     let mut environment = Environment::default();
     for service in store.list("Service", None) {

@@ -42,7 +42,8 @@ pub(super) fn field(pod: &Value, path: &str) -> Result<String, String> {
     })
 }
 
-/// The value of a `resourceFieldRef` for a container, which it may name itself; a missing limit, or one of zero, is what the node has.
+/// The value of a `resourceFieldRef` for a container, which it may name itself; a missing limit, or
+/// one of zero, is what the node has.
 pub(super) fn resource(
     pod: &Value,
     container: &Value,

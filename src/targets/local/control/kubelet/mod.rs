@@ -98,8 +98,8 @@ impl Kubelets {
         Self::power_off(&hit).await;
     }
 
-    /// Ends every pod, with nobody left to see in which order they go: pulling plugs would take the kernel tens of milliseconds. Returns
-    /// once no worker is left.
+    /// Ends every pod, with nobody left to see in which order they go: pulling plugs would take the
+    /// kernel tens of milliseconds. Returns once no worker is left.
     pub(super) async fn end(&self) {
         let all: Vec<Arc<PodRuntime>> =
             self.lock().values().map(|pod| pod.runtime.clone()).collect();

@@ -136,7 +136,8 @@ async fn exec(probe: &Value, running: &Running, limit: Duration) -> Found {
         )),
         // The engine could not start it: Kubernetes takes that for no answer at all.
         Err(error) => Found::Unknown(format!(
-            "failed to exec in container: failed to start exec: OCI runtime exec failed: exec failed: {error}"
+            "failed to exec in container: failed to start exec: OCI runtime exec failed: exec \
+             failed: {error}"
         )),
     }
 }
@@ -189,7 +190,8 @@ async fn http(handler: &Value, network: &Network, to: SocketAddr, limit: Duratio
         Ok(Ok((code, _))) => Found::Failure(format!("HTTP probe failed with statuscode: {code}")),
         Ok(Err(error)) => Found::Failure(format!("Get {url:?}: {error}")),
         Err(Elapsed { .. }) => Found::Failure(format!(
-            "Get {url:?}: context deadline exceeded (Client.Timeout exceeded while awaiting headers)"
+            "Get {url:?}: context deadline exceeded (Client.Timeout exceeded while awaiting \
+             headers)"
         )),
     }
 }

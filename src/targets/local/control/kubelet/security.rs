@@ -43,7 +43,8 @@ pub(super) fn user(pod: &Value, container: &Value, image: &OfImage<'_>) -> Resul
         }
         None if let Some(name) = image.name.filter(|_| non_root) => {
             return Err(format!(
-                "container has runAsNonRoot and image has non-numeric user ({name}), cannot verify user is non-root {}",
+                "container has runAsNonRoot and image has non-numeric user ({name}), cannot \
+                 verify user is non-root {}",
                 who()
             ));
         }
@@ -124,7 +125,10 @@ mod tests {
         assert_eq!(user(&json!({}), &container(false), &image), Ok((999, 999, vec![])));
         let refused = user(&json!({}), &container(true), &image).expect_err("refused");
         assert!(
-            refused.starts_with("container has runAsNonRoot and image has non-numeric user (redis), cannot verify user is non-root"),
+            refused.starts_with(
+                "container has runAsNonRoot and image has non-numeric user (redis), cannot verify \
+                 user is non-root"
+            ),
             "{refused}"
         );
     }

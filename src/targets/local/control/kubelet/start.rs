@@ -21,7 +21,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// The specification of a container; `pod` is as it is now, its address included. The error is the kubelet's `CreateContainerConfigError`.
+/// The specification of a container; `pod` is as it is now, its address included. The error is the
+/// kubelet's `CreateContainerConfigError`.
 pub(super) fn specification(
     store: &Store,
     cluster: &str,
@@ -56,7 +57,8 @@ pub(super) fn specification(
     if single {
         user = (0, 0, Vec::new());
     }
-    // Only what the manifests give is filled in: `$(HOSTNAME)` and the image's own variables stay as they are written.
+    // Only what the manifests give is filled in: `$(HOSTNAME)` and the image's own variables stay
+    // as they are written.
     let given = environment::of(store, pod, container)?;
     let hostname = hostname(pod);
     let guard = Guard::default();
@@ -150,7 +152,8 @@ pub(super) fn hostname(pod: &Value) -> String {
     name.chars().take(63).collect::<String>().trim_end_matches(['-', '.']).to_owned()
 }
 
-/// The file of the service account from which scripts read their namespace. There is no token beside it, since pods reach no API server.
+/// The file of the service account from which scripts read their namespace. There is no token
+/// beside it, since pods reach no API server.
 fn namespace_file(store: &Store, pod: &Value) -> Option<(&'static str, String)> {
     let namespace = text(pod, "/metadata/namespace");
     let account =
@@ -172,7 +175,8 @@ fn network_files(pod: &Value, hostname: &str) -> [(&'static str, String); 3] {
         format!("{hostname}.{subdomain}.{namespace}.svc.cluster.local\t{hostname}")
     };
     let mut hosts = format!(
-        "# Kubernetes-managed hosts file.\n127.0.0.1\tlocalhost\n::1\tlocalhost ip6-localhost ip6-loopback\n{}\t{own}\n",
+        "# Kubernetes-managed hosts file.\n127.0.0.1\tlocalhost\n::1\tlocalhost ip6-localhost \
+         ip6-loopback\n{}\t{own}\n",
         text(pod, "/status/podIP")
     );
     for alias in list(pod, "/spec/hostAliases") {
@@ -233,7 +237,8 @@ mod tests {
         let pod = json!({ "metadata": { "namespace": "n" }, "spec": { "dnsConfig": config } });
         assert_eq!(
             resolver(&pod),
-            "search n.svc.cluster.local svc.cluster.local cluster.local example.org\nnameserver 10.96.0.10\noptions ndots:1\n"
+            "search n.svc.cluster.local svc.cluster.local cluster.local example.org\nnameserver \
+             10.96.0.10\noptions ndots:1\n"
         );
     }
 

@@ -60,8 +60,9 @@ impl Worker {
 
     /// Whether a probe without delay succeeds at its first looks, whose failures do not count.
     ///
-    /// A kubelet's first look comes with its first report of the running container, some time within a second of the start; looking
-    /// early and ever less often within that second finds a Redis that needs 15 ms without waiting for a whole period.
+    /// A kubelet's first look comes with its first report of the running container, some time
+    /// within a second of the start; looking early and ever less often within that second finds a
+    /// Redis that needs 15 ms without waiting for a whole period.
     async fn succeeds_early(
         &self,
         spec: &Value,
@@ -209,7 +210,8 @@ impl Worker {
     }
 }
 
-/// Waits for the next run of a probe. A container that became ready `early` counts as older than all delays.
+/// Waits for the next run of a probe. A container that became ready `early` counts as older than
+/// all delays.
 async fn tick(next: Instant, rhythm: Rhythm, early: &CancellationToken) {
     let left = || next.saturating_duration_since(Instant::now());
     early.run_until_cancelled(pause(left())).await;

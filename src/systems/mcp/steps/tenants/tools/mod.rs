@@ -65,7 +65,8 @@ impl Invocation {
             .collect()
     }
 
-    /// The same with the other spelling of an object store's address. No schema says whether it starts with `http://`.
+    /// The same with the other spelling of an object store's address. No schema says whether it
+    /// starts with `http://`.
     pub(super) fn with_other_endpoint(&self) -> Option<Self> {
         let text = Value::Object(self.arguments.clone()).to_string();
         let (from, to) = [("\"{endpoint}\"", "\"{url}\""), ("\"{url}\"", "\"{endpoint}\"")]

@@ -17,7 +17,8 @@ pub(in super::super) const NO_PROVISIONER: &str = "kubernetes.io/no-provisioner"
 const DEFAULT: &str = "/metadata/annotations/storageclass.kubernetes.io~1is-default-class";
 const OLD_DEFAULT: &str = "/metadata/annotations/storageclass.beta.kubernetes.io~1is-default-class";
 
-/// The class that a claim names; `None` where it names none, the empty one, or one that is not there.
+/// The class that a claim names; `None` where it names none, the empty one, or one that is not
+/// there.
 pub(super) fn of(store: &Store, claim: &Value) -> Option<Arc<Value>> {
     store.get(&key_of("StorageClass", "", text(claim, "/spec/storageClassName")))
 }

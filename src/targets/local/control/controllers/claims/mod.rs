@@ -1,4 +1,5 @@
-//! Claims find a volume that is there or get one made by their class; what is given up is reclaimed.
+//! Claims find a volume that is there or get one made by their class; what is given up is
+//! reclaimed.
 
 mod classes;
 mod provision;
@@ -61,7 +62,8 @@ pub(super) fn reconcile(context: &Context<'_>) {
     }
 }
 
-/// Whether a pod still holds the claim: every one that was scheduled and is there, completed or not.
+/// Whether a pod still holds the claim: every one that was scheduled and is there, completed or
+/// not.
 fn is_used(context: &Context<'_>, claim: &Value) -> bool {
     let name = text(claim, "/metadata/name");
     context.store.list("Pod", Some(text(claim, "/metadata/namespace"))).iter().any(|pod| {
@@ -173,7 +175,8 @@ fn marry(context: &Context<'_>, claim: &Value, volume: &Value) {
     });
 }
 
-/// Expands the volume of a claim that asks for more, where its class has a resizer; whether it may ask at all was admission's business.
+/// Expands the volume of a claim that asks for more, where its class has a resizer; whether it may
+/// ask at all was admission's business.
 fn grow(context: &Context<'_>, claim: &Value) {
     let request = &claim["spec"]["resources"]["requests"]["storage"];
     let has = size(claim, "/status/capacity/storage").unwrap_or_default();

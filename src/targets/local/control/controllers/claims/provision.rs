@@ -41,7 +41,9 @@ pub(super) fn provision(context: &Context<'_>, claim: &Value, class: &Value, sel
         LOCAL_PATH | DISK => {}
         other => {
             let words = format!(
-                "Waiting for a volume to be created either by the external provisioner '{other}' or manually by the system administrator. If volume creation is delayed, please verify that the provisioner is running and correctly registered."
+                "Waiting for a volume to be created either by the external provisioner '{other}' \
+                 or manually by the system administrator. If volume creation is delayed, please \
+                 verify that the provisioner is running and correctly registered."
             );
             return record_event(context, claim, Level::Normal, "ExternalProvisioning", &words);
         }
@@ -62,7 +64,8 @@ pub(super) fn provision(context: &Context<'_>, claim: &Value, class: &Value, sel
         "status": { "phase": "Available" }
     });
     if provisioner == DISK {
-        // A file system of its own, as on a cloud's disk: owned by root, and fsGroup is applied to it.
+        // A file system of its own, as on a cloud's disk: owned by root, and fsGroup is applied to
+        // it.
         let mode = class["parameters"].get("mode").cloned().unwrap_or(json!("0755"));
         volume["spec"]["csi"] = json!({ "driver": DISK, "volumeHandle": name, "fsType": "ext4", "volumeAttributes": { "mode": mode } });
     } else {

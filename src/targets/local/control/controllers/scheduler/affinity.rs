@@ -24,7 +24,8 @@ impl World<'_> {
             .map(|node| &**node)
     }
 
-    /// Pods on nodes of the same domain that the term chooses; `None` where the node is in no such domain.
+    /// Pods on nodes of the same domain that the term chooses; `None` where the node is in no such
+    /// domain.
     fn in_domain(&self, owner: &Value, term: &Value, node: &Value) -> Option<usize> {
         let key = text(term, "/topologyKey");
         let domain = label(node, key)?;

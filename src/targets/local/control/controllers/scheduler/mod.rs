@@ -25,7 +25,8 @@ pub(super) fn reconcile(context: &Context<'_>) {
             && text(pod, "/spec/nodeName").is_empty()
             && pod["spec"]["schedulerName"] == SOURCE
     });
-    // Those for whom volumes were made come first: nobody else may take the place that they were made for.
+    // Those for whom volumes were made come first: nobody else may take the place that they were
+    // made for.
     pods.sort_by_cached_key(|pod| storage::promised(context, pod).is_none());
     for pod in pods {
         one(context, &pod);
@@ -124,9 +125,13 @@ fn place(context: &Context<'_>, pod: &Value, nodes: &[Arc<Value>]) -> Result<Str
         )
     });
     best.map(|node| name(node)).ok_or_else(|| {
-        let listed: Vec<String> = reasons.iter().map(|(reason, count)| format!("{count} {reason}")).collect();
+        let listed: Vec<String> =
+            reasons.iter().map(|(reason, count)| format!("{count} {reason}")).collect();
         let (all, listed) = (nodes.len(), listed.join(", "));
-        format!("{listed}. preemption: 0/{all} nodes are available: {all} Preemption is not helpful for scheduling.")
+        format!(
+            "{listed}. preemption: 0/{all} nodes are available: {all} Preemption is not helpful \
+             for scheduling."
+        )
     })
 }
 
@@ -142,7 +147,8 @@ fn assumed(context: &Context<'_>, pod: Arc<Value>) -> Arc<Value> {
     }
 }
 
-/// Why the node itself does not take the pod: it is not schedulable or not selected, or its taints are not borne.
+/// Why the node itself does not take the pod: it is not schedulable or not selected, or its taints
+/// are not borne.
 pub(super) fn filter(pod: &Value, node: &Value) -> Option<String> {
     let unschedulable =
         json!({ "key": "node.kubernetes.io/unschedulable", "effect": "NoSchedule" });

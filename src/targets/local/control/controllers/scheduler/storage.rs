@@ -1,4 +1,5 @@
-//! The claims of a pod as the scheduler sees them: which nodes their volumes allow, and which are still to be made.
+//! The claims of a pod as the scheduler sees them: which nodes their volumes allow, and which are
+//! still to be made.
 
 use super::super::{
     super::{
@@ -31,7 +32,9 @@ pub(super) fn claims(context: &Context<'_>, pod: &Value) -> Result<Vec<Arc<Value
         if list(&claim, "/spec/accessModes").iter().any(|mode| mode == "ReadWriteOncePod")
             && taken(context, pod, &name)
         {
-            return Err("node has pod using PersistentVolumeClaim with the same name and ReadWriteOncePod access mode.".into());
+            return Err("node has pod using PersistentVolumeClaim with the same name and \
+                        ReadWriteOncePod access mode."
+                .into());
         }
         if claim["status"]["phase"] != "Bound" && !claims::waits_for_consumer(context, &claim) {
             return Err("pod has unbound immediate PersistentVolumeClaims.".into());
@@ -64,7 +67,8 @@ pub(super) fn filter(context: &Context<'_>, claims: &[Arc<Value>], node: &Value)
 
 /// Asks for the volumes that are made for their first consumer; whether all are there.
 pub(super) fn reserve(context: &Context<'_>, pod: &Value, node: &str) -> bool {
-    // One that has gone since the node was chosen: the pod waits for it, and gets an event in the next round.
+    // One that has gone since the node was chosen: the pod waits for it, and gets an event in the
+    // next round.
     let Ok(claims) = claims(context, pod) else { return false };
     let mut all = true;
     for claim in claims.iter().filter(|claim| claim["status"]["phase"] != "Bound") {

@@ -1,4 +1,5 @@
-//! Where the container of a Compose service differs from that of a pod: its files, its restart policy and the order of its start.
+//! Where the container of a Compose service differs from that of a pod: its files, its restart
+//! policy and the order of its start.
 
 use super::super::{
     super::{
@@ -29,7 +30,8 @@ const REMOVAL: Duration = Duration::from_mins(10);
 impl Worker {
     /// Whether the restart policy leaves the container stopped after this exit.
     ///
-    /// A failure is retried under any policy. Only so can a run tell a crash loop from a race at the start, and read the data afterwards.
+    /// A failure is retried under any policy. Only so can a run tell a crash loop from a race at
+    /// the start, and read the data afterwards.
     pub(super) fn policy_leaves_stopped(&self, exit_code: i32) -> bool {
         exit_code == 0 && self.docker_leaves_stopped(exit_code)
     }

@@ -29,11 +29,13 @@ use std::time::{Duration, SystemTime};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-/// The shortest time that a container gets to end after SIGTERM, as the kubelet's `minimumGracePeriodInSeconds`.
+/// The shortest time that a container gets to end after SIGTERM, as the kubelet's
+/// `minimumGracePeriodInSeconds`.
 const LEAST_GRACE: Duration = Duration::from_secs(2);
 
 const MEMORY_POLL: Duration = Duration::from_millis(50);
-/// So long after its start a container is polled more often, because an init container may end within one interval.
+/// So long after its start a container is polled more often, because an init container may end
+/// within one interval.
 const YOUNG: Duration = Duration::from_millis(500);
 
 impl Worker {
@@ -108,7 +110,8 @@ impl Worker {
         }
     }
 
-    /// Waits for the services that it depends on. A stop outlasts a reboot. `false` if the pod is stopped meanwhile.
+    /// Waits for the services that it depends on. A stop outlasts a reboot. `false` if the pod is
+    /// stopped meanwhile.
     async fn await_first_start(&self, name: &str, stop: &mut Stop) -> bool {
         tokio::select! {
             biased;
@@ -118,7 +121,8 @@ impl Worker {
         self.order_for(name).is_none() || self.await_order_to_start(name, stop).await
     }
 
-    /// Waits for the end of the back-off, unless there is an order for the container; `false` if the pod is stopped meanwhile.
+    /// Waits for the end of the back-off, unless there is an order for the container; `false` if
+    /// the pod is stopped meanwhile.
     async fn await_restart(
         &self,
         name: &str,
@@ -139,7 +143,8 @@ impl Worker {
         self.await_order_to_start(name, stop).await
     }
 
-    /// Keeps the container stopped and off the network until it is told to start; `false` if the pod is stopped meanwhile.
+    /// Keeps the container stopped and off the network until it is told to start; `false` if the
+    /// pod is stopped meanwhile.
     async fn await_order_to_start(&self, name: &str, stop: &mut Stop) -> bool {
         let container = self.reference(name);
         let is_start = |order: &Order| *order != Order::Stop;
@@ -184,7 +189,8 @@ impl Worker {
         }
     }
 
-    /// Waits as long as a container that keeps ending must; `false` where its pod is stopped meanwhile.
+    /// Waits as long as a container that keeps ending must; `false` where its pod is stopped
+    /// meanwhile.
     async fn back_off(
         &self,
         name: &str,
@@ -236,7 +242,9 @@ impl Worker {
             Ok(running) => running,
             Err(error) => {
                 let message = format!(
-                    "failed to create containerd task: failed to create shim task: OCI runtime create failed: runc create failed: unable to start container process: {error}: unknown"
+                    "failed to create containerd task: failed to create shim task: OCI runtime \
+                     create failed: runc create failed: unable to start container process: \
+                     {error}: unknown"
                 );
                 self.record_event(Level::Warning, "Failed", &format!("Error: {message}"));
                 self.change(name, |status| (status.restarts, status.id) = (restarts, id.clone()));
@@ -284,7 +292,8 @@ impl Worker {
         })
     }
 
-    /// Resolves when a container without a control group is above its limit in two polls, since a fork can distort one.
+    /// Resolves when a container without a control group is above its limit in two polls, since a
+    /// fork can distort one.
     async fn exceeds_memory_limit(&self, running: &Running) {
         let Some(limit) = running.unenforced_memory_limit() else {
             return std::future::pending().await;
@@ -391,7 +400,8 @@ impl Worker {
         }
     }
 
-    /// Stays with a process until it has ended: by itself, because a probe gave it up, or because its pod is stopped.
+    /// Stays with a process until it has ended: by itself, because a probe gave it up, or because
+    /// its pod is stopped.
     async fn accompany(
         &self,
         spec: &Value,

@@ -244,8 +244,8 @@ impl Worker {
         self.publish();
     }
 
-    /// A real node needs about a second to start a pod. Here it takes milliseconds, in which the pod that this one replaces
-    /// could not save what both keep on the same claim.
+    /// A real node needs about a second to start a pod. Here it takes milliseconds, in which the
+    /// pod that this one replaces could not save what both keep on the same claim.
     async fn let_others_save(&self) {
         let mut changes = self.cluster.store.state_changes();
         let started = pause(Duration::from_secs(1));
@@ -319,7 +319,8 @@ impl Worker {
         }
     }
 
-    /// Puts the pod on the network, and its policies into force before anything of it runs: they know it by its address.
+    /// Puts the pod on the network, and its policies into force before anything of it runs: they
+    /// know it by its address.
     async fn network(&self) -> Result<(), TargetError> {
         if self.sandbox.get().is_none() {
             let sandbox = self
@@ -337,7 +338,8 @@ impl Worker {
         self.cluster.enforce_policies().await
     }
 
-    /// A Compose container has its fixed address, or after a reboot or the order `Remove` the one that it had.
+    /// A Compose container has its fixed address, or after a reboot or the order `Remove` the one
+    /// that it had.
     fn wanted_address(&self) -> Option<Ipv4Addr> {
         let own = self
             .life
@@ -348,7 +350,8 @@ impl Worker {
         own.or_else(|| self.cluster.removals.take_address(&self.pod))
     }
 
-    /// Ends what is left and takes it off the machine; `ended` if the pod came to its end, not its node.
+    /// Ends what is left and takes it off the machine; `ended` if the pod came to its end, not its
+    /// node.
     async fn clear(&self, ended: bool) {
         self.runtime.end_all().await;
         if !ended {

@@ -1,5 +1,5 @@
-//! What a kubelet does for the volumes of a running pod from time to time: it renews the files of ConfigMaps and Secrets, and ends a pod whose
-//! emptyDir has grown beyond its limit.
+//! What a kubelet does for the volumes of a running pod from time to time: it renews the files of
+//! ConfigMaps and Secrets, and ends a pod whose emptyDir has grown beyond its limit.
 
 use super::{
     super::{security, volumes::Wanted},
@@ -41,7 +41,8 @@ impl Worker {
         }
     }
 
-    /// Writes the files of ConfigMaps and Secrets as they are now; of an object that is gone the old ones stay.
+    /// Writes the files of ConfigMaps and Secrets as they are now; of an object that is gone the
+    /// old ones stay.
     async fn renew_files(&self) {
         let (Some(pod), Some(made)) = (self.live_pod(), self.volumes.get()) else { return };
         let Ok(wanted) = volumes::wanted(&self.cluster.store, &self.cluster.options.name, &pod)

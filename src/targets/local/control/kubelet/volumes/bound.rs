@@ -1,4 +1,5 @@
-//! Gives Compose services one writable copy of each bound file or folder. It outlives their containers, as the original does.
+//! Gives Compose services one writable copy of each bound file or folder. It outlives their
+//! containers, as the original does.
 
 use super::super::super::{
     super::runtime::{Mount, storage},
@@ -61,7 +62,8 @@ pub(in super::super) fn mount_copies(
             continue;
         }
 
-        // An edit gives a new copy. The folder of a single file is never mounted, so no container can put a link in the file's place.
+        // An edit gives a new copy. The folder of a single file is never mounted, so no container
+        // can put a link in the file's place.
         let mut hasher = DefaultHasher::new();
         (namespace, path, single, object["data"].to_string()).hash(&mut hasher);
         let mode = volume["configMap"]["defaultMode"]
@@ -97,7 +99,8 @@ fn copy(cluster: &str, id: u64, files: &Map<String, Value>, mode: u32) -> io::Re
     Ok(folder)
 }
 
-/// A path of the host is taken to belong to the first user other than root that may write to it. It follows no link.
+/// A path of the host is taken to belong to the first user other than root that may write to it. It
+/// follows no link.
 fn give(folder: &Path, files: &Map<String, Value>, (user, group): (u32, u32)) -> io::Result<()> {
     if user == 0 || fs::metadata(folder)?.uid() != 0 {
         return Ok(());

@@ -1,4 +1,5 @@
-//! Volumes whose files come from the API: ConfigMap, Secret, downward API, and several of them projected into one.
+//! Volumes whose files come from the API: ConfigMap, Secret, downward API, and several of them
+//! projected into one.
 
 use super::super::{
     super::{
@@ -139,8 +140,9 @@ fn source(
     Ok(files)
 }
 
-/// Writes the files as the kubelet does: a directory of their own behind `..data`, and a link to each. Where they are there already, nothing happens;
-/// else the new ones take the place of the old at once.
+/// Writes the files as the kubelet does: a directory of their own behind `..data`, and a link to
+/// each. Where they are there already, nothing happens; else the new ones take the place of the old
+/// at once.
 pub(in super::super) fn write(
     volume: &Path,
     files: &[Content],

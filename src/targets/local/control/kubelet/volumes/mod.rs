@@ -1,4 +1,5 @@
-//! A pod's volumes as directories of this machine: made, filled, owned as the pod's security context asks.
+//! A pod's volumes as directories of this machine: made, filled, owned as the pod's security
+//! context asks.
 
 pub(super) mod bound;
 mod content;
@@ -45,7 +46,8 @@ pub(super) enum Wanted {
     Kept { name: String, mode: u32, group: bool, read_only: bool, is_ext4: bool },
 }
 
-/// What the pod's volumes must be, by name; the error is the kubelet's reason to wait, with the volume's name.
+/// What the pod's volumes must be, by name; the error is the kubelet's reason to wait, with the
+/// volume's name.
 pub(super) fn wanted(
     store: &Store,
     cluster: &str,
@@ -244,7 +246,8 @@ fn give(path: &Path, group: Option<u32>) -> io::Result<()> {
     }
 }
 
-/// The container's mounts, in the order of their depth; blocks on the disk where a `subPath` is to be made.
+/// The container's mounts, in the order of their depth; blocks on the disk where a `subPath` is to
+/// be made.
 pub(super) fn mounts(
     container: &Value,
     volumes: &BTreeMap<String, Volume>,

@@ -1,4 +1,5 @@
-//! Makes the mount point of a volume that lies inside a read-only one, where the container cannot make it.
+//! Makes the mount point of a volume that lies inside a read-only one, where the container cannot
+//! make it.
 
 use crate::{manifest::compose, targets::local::runtime::Mount};
 use serde_json::Value;
@@ -7,7 +8,8 @@ use std::{
     path::{Component, Path},
 };
 
-/// The kubelet makes folders in volumes such as ConfigMaps. Docker makes files too, in any bound folder. `mounts` are sorted by depth.
+/// The kubelet makes folders in volumes such as ConfigMaps. Docker makes files too, in any bound
+/// folder. `mounts` are sorted by depth.
 pub(in super::super) fn make_mount_points(pod: &Value, mounts: &[Mount]) -> io::Result<()> {
     let is_of_compose = pod["metadata"]["labels"][compose::SERVICE].is_string();
     for (index, inner) in mounts.iter().enumerate() {
