@@ -21,9 +21,15 @@ pub(crate) struct Expected {
 }
 
 impl Expected {
-    /// Whether the manifests put another replica between the two. Sentinels discover only the
-    /// master's own replicas.
+    /// Whether the manifests put another replica between the two, and it is still there. Sentinels
+    /// discover only the master's own replicas.
     fn is_chained(&self, replica: &Member, master: &Member) -> bool {
+        let host = replica.redis().and_then(|redis| redis.follows.as_deref()).unwrap_or_default();
+        let is_service_of_master = master.workload.rsplit('/').next() == Some(host);
+        if master.is_at(host) || is_service_of_master {
+            return false;
+        }
+
         self.chained.iter().any(|(workload, followed)| {
             *workload == replica.workload && *followed != master.workload
         })
@@ -386,19 +392,21 @@ mod tests {
     }
 
     #[rstest::rstest]
-    #[case::a_declared_chain(Some(("c", "b")), 0)]
-    #[case::it_follows_the_old_master(None, 1)]
-    #[case::the_chain_of_another(Some(("d", "b")), 1)]
-    #[case::the_followed_replica_was_promoted(Some(("c", "a")), 1)]
+    #[case::a_declared_chain(Some(("c", "b")), "b", 0)]
+    #[case::it_follows_the_old_master(None, "b", 1)]
+    #[case::the_chain_of_another(Some(("d", "b")), "b", 1)]
+    #[case::the_followed_replica_was_promoted(Some(("c", "a")), "b", 1)]
+    #[case::it_follows_the_master_by_now(Some(("c", "b")), "a", 1)]
     fn a_sentinel_may_miss_only_a_replica_that_the_manifests_chain(
         #[case] chain: Option<(&str, &str)>,
+        #[case] followed: &str,
         #[case] problems: usize,
     ) {
         let monitor = json!({"run_id": "a", "flags": "master", "reachable_replicas": ["b"]});
         let members = json!([
             {"pod": "a", "workload": "a", "run_id": "a", "state": {"redis": {}}},
             {"pod": "b", "workload": "b", "run_id": "b", "state": {"redis": {"follows": "a", "link_up": true}}},
-            {"pod": "c", "workload": "c", "run_id": "c", "state": {"redis": {"follows": "b", "link_up": true}}},
+            {"pod": "c", "workload": "c", "run_id": "c", "state": {"redis": {"follows": followed, "link_up": true}}},
             {"pod": "s", "is_sentinel": true, "state": {"sentinel": {"monitors": [monitor]}}},
         ]);
         let view: View =

@@ -6,7 +6,8 @@ use crate::survival::{
 };
 
 pub(super) async fn inject(run: &Run) -> Result {
-    let members = run.view().members;
-    run.order_removal(&members).await?;
-    run.inject_fault(FaultKind::Delete, &members).await
+    let before = run.view();
+    run.order_removal(&before.members).await?;
+    run.inject_fault(FaultKind::Delete, &before.members).await?;
+    Box::pin(run.form_again_after_down(&before)).await
 }

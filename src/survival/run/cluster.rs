@@ -7,7 +7,7 @@ use super::{
 };
 use crate::{
     base::wait::Poll,
-    manifest::Object,
+    manifest::{Object, roles::Volume},
     survival::{
         Error, Result,
         observation::{EarlyStart, Log, Settling},
@@ -84,6 +84,43 @@ impl Run {
             }
         }
         Ok(true)
+    }
+
+    /// Runs the set-up of a Compose Cluster again, as `up` does, if `down` has removed the nodes'
+    /// data. `before` is the view from before `down`.
+    pub(in crate::survival) async fn form_again_after_down(&self, before: &View) -> Result {
+        let old_nodes = self.cluster_nodes(before);
+        let keeps_data = matches!(self.plan.redis.data.volume, Volume::Claim { .. });
+        let mut setups = setup::workloads(&self.plan.set, &self.plan.roles);
+        setups.retain(|setup| setup.is_of_compose());
+        if old_nodes.is_empty() || keeps_data || setups.is_empty() {
+            return Ok(());
+        }
+
+        let nodes = self.await_replacements(&old_nodes).await?;
+        if nodes.len() < old_nodes.len() || has_slots(&nodes) {
+            return Ok(());
+        }
+
+        self.await_dns().await?;
+        for setup in setups.into_iter().filter(|setup| self.plan.can_run(setup)) {
+            self.run_again(setup).await?;
+        }
+        self.await_or_form().await.map(drop)
+    }
+
+    /// Waits for a new pod in place of each node, and returns those that have come in time.
+    async fn await_replacements(&self, old_nodes: &[Member]) -> Result<Vec<Member>> {
+        let until = self.deployment.now_ms() + FORMING_MS;
+        self.watch(async |view| {
+            let mut nodes = self.cluster_nodes(view);
+            nodes.retain(|node| old_nodes.iter().all(|old| old.uid != node.uid));
+            if nodes.len() < old_nodes.len() && view.at_ms < until {
+                return Ok(self.awaiting("the cluster nodes to start again", until));
+            }
+            Ok(Poll::Ready(nodes))
+        })
+        .await
     }
 
     fn cluster_nodes(&self, view: &View) -> Vec<Member> {

@@ -63,7 +63,6 @@ use futures::future::LocalBoxFuture;
 pub(crate) use group::{peers, unmet_need};
 pub(crate) use inject::{FaultKind, Victim, ping_from};
 pub(crate) use scenario::Goal;
-pub(crate) use setup::needed_after_down;
 pub(crate) use shards::{Data, WRITES};
 use std::{
     cell::{Cell, RefCell},

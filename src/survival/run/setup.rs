@@ -2,10 +2,7 @@
 
 use super::logs;
 use crate::{
-    manifest::{
-        Index, ManifestSet, Object, Roles, Workload, json,
-        roles::{Command, Redis, Volume},
-    },
+    manifest::{Index, ManifestSet, Object, Roles, Workload, json, roles::Command},
     survival::{Result, observation::Log},
     targets::{
         ContainerRef, Target, is_of,
@@ -53,24 +50,6 @@ pub(super) fn workloads<'s>(set: &'s ManifestSet, roles: &Roles) -> Vec<&'s Obje
         found.extend(set.of_kind("Job"));
     }
     found
-}
-
-/// Why `down, up` cannot be judged, if the nodes of a Compose Cluster forget each other and a
-/// service would form it again.
-pub(crate) fn needed_after_down(
-    set: &ManifestSet,
-    roles: &Roles,
-    redis: &Redis,
-) -> Option<&'static str> {
-    let is_of_compose = set.get(&redis.server.id.workload).is_some_and(Object::is_of_compose);
-    let forgets = redis.is_cluster() && !matches!(redis.data.volume, Volume::Claim { .. });
-    if !is_of_compose || !forgets || workloads(set, roles).is_empty() {
-        return None;
-    }
-    Some(
-        "`down` removes the data of the Cluster, and only in Docker does `up` form it again; keep \
-         the data on named volumes",
-    )
 }
 
 /// Whether the start of any pod may form the cluster. A script that no workload mentions is for an

@@ -4,7 +4,6 @@
 use super::{
     Run,
     inject::{Barrier, FaultKind, Lasting},
-    setup,
 };
 use crate::{
     base::assumption::{Assumption, Effect, Kind},
@@ -214,17 +213,6 @@ impl Run {
             format!("{subject} after `down` and `up`"),
             text,
         ))
-    }
-
-    /// The record for a Cluster whose nodes forget each other at `down`. Only in Docker does `up`
-    /// run its set-up again.
-    pub(crate) fn setup_after_down(&self) -> Option<Assumption> {
-        let was_down = self.tracker.borrow().kept_addresses.is_some();
-        if !was_down {
-            return None;
-        }
-        let text = setup::needed_after_down(&self.plan.set, &self.plan.roles, &self.plan.redis)?;
-        Some(Assumption::hindering(Kind::Interpreted, "no second set-up", text))
     }
 
     /// `None` unless Sentinels or Cluster nodes have stored an address that Docker chose.

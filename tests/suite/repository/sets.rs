@@ -230,15 +230,12 @@ fn a_cluster_passes_down_and_up_only_assuming_its_addresses() {
 
 #[test]
 #[ignore = "slow: runs a Redis Cluster"]
-fn a_cluster_that_up_would_form_again_gets_no_error() {
+fn a_cluster_without_volumes_is_formed_again_by_up_and_loses_its_data() {
     let repository = cluster(Some(CREATE));
     repository.shell("sed -i 's/volumes: .[^ ]*data.., //' compose.yaml").passes();
-    repository
-        .run("verify . --event all-pods-deleted --format json")
-        .is(4, &["only in Docker does `up` form it again"]);
-    repository
-        .run("verify . --event container-killed,all-pods-deleted")
-        .is(0, &["all-pods-deleted"]);
+    let answer = repository.run("verify . --event all-pods-deleted");
+    answer.is(1, &["LOSES all", "data-on-no-volume"]);
+    assert!(!answer.output.contains("does not recover"), "{}", answer.output);
 }
 
 #[test]

@@ -222,7 +222,6 @@ impl World {
         self.stage.assumed.extend(run.lookup_of_stopped_name());
         self.stage.assumed.extend(run.addresses_after_reboot());
         self.stage.assumed.extend(run.addresses_after_down());
-        self.stage.assumed.extend(run.setup_after_down());
 
         let mut tracker = run.tracker.borrow_mut();
         if let Some(began) = tracker.injected.take() {

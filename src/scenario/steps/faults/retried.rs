@@ -44,25 +44,28 @@ pub(super) async fn qualify_pass(world: &mut World) -> Step {
     let pods = pods_without_policy(&world.stage).await?;
     for (service, pod) in pods {
         let status = ContainerStatus::only(&pod);
-        let Some(exit) = status.last_exit.filter(|exit| status.is_running() && is_crash(exit))
-        else {
-            continue;
-        };
-        let before = world.fault.restarts_before.get(text(&pod, "/metadata/uid"));
-        let is_after_fault = world.fault.began().is_some()
-            && before.is_some_and(|restarts| status.restarts > *restarts);
-        if !is_after_fault && may_start_too_early(&service) {
+        let has_fault = world.fault.began().is_some();
+        let Some(exit) = status.last_exit else { continue };
+        if !status.is_running() || !is_crash(&exit, has_fault) {
             continue;
         }
+        let before = world.fault.restarts_before.get(text(&pod, "/metadata/uid"));
+        let is_after_fault =
+            has_fault && before.is_some_and(|restarts| status.restarts > *restarts);
 
         let (key, name) = (service.key(), service.written_name());
         let is_named =
             world.applications.started.contains(&key) || world.fault.requests.contains_key(&key);
         let effect = if is_after_fault && is_named { Effect::Decides } else { Effect::Helps };
         let when = if is_after_fault { " after the fault" } else { "" };
+        let doubt = if !is_after_fault && may_start_too_early(&service) {
+            ", though its wait for the `condition` of `depends_on` may avoid the crash"
+        } else {
+            ""
+        };
         let reason = format!(
             "service {name} exited with code {}{when}; the run started it again, and Docker would \
-             not; set `restart: unless-stopped`",
+             not{doubt}; set `restart: unless-stopped`",
             exit.code
         );
         let record = Assumption::new(
@@ -76,9 +79,10 @@ pub(super) async fn qualify_pass(world: &mut World) -> Step {
     Ok(())
 }
 
-/// A step that kills a container means it to start again.
-fn is_crash(exit: &Exit<'_>) -> bool {
-    exit.is_retried && (exit.code != KILLED || exit.reason == "OOMKilled")
+/// Whether the container ended by itself. A fault that kills it means it to start again.
+fn is_crash(exit: &Exit<'_>, has_fault: bool) -> bool {
+    let is_killed_by_fault = has_fault && exit.code == KILLED && exit.reason != "OOMKilled";
+    exit.is_retried && !is_killed_by_fault
 }
 
 /// Docker waits for a `condition` of `depends_on`, and the first start of a run does not.

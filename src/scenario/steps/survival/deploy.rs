@@ -17,7 +17,7 @@ use crate::{
     survival::{
         Event,
         events::Needs,
-        run::{Plan, needed_after_down, peers, unmet_need},
+        run::{Plan, peers, unmet_need},
     },
     targets::{Skip, Target, TargetError},
     verdicts::survival::Survival,
@@ -162,12 +162,6 @@ pub(super) async fn objects_to_apply(world: &mut World) -> Step<Option<Vec<Objec
         && !applications.restores(&redis.role)
     {
         world.engine.impossible = Some("no init container or Job restores a backup".into());
-    }
-    if world.stage.case.is_generic()
-        && world.stage.case.tagged_event() == Some(Event::AllPodsDeleted)
-        && let Some(reason) = needed_after_down(&set, &roles, &redis.role)
-    {
-        world.engine.impossible = Some(reason.to_owned());
     }
     if world.engine.impossible.is_some() {
         return Ok(None);

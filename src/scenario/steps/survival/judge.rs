@@ -2,7 +2,7 @@
 //! result.
 
 use crate::{
-    base::{assumption::Assumption, open_files},
+    base::open_files,
     manifest::{Index, Workload, compose::scaled_services},
     rules,
     rules::{Facts, StandIn},
@@ -262,15 +262,6 @@ pub(in crate::scenario::steps) async fn judge(world: &mut World, run: &Run) -> S
         let errors = findings.iter().filter(|finding| finding.severity == Severity::Error);
         return verdict.map_err(|failure| failure.with_findings(errors.cloned().collect()));
     };
-    // A target that cannot keep addresses over `down` and `up` cannot show that a Compose set fails
-    // there.
-    if verdict.is_err()
-        && world.stage.case.is_generic()
-        && let Some(record) = run.addresses_after_down().filter(Assumption::explains_failure)
-    {
-        world.engine.impossible = Some(record.text);
-        return Ok(());
-    }
 
     // A stand-in may be why it does not start.
     let fate = if (checked.fate, worst) == (Fate::NeverStarts, Severity::Untested) {
