@@ -182,7 +182,7 @@ impl Trust {
     /// Records the paths that a command on this machine names, if it is of the base.
     pub(crate) fn record_named(&self, paths: BTreeSet<PathBuf>) {
         self.with(|confinement| {
-            confinement.named.extend(paths.into_iter().filter(|_| confinement.is_base))
+            confinement.named.extend(paths.into_iter().filter(|_| confinement.is_base));
         });
     }
 
@@ -229,7 +229,7 @@ impl Trust {
         self.with(|confinement| {
             confinement
                 .compose_variables
-                .extend(variables_named_in(text).filter(|_| confinement.is_base))
+                .extend(variables_named_in(text).filter(|_| confinement.is_base));
         });
     }
 

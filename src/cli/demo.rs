@@ -123,7 +123,7 @@ fn continued(words: &[String], width: Option<usize>) -> String {
     for word in words {
         match lines.last_mut() {
             Some(line) if width.is_none_or(|width| line.len() + word.len() + 3 <= width) => {
-                *line = format!("{line} {word}")
+                *line = format!("{line} {word}");
             }
             Some(_) => lines.push(format!("    {word}")),
             None => lines.push(format!("  {word}")),

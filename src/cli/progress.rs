@@ -30,7 +30,7 @@ pub(super) fn shown(
 ) -> anyhow::Result<JoinHandle<()>> {
     let style = Style::of(&io::stderr(), color);
     on_thread(runtime, async move {
-        show(events, Progress::new(style, Instant::now()), io::stderr()).await
+        show(events, Progress::new(style, Instant::now()), io::stderr()).await;
     })
 }
 

@@ -13,7 +13,7 @@ use std::path::Path;
 pub(super) fn save(report: &WholeReport, folder: &Path) {
     match report.save(folder) {
         Ok(paths) => {
-            paths.iter().for_each(|path| print_error(&format!("report: {}", nearby(path))))
+            paths.iter().for_each(|path| print_error(&format!("report: {}", nearby(path))));
         }
         Err(error) => warn(&anyhow::Error::from(error)),
     }

@@ -159,7 +159,7 @@ fn repeat(
             );
         }
         Source::Finding(fault) if is_new => {
-            row(out, "also", &format!("{}: {title}", fault.first.finding.label()), style)
+            row(out, "also", &format!("{}: {title}", fault.first.finding.label()), style);
         }
         _ => return,
     }
@@ -288,7 +288,7 @@ fn continued(command: &str, room: usize) -> String {
         let group = shell_words(group.iter().map(String::as_str));
         match lines.last_mut() {
             Some(last) if Style::columns(last) + 1 + Style::columns(&group) + 2 <= room => {
-                last.extend([" ", group.as_str()])
+                last.extend([" ", group.as_str()]);
             }
             _ => lines.push(group),
         }

@@ -207,7 +207,7 @@ impl Screen for Progress {
                 lines.push(self.style.paint(Paint::Quiet, line));
             }
             Event::ScenarioStarted { index } => {
-                drop(self.running.insert(index, Running::of("", now)))
+                drop(self.running.insert(index, Running::of("", now)));
             }
             Event::StepStarted { index, text } => {
                 let is_event = self

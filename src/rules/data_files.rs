@@ -173,7 +173,7 @@ impl DataFiles {
         for test in words[1..].chunks(2) {
             match test {
                 ["-name", pattern] if !pattern.contains('$') && !self.has_name(pattern) => {
-                    effect = Effect::None
+                    effect = Effect::None;
                 }
                 ["-name", pattern] if !pattern.contains('$') => {}
                 ["-type", "f"] | ["-mindepth", "1"] | ["-delete"] => {}

@@ -95,9 +95,9 @@ impl Job {
         );
         let served = Arc::clone(&github);
         thread::spawn(move || {
-            listener
-                .incoming()
-                .for_each(|stream| served.lock().unwrap().serve(&mut stream.expect("a connection")))
+            listener.incoming().for_each(|stream| {
+                served.lock().unwrap().serve(&mut stream.expect("a connection"))
+            });
         });
         Self { folder, github, api }
     }

@@ -23,10 +23,10 @@ pub(crate) fn blocks(page: &str) -> Vec<Block> {
         match (line.trim_start().strip_prefix("```"), open.take()) {
             (Some(_), Some(block)) => blocks.push(block),
             (Some(info), None) => {
-                open = Some(Block { line: number + 1, info: info.to_owned(), text: String::new() })
+                open = Some(Block { line: number + 1, info: info.to_owned(), text: String::new() });
             }
             (None, Some(block)) => {
-                open = Some(Block { text: format!("{}{line}\n", block.text), ..block })
+                open = Some(Block { text: format!("{}{line}\n", block.text), ..block });
             }
             (None, None) => {}
         }

@@ -253,7 +253,7 @@ pub(super) fn defaults(value: &str) -> Vec<String> {
                 "(" => outer.push(is_returned),
                 ")" => is_returned = outer.pop().unwrap_or(true),
                 _ if token.starts_with(char::is_alphabetic) => {
-                    is_returned = is_listed(RETURN_ARGUMENT, token)
+                    is_returned = is_listed(RETURN_ARGUMENT, token);
                 }
                 _ if !is_returned || token.starts_with(['.', '$', '|']) || token.contains("%s") => {
                 }

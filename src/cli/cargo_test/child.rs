@@ -46,7 +46,7 @@ impl TargetRun {
             match &outcome {
                 TestOutcome::Passed { notes } => {
                     notes.iter().for_each(|note| {
-                        tests_by_note.entry(note.clone()).or_default().push(test.clone())
+                        tests_by_note.entry(note.clone()).or_default().push(test.clone());
                     });
                 }
                 TestOutcome::Incomplete { .. } => {}

@@ -156,7 +156,7 @@ pub(super) fn statements(markdown: &str) -> Vec<Statement> {
                 reader.last.clear();
             }
             Event::End(TagEnd::TableHead | TagEnd::MetadataBlock(_)) => {
-                (reader.text, reader.cells) = (String::new(), 0)
+                (reader.text, reader.cells) = (String::new(), 0);
             }
             Event::End(TagEnd::CodeBlock) => reader.end_code(),
             Event::Start(Tag::CodeBlock(_) | Tag::Paragraph | Tag::Table(_))

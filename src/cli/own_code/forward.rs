@@ -71,7 +71,7 @@ async fn pass_replies(output: impl AsyncRead + Unpin, mut ports: Ports) -> anyho
         let Some(line) = line else { return Ok(()) };
         match line.parse() {
             Ok(Message::Reply(Ok(reply))) => {
-                Message::Reply(Ok(ports.translate(reply).await?)).send()?
+                Message::Reply(Ok(ports.translate(reply).await?)).send()?;
             }
             _ => writeln!(io::stdout(), "{line}")?,
         }

@@ -67,7 +67,7 @@ pub(in crate::cli) fn supplier(
 
 fn listener(events: UnboundedSender<Event>) -> image::Listener {
     Box::new(move |image: &str, progress| {
-        send(&events, Event::ImageComes { image: image.to_owned(), progress })
+        send(&events, Event::ImageComes { image: image.to_owned(), progress });
     })
 }
 

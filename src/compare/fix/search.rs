@@ -402,7 +402,7 @@ impl Search<'_> {
             (edited, tested) => {
                 let reason = tested.err().unwrap_or_default();
                 edited.iter().for_each(|_| {
-                    (self.request.progress)(&format!("the change for {id} is dropped: {reason}"))
+                    (self.request.progress)(&format!("the change for {id} is dropped: {reason}"));
                 });
                 let diff = edited
                     .map(|edited| progress.tree.diff(&edited, &self.here, &progress.redactor))
@@ -543,7 +543,8 @@ impl Search<'_> {
         match events {
             Some(events) => selection.extend(events.iter().map(|event| format!("--event={event}"))),
             None => {
-                selection.extend(self.request.events.iter().map(|event| format!("--event={event}")))
+                selection
+                    .extend(self.request.events.iter().map(|event| format!("--event={event}")));
             }
         }
         let trial = Trial::run(

@@ -90,10 +90,10 @@ impl Form<'_> {
             };
             match self.state(side, &what).await {
                 Ok(state) => {
-                    set.put(index, state.map(|state| state.into_form(&set.name, what.of_a_path())))
+                    set.put(index, state.map(|state| state.into_form(&set.name, what.of_a_path())));
                 }
                 Err(problem) if index == 0 => {
-                    set.gaps[0].push(Gap::of_unreadable(side, &set.name, &problem, true))
+                    set.gaps[0].push(Gap::of_unreadable(side, &set.name, &problem, true));
                 }
                 Err(problem) if is_declared && set.states[0].is_some() => {
                     return Err(side.version.reworded(&problem));

@@ -238,7 +238,7 @@ impl Connection {
             }
             Destination::Unknown(why) => connection.unknown = Some(why),
             Destination::External | Destination::Loopback { .. } | Destination::Found(_) => {
-                connection.is_external = true
+                connection.is_external = true;
             }
         }
         Some(connection)

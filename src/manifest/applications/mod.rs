@@ -285,7 +285,7 @@ impl Applications {
                 let hints = client.uses(network, one, &configured);
                 if !hints.is_empty() || !one.only_mentions_a_cache() {
                     connection.redis.iter().for_each(|redis| {
-                        self.hints.entry(redis.clone()).or_default().push(hints.clone())
+                        self.hints.entry(redis.clone()).or_default().push(hints.clone());
                     });
                 }
             }

@@ -37,7 +37,10 @@ pub(crate) fn fill(object: &mut Value) {
             claim(object);
         }
         "StorageClass" => {
-            complete(object, json!({ "reclaimPolicy": "Delete", "volumeBindingMode": "Immediate" }))
+            complete(
+                object,
+                json!({ "reclaimPolicy": "Delete", "volumeBindingMode": "Immediate" }),
+            );
         }
         "Secret" => secret(object),
         "NetworkPolicy" => network_policy(object),

@@ -28,9 +28,9 @@ pub fn join(pointer: &str, key: &str) -> String {
 pub(in crate::manifest) fn push(pointer: &mut String, key: &str) {
     pointer.push('/');
     if plain_length(key) == key.len() {
-        pointer.push_str(key)
+        pointer.push_str(key);
     } else {
-        pointer.push_str(&escape(key))
+        pointer.push_str(&escape(key));
     }
 }
 

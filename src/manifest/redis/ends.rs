@@ -124,10 +124,10 @@ impl<'s> Ends<'s> {
                 .is_met(self.set, self.makers.get_or_init(|| Maker::all_of(self.set.all)))
             {
                 Some(false) if seen.insert((reference.to.clone(), reference.entry.clone())) => {
-                    ends.extend(self.missing_key(reference))
+                    ends.extend(self.missing_key(reference));
                 }
                 None if seen.insert((reference.to.clone(), None)) => {
-                    ends.extend(self.missing_object(workload.object, reference))
+                    ends.extend(self.missing_object(workload.object, reference));
                 }
                 _ => {}
             }

@@ -90,7 +90,7 @@ impl Roles {
             };
             match first {
                 Some(first) if first != own && redis.server.replicas != Some(0) => {
-                    sets[first].push(own)
+                    sets[first].push(own);
                 }
                 _ => sets[own].insert(0, own),
             }

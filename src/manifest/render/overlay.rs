@@ -112,7 +112,7 @@ impl Object {
             Some(Value::Null) => drop(pointer::remove(&mut self.json, to)),
             Some(Value::Object(fields)) if self.at(to).is_some_and(Value::is_object) => {
                 fields.keys().for_each(|key| {
-                    self.merge_field(&pointer::join(to, key), patch, &pointer::join(from, key))
+                    self.merge_field(&pointer::join(to, key), patch, &pointer::join(from, key));
                 });
             }
             Some(value) if self.at(to) != Some(value) => self.copy_field(to, patch, from),

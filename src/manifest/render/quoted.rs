@@ -85,7 +85,7 @@ impl Quoted {
     fn learn_values(&self, value: &Value, is_secret: bool) {
         match value {
             Value::Object(fields) => fields.iter().for_each(|(name, value)| {
-                self.learn_values(value, names::may_hold(name, is_secret))
+                self.learn_values(value, names::may_hold(name, is_secret));
             }),
             Value::Array(items) => items.iter().for_each(|item| self.learn_values(item, is_secret)),
             Value::String(text) if is_secret => self.redactor.secret(text.as_bytes()),

@@ -47,7 +47,7 @@ impl Coverage {
                 match coverage.link(id, &section.heading, &candidates) {
                     Ok(place) => section.place = Some(place),
                     Err(mismatch) => {
-                        coverage.mismatches.entry(id.clone()).or_default().push(mismatch)
+                        coverage.mismatches.entry(id.clone()).or_default().push(mismatch);
                     }
                 }
             }

@@ -102,7 +102,7 @@ impl Listing {
             };
             match entries {
                 Ok(entries) => {
-                    open.extend(entries.into_iter().filter(|entry| !is_of_a_tool(entry)))
+                    open.extend(entries.into_iter().filter(|entry| !is_of_a_tool(entry)));
                 }
                 Err(cause) => listing.unreadable.push((path, cause)),
             }

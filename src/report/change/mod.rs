@@ -520,7 +520,7 @@ fn plain(text: &str) -> String {
         match letter {
             '\n' | '\t' => safe.push(' '),
             '|' | '*' | '_' | '`' | '<' | '>' | '\\' | '[' | ']' | '~' | '&' | '!' => {
-                safe.extend(['\\', letter])
+                safe.extend(['\\', letter]);
             }
             // A word joiner: nothing is seen of it.
             '@' | '#' => safe.extend([letter, '\u{2060}']),

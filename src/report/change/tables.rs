@@ -172,7 +172,7 @@ fn add_row(rows: &mut Vec<Row>, mut row: Row, changes: &Changes, change: &Change
 
     match position(&row) {
         Some(index) if change.is_of_guarantee() => {
-            rows[index].what += &format!("; {}", change.subject)
+            rows[index].what += &format!("; {}", change.subject);
         }
         Some(index) => rows[index].what += &format!(", {}", row.what),
         None => rows.push(row),

@@ -283,7 +283,7 @@ pub(crate) fn redact(redactor: &Redactor, result: &mut ScenarioResult) {
             *message = clean(message);
         }
         Outcome::Unsupported { reason, .. } | Outcome::Skipped { reason } => {
-            *reason = clean(reason)
+            *reason = clean(reason);
         }
     }
     let causes = result

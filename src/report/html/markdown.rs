@@ -14,7 +14,7 @@ pub(super) fn render(text: &str) -> Markup {
             }
             Event::End(_) => out.extend(open.pop().into_iter().flat_map(|name| ["</", name, ">"])),
             Event::Text(text) | Event::Html(text) | Event::InlineHtml(text) => {
-                text.render_to(&mut out)
+                text.render_to(&mut out);
             }
             Event::Code(text) => maud::html! { code { (&*text) } }.render_to(&mut out),
             _ => out.push('\n'),

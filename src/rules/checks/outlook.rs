@@ -60,10 +60,10 @@ impl Keeps {
             };
             match hold(Claim::Pass, topics, &records) {
                 Ok(named) => {
-                    ignored.extend(named.into_iter().map(|record| record.subject.as_str()))
+                    ignored.extend(named.into_iter().map(|record| record.subject.as_str()));
                 }
                 Err(record) => {
-                    self.doubt(&[event], || format!("{} may change that", record.subject))
+                    self.doubt(&[event], || format!("{} may change that", record.subject));
                 }
             }
         }

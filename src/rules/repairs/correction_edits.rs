@@ -39,7 +39,8 @@ pub(super) fn apply(
     for correction in &finding.fix.as_ref()?.corrections {
         match correction {
             Correction::Setting { name, value } => {
-                edits.extend(ask(&set, facts, finding, |facts| setting_edits(facts, name, value))??)
+                edits
+                    .extend(ask(&set, facts, finding, |facts| setting_edits(facts, name, value))??);
             }
             Correction::Field { object, pointer, value } => {
                 let json = &mut set.objects.iter_mut().find(|own| own.key() == *object)?.json;

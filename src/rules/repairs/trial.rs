@@ -92,7 +92,7 @@ pub(crate) fn try_advice<'f>(
         match (conditions.get(&key(system, finding)), &mut finding.fix) {
             (Some(Outcome::Conditions(text)), Some(fix)) => fix.text.push_str(text),
             (Some(Outcome::DefeatsCache), fix) => {
-                *fix = Some(Fix::advice(FIX_BESIDE_A_CACHE.to_owned(), true))
+                *fix = Some(Fix::advice(FIX_BESIDE_A_CACHE.to_owned(), true));
             }
             (Some(Outcome::Harms), fix) => *fix = None,
             _ => {}
@@ -354,7 +354,7 @@ impl<'t> Trials<'t> {
                             index,
                             object,
                             at.as_str(),
-                        ))
+                        ));
                     });
                 }
             }
@@ -411,7 +411,7 @@ impl<'t> Trials<'t> {
                 let mut added = added.clone();
                 added.after.iter_mut().for_each(|object| {
                     object["metadata"]["namespace"] =
-                        site.redis.server.id.workload.namespace.as_str().into()
+                        site.redis.server.id.workload.namespace.as_str().into();
                 });
                 changes.push(added);
             }

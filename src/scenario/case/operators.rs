@@ -116,7 +116,7 @@ pub(crate) async fn resolve(
                 subject.remark(format!(
                     "{} of the old manifests does not run: {reason}",
                     resource.key()
-                ))
+                ));
             });
         }
     }

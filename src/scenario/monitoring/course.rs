@@ -326,7 +326,7 @@ impl State {
         for (at, pod) in pods.iter().enumerate() {
             let trouble = self.trouble.filter(|_| at + 1 == pods.len());
             let mut add = |name: &str, labels: &[(&str, &str)], value: Value| {
-                shown.push((Sample::made(name, labels).at(pod), value))
+                shown.push((Sample::made(name, labels).at(pod), value));
             };
             let (reached, answers) = (
                 trouble != Some(Trouble::Gone),

@@ -92,7 +92,7 @@ pub(crate) async fn dry_run(
         {
             let place = Place { column: 0, ..document.place_of(id, Root::CURRENT)? };
             mismatches.iter().for_each(|mismatch| {
-                run.add(place.clone(), format!("{place}: {} {}", mismatch.text, mismatch.fix))
+                run.add(place.clone(), format!("{place}: {} {}", mismatch.text, mismatch.fix));
             });
         }
     }

@@ -137,7 +137,7 @@ impl Trial {
                 }
                 Outcome::Broken { .. } => return Fate::Broken { message: words(&result.outcome) },
                 Outcome::Unsupported { capability, reason } => {
-                    lacking = Some(format!("{capability}: {reason}"))
+                    lacking = Some(format!("{capability}: {reason}"));
                 }
                 other => reasons.push(format!("{}: {}", result.scenario, words(other))),
             }

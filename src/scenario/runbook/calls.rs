@@ -221,7 +221,7 @@ fn commands(letters: &mut Chars<'_>, end: Option<char>, depth: usize) -> Vec<Str
                 all.push(std::mem::take(&mut command));
             }
             ('\n' | ';' | '|' | '&' | '(' | ')' | '`', None) => {
-                all.push(std::mem::take(&mut command))
+                all.push(std::mem::take(&mut command));
             }
             ('"' | '\'', _) if quote.is_none_or(|open| open == letter) => {
                 quote = quote.xor(Some(letter));

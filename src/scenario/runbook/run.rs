@@ -340,7 +340,7 @@ fn keep(readers: &mut JoinSet<()>, mut stream: impl AsyncRead + Unpin + Send + '
             match stream.read(&mut piece).await {
                 Ok(0) => return,
                 Ok(length) => {
-                    own.lock().unwrap_or_else(PoisonError::into_inner).write(&piece[..length])
+                    own.lock().unwrap_or_else(PoisonError::into_inner).write(&piece[..length]);
                 }
                 Err(error) => return tracing::warn!(%error, "a runbook's output broke off"),
             }

@@ -40,7 +40,7 @@ impl World {
                 self.recommendations.warnings.push(warning);
             }
             Outcome::Skipped { reason } => {
-                self.stage.note(format!("a recommendation was not tested: {reason}"))
+                self.stage.note(format!("a recommendation was not tested: {reason}"));
             }
             _ => return Err(failure),
         }

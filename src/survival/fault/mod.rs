@@ -220,7 +220,7 @@ pub(crate) async fn remove_pods_of_lost_node(
         match evicted.await {
             // A pod may tolerate the loss of its node for ever.
             Ok(true) | Err(FaultError::Unproved(_)) => {
-                delete_pod(target, pod, Deletion::ByForce).await?
+                delete_pod(target, pod, Deletion::ByForce).await?;
             }
             Ok(false) => {}
             Err(error) => return Err(error),

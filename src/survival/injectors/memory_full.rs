@@ -43,7 +43,7 @@ pub(super) async fn inject(run: &Run) -> Result {
         }
     };
     run.measure(|capacity| {
-        (capacity.when_full, capacity.reply) = (Some(when_full), filled.reply())
+        (capacity.when_full, capacity.reply) = (Some(when_full), filled.reply());
     });
     if when_full == WhenFull::Ends {
         return Ok(());

@@ -78,7 +78,7 @@ pub(super) async fn inject(run: &Run) -> Result {
     }
     run.measure(|capacity| {
         (capacity.dropped_bytes, capacity.slowest_sync_ms) =
-            (Some(dropped), slowest.as_millis().try_into().ok())
+            (Some(dropped), slowest.as_millis().try_into().ok());
     });
     try_join_all(nodes.iter().map(|node| target.start_node(node))).await?;
     // Without a write to lose, every setting would pass.

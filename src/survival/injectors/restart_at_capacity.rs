@@ -101,7 +101,7 @@ async fn watch_loading(run: &Run, old: &Member, before: &View) -> Result {
             loaded = info.keys();
             run.measure(|capacity| {
                 capacity.load_cpu_ms =
-                    Some(capacity.at_full_size(scale(info.cpu_ms(""), keys.max(loaded), loaded)))
+                    Some(capacity.at_full_size(scale(info.cpu_ms(""), keys.max(loaded), loaded)));
             });
         }
         if (is_loading || new.answers()) && run.measure(|capacity| capacity.probes.is_empty()) {

@@ -52,7 +52,7 @@ impl Credentials {
     pub(super) fn add_login(&mut self, user: Option<&str>, password: Option<&str>) {
         match (user, password) {
             (user, Some(password)) => {
-                self.pairs.push(credential(user.unwrap_or("default"), &password.into()))
+                self.pairs.push(credential(user.unwrap_or("default"), &password.into()));
             }
             (Some(user), None) => self.acl_users.push(user.to_owned()),
             (None, None) => self.pairs.push((None, None)),

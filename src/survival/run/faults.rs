@@ -212,7 +212,7 @@ impl Run {
         if problem.is_some() {
             // The rules need the labels at the end of the wait.
             self.update_fault(|fault| {
-                fault.election.iter_mut().for_each(|election| election.view = self.view())
+                fault.election.iter_mut().for_each(|election| election.view = self.view());
             });
         }
         self.update_fault(|fault| (fault.waits, fault.stranded) = (problem.is_some(), problem));

@@ -194,7 +194,7 @@ impl Run {
                         )));
                     }
                     Answer::Value(_) => {
-                        began = Some((self.deployment.now_ms(), info.cpu_ms("_children")))
+                        began = Some((self.deployment.now_ms(), info.cpu_ms("_children")));
                     }
                     Answer::Refused(reply)
                         if reply.starts_with("ERR")

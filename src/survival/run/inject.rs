@@ -275,7 +275,7 @@ impl Run {
             self.view().members.into_iter().filter(|member| member.node == victim.node).collect();
         self.begin_fault(&members, verb);
         self.update_fault(|fault| {
-            fault.what = format!("the node of {} {verb}", fault.pods.join(" and "))
+            fault.what = format!("the node of {} {verb}", fault.pods.join(" and "));
         });
         Ok(members)
     }
@@ -427,7 +427,7 @@ impl Run {
                 Lasting::Cut(links, _, None) => self.during(target.heal(&links)).await?,
                 Lasting::Cordoned(node) => fault::uncordon_node(target, &node).await?,
                 Lasting::Stopped(node) => {
-                    self.during(fault::return_node(target, &node, NODE_MONITOR)).await?
+                    self.during(fault::return_node(target, &node, NODE_MONITOR)).await?;
                 }
                 Lasting::Away(barrier) => Box::pin(self.lift_barrier(&victims, barrier)).await?,
             }

@@ -276,7 +276,7 @@ impl Run {
             Err(NoAnswer::Refused(why)) => {
                 all.iter_mut().for_each(|one| {
                     one.obstacle =
-                        one.obstacle.take().or(Some(format!("Redis refuses CLIENT LIST: {why}")))
+                        one.obstacle.take().or(Some(format!("Redis refuses CLIENT LIST: {why}")));
                 });
                 return Ok(None);
             }

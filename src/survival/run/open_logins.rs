@@ -45,7 +45,7 @@ async fn of_member(run: &Run, member: &Member) -> Result<Vec<OpenLogin>> {
             Admission::UsesKeys => open.push(login(stranger.user.clone(), None)),
             Admission::Unknown(why) => {
                 unanswered =
-                    Some(format!("a request without it was neither served nor refused: {why}"))
+                    Some(format!("a request without it was neither served nor refused: {why}"));
             }
             Admission::Refused | Admission::Restricted => {}
         }

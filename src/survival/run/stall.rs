@@ -20,7 +20,7 @@ impl Heartbeat {
                 let before = Instant::now();
                 pause(BEAT).await;
                 sender.send_modify(|longest| {
-                    *longest = before.elapsed().saturating_sub(BEAT).max(*longest)
+                    *longest = before.elapsed().saturating_sub(BEAT).max(*longest);
                 });
             }
         });

@@ -108,7 +108,7 @@ impl Link {
         };
         match timeout(START, written).await {
             Ok(written) => {
-                written.map_err(|error| ended(format!("it takes no requests: {error}")))?
+                written.map_err(|error| ended(format!("it takes no requests: {error}")))?;
             }
             Err(_) => return Err(TrafficError::Silent { doing, waited: START }),
         }

@@ -38,7 +38,7 @@ fn gone(judge: &mut Judge, writes: &[&Write], how: &str) {
     for write in writes {
         match &write.fate {
             Fate::Acknowledged => {
-                judge.lost(write, format!("{} was acknowledged, {how}", describe(&write.kind)))
+                judge.lost(write, format!("{} was acknowledged, {how}", describe(&write.kind)));
             }
             Fate::Unknown { .. } => judge.unknown(false),
             Fate::Refused { .. } => {}
@@ -64,7 +64,7 @@ impl Stream<'_> {
             match self.contents.get(id) {
                 None => judge.lost(write, format!("entry {id} was acknowledged and is not there")),
                 Some(there) if *there != content => {
-                    judge.changed(write, format!("entry {id} was {content}, {there} is there"))
+                    judge.changed(write, format!("entry {id} was {content}, {there} is there"));
                 }
                 Some(_) if *id <= last => judge.changed(
                     write,
@@ -86,7 +86,7 @@ impl Stream<'_> {
             match unknown.get_mut(content) {
                 Some(seen) if !*seen => *seen = true,
                 Some(_) => {
-                    judge.phantom(self.db, self.key, format!("entry {id} is there a second time"))
+                    judge.phantom(self.db, self.key, format!("entry {id} is there a second time"));
                 }
                 None if judge.unrecorded(content) => judge.unknown(true),
                 None => judge.phantom(
@@ -178,11 +178,11 @@ impl Stream<'_> {
             // Nothing distinguishes a delivery that never was from one whose answer was lost: count
             // it by the group alone.
             (Fate::Unknown { .. }, fault) => {
-                judge.unknown(fault.is_none() && !matches!(write.kind, WriteKind::Deliver { .. }))
+                judge.unknown(fault.is_none() && !matches!(write.kind, WriteKind::Deliver { .. }));
             }
             (Fate::Acknowledged, None) => judge.kept(),
             (Fate::Acknowledged, Some(fault)) => {
-                judge.lost(write, format!("{} was acknowledged, {fault}", describe(&write.kind)))
+                judge.lost(write, format!("{} was acknowledged, {fault}", describe(&write.kind)));
             }
         }
     }
@@ -258,7 +258,7 @@ impl<'a> Lists<'a> {
             }
             (WriteKind::Deliver { .. }, Fate::Unknown { .. }) => self.has_unknown_delivery = true,
             (WriteKind::Acknowledge { entries, .. }, Fate::Acknowledged | Fate::Unknown { .. }) => {
-                self.settled.extend(entries)
+                self.settled.extend(entries);
             }
             _ => {}
         }

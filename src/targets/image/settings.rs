@@ -74,7 +74,7 @@ fn needed_version(object: &Value) -> Option<(u32, u32)> {
 fn turn_off_defrag(value: &mut Value) {
     match value {
         Value::String(text) if text.contains(DEFRAG) => {
-            *text = text.split_inclusive('\n').map(line_without_defrag).collect()
+            *text = text.split_inclusive('\n').map(line_without_defrag).collect();
         }
         Value::Array(items) => {
             let mut follows_option = false;

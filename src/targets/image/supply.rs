@@ -90,7 +90,7 @@ impl Supplier {
         let listener = Arc::clone(&self.listener);
         let downloaded = on_thread(move || {
             let downloaded = store.download(&image, policy, &registries, &|progress| {
-                listener(&image, Some(progress))
+                listener(&image, Some(progress));
             });
             listener(&image, None);
             downloaded

@@ -31,7 +31,7 @@ fn repeated<T>(request: impl Fn() -> Result<T, ImageError>) -> Result<T, ImageEr
     for pause in PAUSES {
         match request() {
             Err(ImageError::Interrupted { host }) => {
-                tracing::warn!(host, ?pause, "the connection broke; the request is repeated")
+                tracing::warn!(host, ?pause, "the connection broke; the request is repeated");
             }
             result => return result,
         }

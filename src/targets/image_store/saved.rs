@@ -99,7 +99,7 @@ fn files(blobs: &Blobs<'_>, archive: impl Read) -> io::Result<Files> {
             }
             // A layer that several images have is there once.
             EntryType::Symlink => {
-                links.push((beside(&path, &entry.link_name()?.unwrap_or_default()), path))
+                links.push((beside(&path, &entry.link_name()?.unwrap_or_default()), path));
             }
             _ => {}
         }

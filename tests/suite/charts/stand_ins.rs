@@ -200,9 +200,9 @@ fn a_dependency_that_is_switched_off_is_not_pulled(
         Scene::with_chart("", &[("post/Chart.yaml", &about), ("post/values.yaml", values)])
             .check("post");
     if is_off {
-        answer.is_judged_with("switched off: index")
+        answer.is_judged_with("switched off: index");
     } else {
-        answer.expect(3, "Helm cannot pull the chart index")
+        answer.expect(3, "Helm cannot pull the chart index");
     }
 }
 

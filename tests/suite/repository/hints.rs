@@ -185,7 +185,7 @@ fn an_overlay_for_development_may_lose_its_data(
         ("redis-conformance.yaml", &config),
     ]);
     overlays.iter().for_each(|name| {
-        repository.write(&[(&format!("{name}/kustomization.yaml"), "resources: [../base]\n")])
+        repository.write(&[(&format!("{name}/kustomization.yaml"), "resources: [../base]\n")]);
     });
     let output = repository.run("check").output;
     assert!(

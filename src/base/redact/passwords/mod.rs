@@ -48,7 +48,7 @@ impl Search {
             Value::String(text) => self.field(name, text),
             // A variable never refers to a number in JSON.
             Value::Number(number) if confidence(name) > Confidence::None => {
-                self.add(name, &number.to_string())
+                self.add(name, &number.to_string());
             }
             Value::Array(items) => {
                 self.arguments(items.iter());
@@ -76,7 +76,7 @@ impl Search {
                 for (key, field) in fields {
                     match (kind, key.as_str()) {
                         (Some("Secret"), "data" | "stringData") => {
-                            self.entries(field, key == "data", true)
+                            self.entries(field, key == "data", true);
                         }
                         (_, "binaryData") => self.entries(field, true, false),
                         (_, "value") => self.value(variable, field),

@@ -151,7 +151,7 @@ fn probe(report: &mut Report<'_>, at: &str, restarts: bool) {
         [] => report.required(at, "must specify a handler type"),
         [_] => {}
         [_, second, ..] => {
-            report.forbidden(&format!("{at}/{second}"), "may not specify more than 1 handler type")
+            report.forbidden(&format!("{at}/{second}"), "may not specify more than 1 handler type");
         }
     }
     let command = format!("{at}/exec/command");

@@ -11,7 +11,7 @@ pub(super) fn check(report: &mut Report<'_>) {
         "Role" | "ClusterRole" | "RoleBinding" | "ClusterRoleBinding"
             if report.text(name).is_some() => {}
         _ if report.text(name).unwrap_or_default().is_empty() => {
-            report.required(name, "name or generateName is required")
+            report.required(name, "name or generateName is required");
         }
         kind => {
             let (sound, words): (fn(&str) -> bool, _) = match kind {

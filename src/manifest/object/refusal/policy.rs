@@ -34,7 +34,7 @@ fn budget(report: &mut Report<'_>) {
                      (e.g. '1%',  or '93%', regex used for validation is '[0-9]+%')",
                 ),
                 Some(percent) if percent > 100 => {
-                    report.invalid(&at, "must not be greater than 100%")
+                    report.invalid(&at, "must not be greater than 100%");
                 }
                 Some(_) => {}
             }

@@ -249,7 +249,7 @@ impl<'s> Needed<'s> {
                 for (field, value) in fields {
                     match field.as_str() {
                         "configMap" | "configMapRef" | "configMapKeyRef" => {
-                            drop(self.take("ConfigMap", namespace, text(value, "/name")))
+                            self.take("ConfigMap", namespace, text(value, "/name"));
                         }
                         "secret" | "secretRef" | "secretKeyRef" => {
                             let name = [text(value, "/secretName"), text(value, "/name")]

@@ -389,7 +389,7 @@ pub(super) fn lines_of(arguments: &[(String, Place)]) -> Vec<(String, Place)> {
             }
             // In the place of an option it may be any number of them.
             (None, _) if has_value && argument.starts_with(OPEN) => {
-                lines.push((argument.clone(), place.clone()))
+                lines.push((argument.clone(), place.clone()));
             }
             (None, Some((line, _))) => {
                 line.push_str(&format!(

@@ -89,7 +89,7 @@ pub(super) fn visit(value: &mut Value, pattern: &str, each: &mut dyn FnMut(&mut 
         ("", value) => each(value),
         ("*", Value::Array(items)) => items.iter_mut().for_each(|item| visit(item, rest, each)),
         ("*", Value::Object(fields)) => {
-            fields.values_mut().for_each(|field| visit(field, rest, each))
+            fields.values_mut().for_each(|field| visit(field, rest, each));
         }
         (key, value) => value.get_mut(key).into_iter().for_each(|field| visit(field, rest, each)),
     }

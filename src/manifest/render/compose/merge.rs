@@ -47,7 +47,7 @@ pub(super) fn merge(path: &[&str], lower: &mut Value, upper: Value) {
             [.., "command" | "entrypoint"] | ["healthcheck", "test"] | ["environment", _]
         ) =>
         {
-            *lower = upper
+            *lower = upper;
         }
         Value::Null => {}
         Value::Object(upper) => {

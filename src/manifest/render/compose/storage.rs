@@ -469,7 +469,7 @@ impl Pod<'_> {
                     definition["content"].as_str(),
                 ) {
                     (Some(path), _) if path.under(root).exists() => {
-                        self.files(kind, &path, &target, true, &place)
+                        self.files(kind, &path, &target, true, &place);
                     }
                     (_, Some(text)) => {
                         let written =
@@ -568,7 +568,7 @@ impl Pod<'_> {
         match single {
             // It keeps what it learns in its configuration, and does not start where it cannot.
             Some(key) if !read_only && self.service["command"].to_string().contains("sentinel") => {
-                self.copy(volume, key, target, place)
+                self.copy(volume, key, target, place);
             }
             Some(key) => put(
                 &mut self.deployment,

@@ -91,7 +91,7 @@ impl Build {
             rendered_in,
         );
         charts.into_iter().for_each(|(folder, set)| {
-            origins.add_source(folder.join(RENDERED_CHARTS), set.objects)
+            origins.add_source(folder.join(RENDERED_CHARTS), set.objects);
         });
         for (place, _) in &mut set.remarks {
             *place = Place::of_file(&*place.file);

@@ -46,7 +46,7 @@ fn apply_options(written: &Object, entry: &str, object: &mut Object) -> Option<(
             match field.as_str() {
                 "disableNameSuffixHash" => keeps_name |= value.as_bool()?,
                 "labels" | "annotations" => {
-                    metadata::add(written, &format!("{at}/{field}"), field, object)?
+                    metadata::add(written, &format!("{at}/{field}"), field, object)?;
                 }
                 _ => return None,
             }

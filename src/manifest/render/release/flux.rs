@@ -286,7 +286,7 @@ impl Reader<'_> {
                 });
             }
             (None, _) if reference["optional"] == true && self.find(reference)?.is_none() => {
-                release.may_get_more = true
+                release.may_get_more = true;
             }
             (None, _) => return Err(missing(reference)),
         }

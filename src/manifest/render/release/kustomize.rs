@@ -64,7 +64,7 @@ fn release(
             all = [
                 all[1].take(),
                 all[0].take().or_else(|| Some(Values::OfChart("values.yaml".into()))),
-            ]
+            ];
         }
         "replace" if all[1].is_some() => all[0] = None,
         _ => {}

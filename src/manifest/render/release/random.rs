@@ -119,11 +119,11 @@ fn compare(at: &str, first: &Value, second: &Value, differing: &mut Vec<String>)
     match first {
         _ if first == second => {}
         Value::Object(map) => map.iter().for_each(|(key, value)| {
-            compare(&pointer::join(at, key), value, &second[key], differing)
+            compare(&pointer::join(at, key), value, &second[key], differing);
         }),
         Value::Array(items) => {
             items.iter().enumerate().for_each(|(index, item)| {
-                compare(&pointer::item(at, index), item, &second[index], differing)
+                compare(&pointer::item(at, index), item, &second[index], differing);
             });
         }
         _ => differing.push(at.to_owned()),

@@ -202,7 +202,7 @@ pub(super) fn leaves(json: &Value) -> BTreeMap<String, &Value> {
     while let Some((at, value)) = open.pop() {
         match value {
             Value::Object(fields) => {
-                open.extend(fields.iter().map(|(key, value)| (pointer::join(&at, key), value)))
+                open.extend(fields.iter().map(|(key, value)| (pointer::join(&at, key), value)));
             }
             value => leaves.extend((!at.is_empty()).then_some((at, value))),
         }

@@ -263,7 +263,7 @@ fn with_old_names(before: &ManifestSet, after: &ManifestSet) -> ManifestSet {
         while let Some(value) = open.pop() {
             match value {
                 serde_json::Value::String(name) if name == new.name() => {
-                    old.name().clone_into(name)
+                    old.name().clone_into(name);
                 }
                 serde_json::Value::Array(items) => open.extend(items),
                 serde_json::Value::Object(fields) => open.extend(fields.values_mut()),

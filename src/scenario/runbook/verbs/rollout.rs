@@ -39,9 +39,9 @@ pub(super) async fn run(call: &mut Call, args: Args) -> Result<(), Halt> {
             )));
         }
         if what == "restart" {
-            restart(call, found).await?
+            restart(call, found).await?;
         } else {
-            status(call, &args, found).await?
+            status(call, &args, found).await?;
         }
     }
     Ok(())

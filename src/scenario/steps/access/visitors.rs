@@ -175,7 +175,7 @@ async fn reaches(
         let reply = client.command_within(&Endpoint::new(host, port), &["PING"], ASKED).await?;
         match &reply.answer {
             Answer::Refused(why) if was_not_sent(why) && Instant::now() < until => {
-                pause(RETRY).await
+                pause(RETRY).await;
             }
             Answer::Refused(why) if was_not_sent(why) => return Ok(Err(why.clone())),
             _ => return Ok(Ok(reply.to_string())),

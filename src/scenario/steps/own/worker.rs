@@ -66,7 +66,7 @@ impl Worker {
                 {
                     Ok(runtime) => runtime.block_on(work(waiting)),
                     Err(error) => {
-                        tracing::warn!(%error, "the runtime for steps in Rust does not start")
+                        tracing::warn!(%error, "the runtime for steps in Rust does not start");
                     }
                 }
                 drop(alive);

@@ -232,7 +232,7 @@ impl Exchange {
             if rounds > 0 {
                 self.answers = self.request.send(world, Duration::ZERO).await?;
                 self.answers.iter_mut().for_each(|answer| {
-                    answer.is_expected_error = expected.contains(&answer.status)
+                    answer.is_expected_error = expected.contains(&answer.status);
                 });
             }
             rounds += 1;

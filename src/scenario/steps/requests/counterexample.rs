@@ -116,7 +116,7 @@ impl Counterexample {
         let mut is_changed = false;
         match &self.0 {
             Change::Setting { name, value, is_of_sentinel: true } => {
-                is_changed = configure_sentinels(set, name, value)
+                is_changed = configure_sentinels(set, name, value);
             }
             Change::Setting { name, value, .. } => {
                 for redis in Roles::of(set).redis {

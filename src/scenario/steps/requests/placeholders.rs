@@ -95,7 +95,7 @@ fn fill(text: &str, values: &BTreeMap<String, String>, position: Position) -> St
     for piece in pieces {
         match piece.split_once('}').filter(|(name, _)| is_name(name)) {
             Some((name, rest)) if values.contains_key(name) => {
-                filled.extend([position.written(name, &values[name])?.as_str(), rest])
+                filled.extend([position.written(name, &values[name])?.as_str(), rest]);
             }
             // A shell has variables of its own.
             Some((name, _)) if position != Position::Command => {

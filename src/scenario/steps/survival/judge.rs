@@ -46,7 +46,7 @@ impl World {
             .iter_mut()
             .filter(|finding| finding.severity == Severity::Error);
         errors.for_each(|error| {
-            blame_remarks(error, &self.stage.refused, &self.stage.case.subject.remarks())
+            blame_remarks(error, &self.stage.refused, &self.stage.case.subject.remarks());
         });
         Some(survival)
     }
@@ -352,14 +352,14 @@ fn result_of(world: &mut World, result: &ScenarioResult) -> Option<Survival> {
                 (Fate::NeverStarts, vec![Cause { text: message.clone(), place }]);
         }
         Outcome::Unsupported { capability, reason } => {
-            survival.reason = Some(format!("{capability}: {reason}"))
+            survival.reason = Some(format!("{capability}: {reason}"));
         }
         Outcome::Skipped { reason } | Outcome::Broken { message: reason, .. } => {
-            survival.reason = Some(reason.clone())
+            survival.reason = Some(reason.clone());
         }
         Outcome::Passed => {
             survival.reason =
-                world.engine.impossible.take().or_else(|| Some("nothing happened".into()))
+                world.engine.impossible.take().or_else(|| Some("nothing happened".into()));
         }
     }
     Some(survival)

@@ -60,7 +60,7 @@ impl Engine {
         match run.stop_clients().await.and(run.stop_observing().await) {
             Ok(observed) => self.observed = observed,
             Err(error) => {
-                evidence.timeline("clients", serde_json::json!({ "error": error.to_string() }))
+                evidence.timeline("clients", serde_json::json!({ "error": error.to_string() }));
             }
         }
         self.ledger = run.ledger(true);

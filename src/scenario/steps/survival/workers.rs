@@ -106,7 +106,7 @@ async fn apply_application(world: &mut World, mut object: Object) -> Step<Option
         Err(error) => return Err(error.into()),
     };
     Ok(reason.inspect(|reason| {
-        world.stage.case.subject.remark(format!("{} was left out: {reason}", object.key()))
+        world.stage.case.subject.remark(format!("{} was left out: {reason}", object.key()));
     }))
 }
 

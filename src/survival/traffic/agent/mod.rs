@@ -167,17 +167,17 @@ async fn answer(
         Op::Write(plan) => writer::run(plan, sink, clock, stopped).await?,
         Op::Stop { .. } => {}
         Op::ReadBack { address, databases, limits } => {
-            read_back::run(address, databases, limits, sink).await?
+            read_back::run(address, databases, limits, sink).await?;
         }
         Op::Hold { address, bytes, limits } => {
-            hold::run(&address, bytes, limits, sink, stopped).await?
+            hold::run(&address, bytes, limits, sink, stopped).await?;
         }
         Op::Observe { servers, every_ms, limits } => {
-            observe::run(servers, every_ms, limits, sink, clock, stopped).await?
+            observe::run(servers, every_ms, limits, sink, clock, stopped).await?;
         }
         Op::Http(call) => sink.say(http::call(call).await).await?,
         Op::Relay { address, limits } => {
-            relays.run(request.id, address, limits, sink, stopped).await?
+            relays.run(request.id, address, limits, sink, stopped).await?;
         }
         Op::Send { relay, bytes } => {
             if let Err(reason) = relays.send(relay, &bytes.0).await {

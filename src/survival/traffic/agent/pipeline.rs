@@ -27,7 +27,7 @@ pub(super) async fn run(pipeline: Pipeline) -> Tally {
         match ended {
             Ok(part) => counts.add(part),
             Err(panic) => {
-                counts.unknown(1, &format!("a connection's task ended before its time: {panic}"))
+                counts.unknown(1, &format!("a connection's task ended before its time: {panic}"));
             }
         }
     }

@@ -48,7 +48,7 @@ impl Relays {
             match read {
                 Ok(0) => break None,
                 Ok(length) => {
-                    sink.say(What::Received { bytes: Bytes(buffer[..length].to_vec()) }).await?
+                    sink.say(What::Received { bytes: Bytes(buffer[..length].to_vec()) }).await?;
                 }
                 Err(error) => break Some(format!("the connection broke: {error}")),
             }

@@ -236,14 +236,14 @@ impl Writer {
             (WriteKind::Group { .. }, Fate::Refused { reason })
                 if reason.starts_with("BUSYGROUP") =>
             {
-                stream.has_group = true
+                stream.has_group = true;
             }
             // The data is gone, so the group is made again.
             (_, Fate::Refused { reason }) if reason.starts_with("NOGROUP") => {
-                *stream = Stream::default()
+                *stream = Stream::default();
             }
             (WriteKind::Deliver { entries, .. }, Fate::Acknowledged) => {
-                stream.delivered.clone_from(entries)
+                stream.delivered.clone_from(entries);
             }
             _ => {}
         }

@@ -130,7 +130,7 @@ impl Jobs {
                 Ok(true) => return true,
                 Ok(false) => self.becomes(id, State::Lost),
                 Err(error) => {
-                    eprintln!("{}", serde_json::json!({ "job": id, "redis": causes(&error) }))
+                    eprintln!("{}", serde_json::json!({ "job": id, "redis": causes(&error) }));
                 }
             }
             if self.get(id).is_none_or(|job| matches!(job.state, State::Done | State::Lost)) {
@@ -150,11 +150,11 @@ pub(crate) async fn watch(jobs: Arc<Jobs>) {
                 // A job that ended between the list and the look has no stream either, and is not
                 // running any more.
                 Ok(false) if jobs.get(&job.id).is_some_and(|job| job.state == State::Running) => {
-                    jobs.becomes(&job.id, State::Lost)
+                    jobs.becomes(&job.id, State::Lost);
                 }
                 Ok(_) => {}
                 Err(error) => {
-                    eprintln!("{}", serde_json::json!({ "job": job.id, "redis": causes(&error) }))
+                    eprintln!("{}", serde_json::json!({ "job": job.id, "redis": causes(&error) }));
                 }
             }
         }

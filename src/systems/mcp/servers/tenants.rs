@@ -104,7 +104,7 @@ impl<F: Backend> Tenants<F> {
                         Ok(()) => println!("{}", json!({ "tenant": id, "saved": "late" })),
                         Err(Trouble::Away(_)) => break,
                         Err(Trouble::Refused(reason)) => {
-                            warn(&json!({ "tenant": id, "saved": false, "reason": reason }))
+                            warn(&json!({ "tenant": id, "saved": false, "reason": reason }));
                         }
                     }
                 }

@@ -213,7 +213,7 @@ impl Layer {
                     )?;
                 }
                 Entry::Link(to) => {
-                    tar.append_link(&mut header(EntryType::Symlink, (0o777, 0, 0), 0), path, to)?
+                    tar.append_link(&mut header(EntryType::Symlink, (0o777, 0, 0), 0), path, to)?;
                 }
                 Entry::Program(at) => {
                     if let Some(first) = written.get(at) {

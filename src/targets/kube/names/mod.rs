@@ -398,7 +398,7 @@ impl Translation<'_> {
         }
         if let Some(pod) = pod {
             visit(&mut object, &pod, "", &mut |at, value| {
-                self.field(Field::Within(POD), at, value)
+                self.field(Field::Within(POD), at, value);
             });
         }
         object
@@ -425,7 +425,7 @@ impl Translation<'_> {
             Field::Expression => {
                 if value["key"] == METADATA_NAME {
                     visit(value, "/values/*", at, &mut |_, value| {
-                        change(Some(value), |name| known.name(way, NAMESPACE, name))
+                        change(Some(value), |name| known.name(way, NAMESPACE, name));
                     });
                 }
             }

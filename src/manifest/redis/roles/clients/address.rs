@@ -131,7 +131,7 @@ impl Address {
             "db" | "database" | "defaultdatabase" => self.database = value.parse().ok(),
             "ssl" | "tls" => self.tls = Some(value.eq_ignore_ascii_case("true")),
             "servicename" | "mastername" | "sentinelmasterid" => {
-                (self.master, self.has_sentinels) = (text, true)
+                (self.master, self.has_sentinels) = (text, true);
             }
             _ => {}
         }

@@ -255,7 +255,7 @@ impl<'s> Configured<'s> {
             &["master", "mastername", "masterset", "service", "servicename"],
         ));
         address.hosts.iter_mut().for_each(|(_, written)| {
-            *written = written.or_else(|| text(port)?.trim().parse().ok())
+            *written = written.or_else(|| text(port)?.trim().parse().ok());
         });
         address.database = address.database.or_else(|| text(database)?.parse().ok());
         address.master = address.master.or(master).filter(|name| !is_placeholder(name));

@@ -180,7 +180,7 @@ fn relay_addresses(config: &str, keywords: &[&str]) -> (Vec<u16>, Vec<Upstream>)
                     is_listening = false;
                 }
                 Ok(port) => {
-                    upstreams.push(Upstream { host: host.into(), port: Some(port), tls: false })
+                    upstreams.push(Upstream { host: host.into(), port: Some(port), tls: false });
                 }
                 Err(_) => {
                     is_listening |=

@@ -140,7 +140,7 @@ impl Variables {
         substitution.value(&mut object.json, "")?;
         let Substitution { mut retyped, unset, .. } = substitution;
         unset.into_iter().for_each(|(name, at)| {
-            _ = unresolved.unset.entry(name).or_insert_with(|| object.place_of(&at))
+            _ = unresolved.unset.entry(name).or_insert_with(|| object.place_of(&at));
         });
         for refusal in if retyped.is_empty() { Vec::new() } else { object.refusals() } {
             let Some(written) = retyped.remove(&refusal.pointer) else { continue };

@@ -79,7 +79,7 @@ fn is_shown(container: &Container, args: &Args) -> Result<bool, Halt> {
         match filter.split_once('=') {
             Some(("status", state)) => states.push(state),
             Some(("name", name)) if !name.contains(['*', '[', '(', '|', '\\', '+']) => {
-                names.push(name)
+                names.push(name);
             }
             _ => {
                 return Err(Halt::refused(

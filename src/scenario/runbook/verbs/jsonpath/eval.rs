@@ -46,7 +46,7 @@ fn apply<'v>(step: &Step, values: &[&'v Value]) -> Result<Vec<&'v Value>, String
             Step::Every => found.extend(children(value)),
             Step::Descend => descend(value, &mut found),
             Step::Slice { start, end, step, single } => {
-                found.extend(slice(value, (*start, *end, *step), *single)?)
+                found.extend(slice(value, (*start, *end, *step), *single)?);
             }
             Step::Filter { left, right } => {
                 let unfit =

@@ -173,7 +173,7 @@ fn cli_over_tls(value: &mut Value) {
     let flags = || format!("--tls --cacert {TLS_FOLDER}/ca.crt");
     match value {
         Value::String(script) => {
-            *script = script.replace("redis-cli ", &format!("redis-cli {} ", flags()))
+            *script = script.replace("redis-cli ", &format!("redis-cli {} ", flags()));
         }
         Value::Array(words) => {
             words.iter_mut().for_each(cli_over_tls);

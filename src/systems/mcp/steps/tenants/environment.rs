@@ -158,7 +158,7 @@ async fn servers_use_the_database(world: &mut World, number: u64) -> Step {
     world.stage.take_set(".").await?;
     let variable = json!({ "name": "REDIS_DB", "value": number.to_string() });
     run_with(world, &[], |spec| {
-        containers(spec).for_each(|container| put(&mut container["env"], variable.clone()))
+        containers(spec).for_each(|container| put(&mut container["env"], variable.clone()));
     })
     .await
 }

@@ -301,7 +301,7 @@ async fn each_is_kept_or_refused(world: &mut World) -> Step {
         let name = format!("{:?}", tenant.chars().take(20).collect::<String>());
         match (&answer, world.stored_tenant(&server, &tenant).await?) {
             (Called::Done(_), Some(_)) => {
-                world.stage.note(format!("{server} accepts and stores {name}"))
+                world.stage.note(format!("{server} accepts and stores {name}"));
             }
             (Called::Done(_), None) => failures.push(
                 server.violation(format!("{server} registers {name}, but its key is not in Redis")),

@@ -43,7 +43,7 @@ async fn roll_out_servers(world: &mut World, changes: Vec<(Server, Map<String, V
                 .filter(|container| container["name"] == server.container)
             {
                 variables.iter().for_each(|(name, value)| {
-                    put(&mut container["env"], json!({ "name": name, "value": as_text(value) }))
+                    put(&mut container["env"], json!({ "name": name, "value": as_text(value) }));
                 });
             }
             target.apply(&[workload]).await?;

@@ -121,7 +121,7 @@ fn usage(object: &Value) -> Usage {
         Usage::from([(format!("count/{}", resource(object)), ONE), (resource(object), ONE)]);
     match text(object, "/kind") {
         "Pod" if matches!(text(object, "/status/phase"), "Succeeded" | "Failed") => {
-            usage.retain(|name, _| name != "pods")
+            usage.retain(|name, _| name != "pods");
         }
         "Pod" => {
             for (prefix, field) in

@@ -87,7 +87,7 @@ pub(super) fn reconcile(context: &Context<'_>, set: &Value) {
         match &failure {
             Some(words) => set_condition(set, "ReplicaFailure", "True", "FailedCreate", words),
             None if condition(set, "ReplicaFailure").is_some() => {
-                json::clear_condition(set, "ReplicaFailure")
+                json::clear_condition(set, "ReplicaFailure");
             }
             None => {}
         }

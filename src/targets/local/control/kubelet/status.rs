@@ -198,7 +198,7 @@ impl Report {
                 "Succeeded" => set_condition(pod, condition, "False", "PodCompleted", ""),
                 "Failed" => set_condition(pod, condition, "False", "PodFailed", ""),
                 _ if unready.is_empty() && initialized => {
-                    set_condition(pod, condition, "True", "", "")
+                    set_condition(pod, condition, "True", "", "");
                 }
                 _ => {
                     let message =

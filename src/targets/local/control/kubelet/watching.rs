@@ -40,7 +40,7 @@ impl Worker {
         }
         let without_readiness = given(spec, "readinessProbe").is_none();
         self.change(name, |status| {
-            (status.started, status.ready) = (true, without_readiness || early.is_cancelled())
+            (status.started, status.ready) = (true, without_readiness || early.is_cancelled());
         });
         let Some(liveness) = given(spec, "livenessProbe") else { return pending().await };
         let rhythm = Rhythm::of(liveness);

@@ -79,7 +79,7 @@ fn bind(context: &Context<'_>, claim: &Value) {
         && let Some(class) = classes::default(context.store)
     {
         context.update(claim, |claim| {
-            claim["spec"]["storageClassName"] = class["metadata"]["name"].clone()
+            claim["spec"]["storageClassName"] = class["metadata"]["name"].clone();
         });
         return;
     }

@@ -55,7 +55,7 @@ fn one(context: &Context<'_>, pod: &Value) {
         Err(why) => {
             let words = format!("0/{} nodes are available: {why}", nodes.len());
             context.update(pod, |pod| {
-                set_condition(pod, "PodScheduled", "False", "Unschedulable", &words)
+                set_condition(pod, "PodScheduled", "False", "Unschedulable", &words);
             });
             events::record_event_once(
                 context.store,

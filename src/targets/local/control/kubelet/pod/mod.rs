@@ -168,7 +168,7 @@ impl Worker {
                 announced = grace;
                 let deadline = Instant::now() + Duration::from_secs(grace.unwrap_or(0));
                 stop.send_modify(|stop| {
-                    *stop = Some(stop.map_or(deadline, |before| before.min(deadline)))
+                    *stop = Some(stop.map_or(deadline, |before| before.min(deadline)));
                 });
             }
             if changes.changed().await.is_err() {
