@@ -233,9 +233,9 @@ fn a_cluster_passes_down_and_up_only_assuming_its_addresses() {
 fn a_cluster_without_volumes_is_formed_again_by_up_and_loses_its_data() {
     let repository = cluster(Some(CREATE));
     repository.shell("sed -i 's/volumes: .[^ ]*data.., //' compose.yaml").passes();
-    let answer = repository.run("verify . --event all-pods-deleted");
-    answer.is(1, &["LOSES all", "data-on-no-volume"]);
-    assert!(!answer.output.contains("does not recover"), "{}", answer.output);
+    let answer = repository.run("verify . --event all-pods-deleted --require all-pods-deleted");
+    answer.is(1, &["LOSES all 900 writes", "data-on-temporary-volume"]);
+    assert!(!answer.output.contains("not recover"), "{}", answer.output);
 }
 
 #[test]
