@@ -157,7 +157,9 @@ async fn what_cannot_matter_is_kept_with_a_remark() -> Result<()> {
 
 async fn a_deleted_namespace_takes_all_along() -> Result<()> {
     let scene = Scene::new().await?;
-    scene.put(&[workload("Deployment", "redis", json!({})), claim("data", json!({}))]).await?;
+    // Until it listens, Redis as PID 1 may ignore SIGTERM and use up its grace period.
+    let probed = json!({ "readinessProbe": { "tcpSocket": { "port": 6379 }, "periodSeconds": 1 } });
+    scene.put(&[workload("Deployment", "redis", probed), claim("data", json!({}))]).await?;
     scene.ready_pod("redis").await?;
     scene.delete(&key("Namespace", NAMESPACE), None).await?;
     scene.until_gone("Namespace", NAMESPACE, 10).await?;
