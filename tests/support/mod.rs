@@ -1,5 +1,6 @@
 //! What several test files need: comparing with files that are checked in.
 
+use similar::TextDiff;
 use std::{env, fs, path::Path};
 
 /// Compares with a file that is checked in; with `UPDATE=1` the file is written instead.
@@ -12,7 +13,10 @@ pub(crate) fn same_as_file(path: &str, actual: &str) {
     let expected = fs::read_to_string(&path).unwrap_or_default();
     assert!(
         expected == actual,
-        "{} is not current; look at the difference and run UPDATE=1 cargo test\n--- now:\n{actual}",
-        path.display()
+        "{} is not current; if this difference is right, run UPDATE=1 cargo test\n{}",
+        path.display(),
+        TextDiff::from_lines(expected.as_str(), actual)
+            .unified_diff()
+            .header("checked in", "current")
     );
 }
