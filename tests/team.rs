@@ -3,6 +3,9 @@
 //! The names of its tests, the tag `@variant` and the variable `REDIS_CONFORMANCE_SHARD` are
 //! released.
 
+#[expect(dead_code, reason = "these tests start the program only through the library")]
+#[path = "support/executable.rs"]
+mod executable;
 #[path = "team/manual.rs"]
 mod manual;
 #[path = "team/own_code.rs"]

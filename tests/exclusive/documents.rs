@@ -1,14 +1,14 @@
 //! Runs the built-in documents as a user does, on this machine or in Docker.
 
+use crate::executable;
 use serde_json::Value;
-use std::process::Command;
 
 /// Where evidence outlives a test that fails; the program keeps that of its last runs there.
 const EVIDENCE: &str = concat!(env!("CARGO_TARGET_TMPDIR"), "/features");
 
 /// Runs the program in the checkout and reads its JSON.
 pub(crate) fn run(arguments: &[&str]) -> (Option<i32>, Value) {
-    let output = Command::new(env!("CARGO_BIN_EXE_redis-conformance"))
+    let output = executable::command()
         .args(arguments)
         .args(["--format", "json", "--evidence", EVIDENCE])
         .current_dir(env!("CARGO_MANIFEST_DIR"))

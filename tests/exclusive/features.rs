@@ -1,6 +1,6 @@
 //! The features on the local target, and their mutants, by the program as a user runs it.
 
-use crate::{alone, documents, documents::run, report};
+use crate::{alone, documents, documents::run, executable, report};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use std::{
     path::{Path, PathBuf},
@@ -96,7 +96,7 @@ fn a_planted_password_is_in_no_evidence_log_or_report() {
         "the scenarios' tenants have another password"
     );
     let folder = tempfile::tempdir().expect("a folder");
-    let mut program = Command::new(env!("CARGO_BIN_EXE_redis-conformance"));
+    let mut program = executable::command();
     program
         .args(["verify", "mcp", "--guarantee", "MCP-R1", "--guarantee", "MCP-S1", "--evidence"])
         .arg(folder.path().join("evidence"));

@@ -1,6 +1,6 @@
 //! The documents against a second implementation, which shares nothing with our reference systems.
 
-use crate::{alone, examples::try_page, report};
+use crate::{alone, examples::try_page, executable, report};
 use rstest::rstest;
 use serde_json::Value;
 use std::{fs, path::Path, process::Command, sync::Once};
@@ -37,7 +37,7 @@ fn succeed(command: &mut Command) {
 }
 
 fn program() -> Command {
-    Command::new(env!("CARGO_BIN_EXE_redis-conformance"))
+    executable::command()
 }
 
 /// The program with a cache that has the Python server's image, and without the images of this

@@ -1,9 +1,9 @@
 //! The events at a limit, on small data sets. `src/rules/recorded.rs` has the cases that take long.
 
-use crate::alone;
+use crate::{alone, executable};
 use rstest::rstest;
 use serde_json::{Value, json};
-use std::{fs, process::Command};
+use std::fs;
 
 const CONTROL: &str = include_str!("../../fixtures/survival/control-single/redis.yaml");
 const PROBE: &str = "          readinessProbe:";
@@ -15,7 +15,7 @@ fn verify(changes: &[(&str, &str)], arguments: &str) -> (Option<i32>, Value) {
     let manifests =
         changes.iter().fold(CONTROL.to_owned(), |text, (from, to)| text.replace(from, to));
     fs::write(folder.path().join("redis.yaml"), manifests).expect("written");
-    let mut program = Command::new(env!("CARGO_BIN_EXE_redis-conformance"));
+    let mut program = executable::command();
     let output = program
         .args(["verify", "redis.yaml", "--format", "json"])
         .args(arguments.split(' '))

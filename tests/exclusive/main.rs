@@ -6,6 +6,8 @@ mod docker;
 mod documents;
 #[path = "../support/examples.rs"]
 mod examples;
+#[path = "../support/executable.rs"]
+mod executable;
 mod features;
 #[cfg(feature = "docker")]
 #[path = "../support/hub.rs"]

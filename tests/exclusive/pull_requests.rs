@@ -1,7 +1,7 @@
 //! Commits to a copy of each built-in system: the gate blocks the mutants, and lets harmless edits
 //! pass.
 
-use crate::alone;
+use crate::{alone, executable};
 use redis_conformance::{
     manifest::ManifestSet,
     mutants::{self, Change, Mutant},
@@ -62,7 +62,7 @@ impl Repository {
     /// The JSON report on the last commit.
     fn gate(&self, label: &str, arguments: &[&str]) -> Value {
         let began = Instant::now();
-        let mut gate = Command::new(env!("CARGO_BIN_EXE_redis-conformance"));
+        let mut gate = executable::command();
         gate.args(["gate", "--base", "HEAD~", "--format", "json", "--evidence", "../evidence"])
             .args(arguments);
         let output = gate

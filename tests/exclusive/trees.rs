@@ -1,12 +1,11 @@
 //! Trees in other people's style: right ones hold, and each wrong one fails exactly the promises
 //! that it breaks.
 
-use crate::alone;
+use crate::{alone, executable};
 use serde_json::Value;
 use std::{
     collections::BTreeSet,
     path::Path,
-    process::Command,
     sync::{
         Mutex,
         atomic::{AtomicUsize, Ordering},
@@ -71,7 +70,7 @@ fn differences(row: &Expected) -> Vec<String> {
     let system = row.document.split('/').next().expect("a system");
     let tree = Path::new("fixtures/trees").join(&row.tree);
     let evidence = tempfile::tempdir().expect("a folder");
-    let output = Command::new(env!("CARGO_BIN_EXE_redis-conformance"))
+    let output = executable::command()
         .args(["verify", system, "--jobs", JOBS, "--format", "json", "--manifests"])
         .arg(&tree)
         .args(guarantees(&row.document).iter().flat_map(|id| ["--guarantee", id]))

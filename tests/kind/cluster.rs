@@ -1,6 +1,6 @@
 //! A cluster for the tests, and the programs that look at it from outside of the product.
 
-use crate::existing::audited;
+use crate::{executable, existing::audited};
 use redis_conformance::wait::{Look, TimedOut, Until};
 use serde_json::Value;
 use std::{
@@ -74,7 +74,7 @@ impl Cluster {
 
     /// The program, as a user runs it in the checkout, with journals of its own.
     pub(crate) fn program(&self, arguments: &[&str]) -> Command {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_redis-conformance"));
+        let mut command = executable::command();
         command
             .args(arguments)
             .current_dir(env!("CARGO_MANIFEST_DIR"))

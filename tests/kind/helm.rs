@@ -1,7 +1,10 @@
 //! Real Helm deletes the data of a claim that moves to another release exactly where `gate` says
 //! so.
 
-use crate::cluster::{Cluster, succeeds, until};
+use crate::{
+    cluster::{Cluster, succeeds, until},
+    executable,
+};
 use std::{fs, path::Path, process::Command};
 
 const REDIS: &str = "apiVersion: apps/v1
@@ -32,10 +35,7 @@ const CHARTS: [&str; 2] = ["queue", "storage"];
 pub(crate) fn moves_a_claim() {
     let cluster = Cluster::plain();
     let mut images = Command::new("ci/images");
-    images
-        .arg(cluster.folder.path())
-        .arg("redis:7.0")
-        .env("REDIS_CONFORMANCE", env!("CARGO_BIN_EXE_redis-conformance"));
+    images.arg(cluster.folder.path()).arg("redis:7.0").env("REDIS_CONFORMANCE", executable::PATH);
     let archive =
         String::from_utf8(succeeds(images.current_dir(env!("CARGO_MANIFEST_DIR"))).stdout)
             .expect("a path");

@@ -12,6 +12,8 @@ mod cluster;
 mod documents;
 #[path = "../support/examples.rs"]
 mod examples;
+#[path = "../support/executable.rs"]
+mod executable;
 mod existing;
 mod helm;
 mod killed;

@@ -1,13 +1,13 @@
 //! A cluster that a run creates for itself has the workers that its scenarios need.
 
-use crate::cluster::report;
+use crate::{cluster::report, executable};
 use serde_json::Value;
-use std::{fs, path::Path, process::Command};
+use std::{fs, path::Path};
 
 /// The number of workers in the evidence of each scenario that runs pods, by guarantee.
 fn workers(guarantees: &str) -> Vec<(String, usize)> {
     let evidence = tempfile::tempdir().expect("a folder");
-    let mut command = Command::new(env!("CARGO_BIN_EXE_redis-conformance"));
+    let mut command = executable::command();
     command.args([
         "verify",
         "mcp",

@@ -1,6 +1,7 @@
 //! What `action.yml` runs: this program and GitHub's `gh`, against a release and an API on
 //! loopback. Also the CI jobs of the manual.
 
+use crate::executable;
 use serde_json::{Value, json};
 use std::{
     fs,
@@ -87,7 +88,7 @@ impl Job {
                 "git init -q && git add -A && git -c user.name=a -c user.email=a@example.org commit -qm a",
             );
         }
-        release(folder.path(), env!("CARGO_BIN_EXE_redis-conformance"));
+        release(folder.path(), executable::PATH);
         let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
         let (github, api) = (
             Arc::<Mutex<GitHub>>::default(),

@@ -1,7 +1,8 @@
 //! `verify SYSTEM` on trees that depend on their owner's cluster, or that have one fault.
 
+use crate::executable;
 use serde_json::Value;
-use std::{fs, process::Command};
+use std::fs;
 use tempfile::TempDir;
 
 /// The bus of agentsmith, pinned to a node pool, with a Secret outside the files and with unrelated
@@ -58,7 +59,7 @@ impl Report {
             fs::create_dir_all(path.parent().expect("a folder")).expect("created");
             fs::write(path, text).expect("written");
         }
-        let output = Command::new(env!("CARGO_BIN_EXE_redis-conformance"))
+        let output = executable::command()
             .args(["verify", "--manifests", "k8s", "--report", "json=report.json"])
             .args(arguments.split(' '))
             .env("REDIS_CONFORMANCE_WITHOUT_REGISTRY", "1")
@@ -247,7 +248,7 @@ fn verify_with_exemption(entry: &str, arguments: &str) -> (Option<i32>, String) 
     let folder = TempDir::new().expect("a folder");
     fs::write(folder.path().join("bus.yaml"), BUS).expect("written");
     fs::write(folder.path().join("redis-conformance.yaml"), exempting(entry)).expect("written");
-    let output = Command::new(env!("CARGO_BIN_EXE_redis-conformance"))
+    let output = executable::command()
         .args(["verify", "agentsmith", "--manifests", "bus.yaml"])
         .args(arguments.split(' '))
         .env("REDIS_CONFORMANCE_WITHOUT_REGISTRY", "1")
@@ -330,7 +331,7 @@ fn a_guarantee_that_needs_our_example_says_what_to_supply(
 fn a_program_of_images_serves_a_container_with_a_command_and_the_report_names_it() {
     let folder = TempDir::new().expect("a folder");
     let program = folder.path().join("dispatcher");
-    std::os::unix::fs::symlink(env!("CARGO_BIN_EXE_redis-conformance"), &program).expect("linked");
+    std::os::unix::fs::symlink(executable::PATH, &program).expect("linked");
     let config = format!("images: {{ example.org/bus: {} }}", program.display());
     let manifests =
         BUS.replace(DISPATCHER, "image: example.org/bus\n    command: [python, -m, bus]");

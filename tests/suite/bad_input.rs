@@ -1,6 +1,7 @@
 //! Manifests that cannot be used, or hardly: each ends soon, with the exit code of the design and a
 //! message that names place and remedy.
 
+use crate::executable;
 use rstest::rstest;
 use serde_json::Value;
 use std::{
@@ -40,7 +41,7 @@ fn folder(files: &[(&str, &str)]) -> TempDir {
 }
 
 fn command(evidence: &Path, arguments: &[&str]) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_redis-conformance"));
+    let mut command = executable::command();
     command
         .arg("verify")
         .args(arguments)

@@ -1,6 +1,6 @@
 //! The command line as a user meets it: arguments, streams, exit codes.
 
-use crate::support::same_as_file;
+use crate::{executable, support::same_as_file};
 use rstest::rstest;
 use std::{
     fs,
@@ -9,7 +9,7 @@ use std::{
 };
 
 fn program(arguments: &[&str]) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_redis-conformance"));
+    let mut command = executable::command();
     command.args(arguments).current_dir(env!("CARGO_MANIFEST_DIR")).stdin(Stdio::null());
     command.env_remove("NO_COLOR").env("TERM", "xterm");
     command

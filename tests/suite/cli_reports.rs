@@ -1,6 +1,6 @@
 //! Every report format over every recorded run, compared with what is checked in.
 
-use crate::support::same_as_file;
+use crate::{executable, support::same_as_file};
 use redis_conformance::report::{FORMATS, Format, HTML, Run, Style};
 use serde_json::Value;
 use std::{collections::BTreeSet, fs, io::ErrorKind, path::Path, process::Command};
@@ -60,10 +60,7 @@ fn pages() -> Vec<(String, String)> {
 }
 
 fn page_with_a_document() -> String {
-    let (evidence, mut program) = (
-        tempfile::tempdir().expect("a folder"),
-        Command::new(env!("CARGO_BIN_EXE_redis-conformance")),
-    );
+    let (evidence, mut program) = (tempfile::tempdir().expect("a folder"), executable::command());
     program.args(["verify", "till", "--format", "html", "--evidence"]).arg(evidence.path());
     let output = program
         .current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/fixtures/documents"))

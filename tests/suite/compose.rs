@@ -1,15 +1,11 @@
 //! Docker Compose files as manifests: what their services become, what is said of them, and what
 //! cannot be run.
 
+use crate::executable;
 use redis_conformance::manifest::{ManifestSet, Object};
 use rstest::rstest;
 use serde_json::{Value, json};
-use std::{
-    collections::BTreeSet,
-    fs,
-    path::Path,
-    process::{Command, Output},
-};
+use std::{collections::BTreeSet, fs, path::Path, process::Output};
 use tempfile::TempDir;
 
 fn folder(files: &[(&str, &str)]) -> TempDir {
@@ -21,7 +17,7 @@ fn folder(files: &[(&str, &str)]) -> TempDir {
 }
 
 fn verify(folder: &Path, arguments: &[&str]) -> Output {
-    Command::new(env!("CARGO_BIN_EXE_redis-conformance"))
+    executable::command()
         .args(["verify", "--format", "json"])
         .args(arguments)
         .current_dir(folder)

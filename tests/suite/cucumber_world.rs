@@ -1,6 +1,7 @@
 //! A team's cucumber-rs `World` with the built-in steps. `ci/example` runs one under Cucumber's
 //! runner.
 
+use crate::executable;
 use cucumber::{
     World,
     gherkin::{Feature, GherkinEnv, Scenario},
@@ -30,9 +31,7 @@ impl DeploymentWorld for Shop {
 #[given("Redis runs")]
 async fn starts(shop: &mut Shop) {
     let builder = Deployment::builder(concat!(env!("CARGO_MANIFEST_DIR"), "/ci/bench/redis.yaml"));
-    shop.deployment = Some(
-        builder.program(env!("CARGO_BIN_EXE_redis-conformance")).start().await.expect("Redis runs"),
-    );
+    shop.deployment = Some(builder.program(executable::PATH).start().await.expect("Redis runs"));
 }
 
 #[then(expr = "our code reads {string}")]

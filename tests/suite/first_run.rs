@@ -1,5 +1,6 @@
 //! A machine that lacks something runs what it can, and names the command that gets the rest.
 
+use crate::executable;
 use rstest::rstest;
 use std::{env, fs, os::unix::fs::symlink, process::Command};
 use tempfile::TempDir;
@@ -44,7 +45,7 @@ impl Machine {
     /// The output of a line of shell, in which `$0` is the program.
     fn run(&self, line: &str, code: i32) -> String {
         let mut shell = Command::new("/bin/sh");
-        shell.args(["-c", &format!("{line} 2>&1"), env!("CARGO_BIN_EXE_redis-conformance")]);
+        shell.args(["-c", &format!("{line} 2>&1"), executable::PATH]);
         let output =
             shell.current_dir(&self.folder).env("PATH", self.programs.path()).output().unwrap();
         let text = String::from_utf8_lossy(&output.stdout).into_owned();
@@ -165,7 +166,7 @@ fn a_kernel_without_user_namespaces_stops_each_entry_with_one_remedy(
         format!("echo 0 >/proc/sys/user/max_user_namespaces && {command} 2>&1"),
     );
     let mut shell = Command::new("unshare");
-    shell.args(["--map-root-user", "sh", "-c", &line, env!("CARGO_BIN_EXE_redis-conformance")]);
+    shell.args(["--map-root-user", "sh", "-c", &line, executable::PATH]);
     let output = shell.current_dir(&folder).output().unwrap();
     let text = String::from_utf8_lossy(&output.stdout);
     assert_eq!(output.status.code(), Some(code), "{output:?}");

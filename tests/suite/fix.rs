@@ -1,5 +1,6 @@
 //! `fix`, `check` and `explain` as a user runs them.
 
+use crate::executable;
 use rstest::rstest;
 use serde_json::{Value, json};
 use std::{
@@ -36,7 +37,7 @@ fn folder(manifests: &str) -> TempDir {
 
 /// The exit code, and all that it printed.
 fn run(folder: &Path, arguments: &str) -> (i32, String, String) {
-    let output = Command::new(env!("CARGO_BIN_EXE_redis-conformance"))
+    let output = executable::command()
         .args(arguments.split(' '))
         .current_dir(folder)
         .output()
@@ -339,7 +340,7 @@ fn a_change_that_does_not_help_is_dropped() {
 fn an_interrupted_fix_prints_what_it_has_proven_and_writes_nothing() {
     let faulty = REDIS.replace("--appendonly", "--apendonly").replace("/data}", "/var/lib/redis}");
     let folder = folder(&faulty);
-    let mut program = Command::new(env!("CARGO_BIN_EXE_redis-conformance"));
+    let mut program = executable::command();
     program
         .args("fix redis.yaml --event pod-deleted --write --unsafe".split(' '))
         .current_dir(&folder);

@@ -1,5 +1,6 @@
 //! `Deployment` as the fixture of plain tests. `tests/team/own_code.rs` kills such a test.
 
+use crate::executable;
 use redis::{AsyncConnectionConfig, AsyncTypedCommands as _, aio::MultiplexedConnection};
 use redis_conformance::{Deployment, DeploymentBuilder};
 use rstest::{fixture, rstest};
@@ -19,7 +20,7 @@ const UNFOUNDED: &str =
     "Given clients have written keys\nThen every acknowledged write is still there";
 
 fn builder(manifests: impl AsRef<Path>) -> DeploymentBuilder {
-    Deployment::builder(manifests).program(env!("CARGO_BIN_EXE_redis-conformance"))
+    Deployment::builder(manifests).program(executable::PATH)
 }
 
 fn folder(manifests: &str) -> TempDir {

@@ -2,6 +2,7 @@
 //! not to be had.
 
 use crate::{
+    executable,
     hub::Hub,
     official,
     registry::{LOGIN, Registry},
@@ -115,7 +116,7 @@ fn answer(mut stream: TcpStream, contents: &Contents) -> std::io::Result<()> {
 
 /// The program in a folder of its own, with a cache there.
 fn program(folder: &Path, arguments: &[&str]) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_redis-conformance"));
+    let mut command = executable::command();
     command.args(arguments);
     within(folder, command)
 }
@@ -212,7 +213,7 @@ HOME=$PWD USER=tester exec setpriv --reuid 4711 --regid 4711 --clear-groups sh -
 /// Runs a script, in which `$0` is the program, as a user who is not root. Returns the exit code
 /// and the output in one line.
 fn as_ordinary_user(folder: &Path, script: &str) -> (Option<i32>, String) {
-    let program = env!("CARGO_BIN_EXE_redis-conformance");
+    let program = executable::PATH;
     let is_root = folder.metadata().expect("its owner").uid() == 0;
     let words: &[&str] = if is_root {
         &["unshare", "--mount", "sh", "-c", AS_USER, program, script]
@@ -490,7 +491,7 @@ echo "exit $?" && find redis-conformance/images/partial redis-conformance/images
             "sh",
             "-c",
             script,
-            env!("CARGO_BIN_EXE_redis-conformance"),
+            executable::PATH,
             &image,
             pages,
         ]);

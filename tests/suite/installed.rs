@@ -1,6 +1,7 @@
 //! The program alone, wherever it was installed, started in a folder that has nothing but a user's
 //! manifests.
 
+use crate::executable;
 use std::{
     fs,
     os::unix::fs::symlink,
@@ -27,11 +28,7 @@ fn verified(program: &mut Command) {
 /// another test starts a program, which inherits it open.
 fn install(folder: &Path) {
     fs::create_dir_all(folder).expect("a folder");
-    let copied = Command::new("cp")
-        .arg(env!("CARGO_BIN_EXE_redis-conformance"))
-        .arg(folder)
-        .status()
-        .expect("cp starts");
+    let copied = Command::new("cp").arg(executable::PATH).arg(folder).status().expect("cp starts");
     assert!(copied.success());
 }
 

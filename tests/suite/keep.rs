@@ -1,6 +1,7 @@
 //! `verify --keep`: what did not hold can be looked at from outside until the user ends it, and
 //! then nothing of it is left.
 
+use crate::executable;
 use redis_conformance::wait::{Look, TimedOut, Until};
 use std::{
     fs,
@@ -60,7 +61,7 @@ struct Kept {
 impl Kept {
     fn run(folder: &Path, more: &[&str]) -> Self {
         let state = folder.join("state");
-        let mut child = Command::new(env!("CARGO_BIN_EXE_redis-conformance"))
+        let mut child = executable::command()
             .args(["verify", "shop", "--keep"])
             .args(more)
             .current_dir(folder)

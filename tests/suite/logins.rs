@@ -1,10 +1,11 @@
 //! `verify` logs in as an application would: ACL users, client certificates, renamed commands, and
 //! logins from the config file.
 
+use crate::executable;
 use rstest::rstest;
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
-use std::{fs, path::Path, process::Command};
+use std::{fs, path::Path};
 
 const PASSWORD: &str = "made-up-for-logins";
 const TLS: &str = "port 0\ntls-port 6380\ntls-cert-file /data/tls.crt\ntls-key-file /data/tls.key\ntls-ca-cert-file /data/ca.crt";
@@ -75,7 +76,7 @@ fn verify(
     {
         fs::write(folder.path().join(name), text).expect("written");
     }
-    let output = Command::new(env!("CARGO_BIN_EXE_redis-conformance"))
+    let output = executable::command()
         .args("verify redis.yaml --format json --evidence evidence --event container-killed --require container-killed".split(' '))
         .env("LOGIN_PASSWORD", PASSWORD)
         .current_dir(folder.path())

@@ -1,9 +1,10 @@
 //! Guarantees about jobs, alerts, long times and other workloads hold on their manifests, and not
 //! after a break.
 
+use crate::executable;
 use rstest::rstest;
 use serde_json::Value;
-use std::{fs, process::Command};
+use std::fs;
 
 /// A Redis with a claim and without `CONFIG`, a CronJob and alerts.
 const KUBERNETES: &str = r#"{apiVersion: v1, kind: Service, metadata: {name: redis}, spec: {selector: {app: redis}, ports: [{port: 6379}]}}
@@ -72,7 +73,7 @@ fn verify(manifests: &str, steps: &str, (standing, text): (&str, &str)) {
     ] {
         fs::write(folder.path().join(name), text).expect("written");
     }
-    let mut program = Command::new(env!("CARGO_BIN_EXE_redis-conformance"));
+    let mut program = executable::command();
     let output = program
         .args(["verify", "own", "--format", "json"])
         .current_dir(&folder)

@@ -1,5 +1,6 @@
 //! A limit of the machine is never the fault of the manifests, and never a pass.
 
+use crate::executable;
 use rstest::rstest;
 use std::{fs, process::Command};
 
@@ -48,9 +49,7 @@ fn run(machine: &str, files: &[(&str, &str)], arguments: &str, exit: i32) -> Str
         fs::write(folder.path().join(name), text).expect("written");
     }
     let mut command = Command::new("sh");
-    command
-        .args(["-c", machine, "sh", env!("CARGO_BIN_EXE_redis-conformance")])
-        .args(arguments.split(' '));
+    command.args(["-c", machine, "sh", executable::PATH]).args(arguments.split(' '));
     let output = command.current_dir(folder.path()).output().expect("sh starts");
     let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
     assert_eq!(output.status.code(), Some(exit), "{text}");

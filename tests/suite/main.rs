@@ -13,6 +13,8 @@ mod compose;
 mod cucumber_world;
 #[path = "../support/examples.rs"]
 mod examples;
+#[path = "../support/executable.rs"]
+mod executable;
 mod features_bind;
 mod first_run;
 mod fix;

@@ -1,7 +1,8 @@
 //! `verify --shard`: the shards together say what the whole run says.
 
+use crate::executable;
 use serde_json::Value;
-use std::{fs, path::Path, process::Command};
+use std::{fs, path::Path};
 use tempfile::TempDir;
 
 const REDIS: &str = include_str!("../../ci/bench/redis.yaml");
@@ -9,7 +10,7 @@ const CLAIM: &str = "persistentVolumeClaim: { claimName: data }";
 
 /// The exit code and standard output.
 fn verify(folder: &Path, arguments: &str) -> (i32, String) {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_redis-conformance"));
+    let mut command = executable::command();
     let output = command
         .arg("verify")
         .args(arguments.split(' '))

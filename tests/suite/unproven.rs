@@ -1,7 +1,8 @@
 //! What could not be tried breaks no promise, and the report says why.
 
+use crate::executable;
 use serde_json::Value;
-use std::{fs, process::Command};
+use std::fs;
 
 /// A Redis with this container beside it, or with this start.
 fn redis(start: &str, beside: &str) -> String {
@@ -36,7 +37,7 @@ fn verify(manifests: &str, feature: Option<&str>, arguments: &[&str]) -> Value {
         );
     }
     let subject = if feature.is_some() { "own" } else { "redis.yaml" };
-    let output = Command::new(env!("CARGO_BIN_EXE_redis-conformance"))
+    let output = executable::command()
         .args(["verify", subject, "--format", "json"])
         .args(arguments)
         .current_dir(folder.path())

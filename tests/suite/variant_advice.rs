@@ -1,6 +1,7 @@
 //! Advice from a variant is no edit of the system's own manifests.
 
-use std::{fs, process::Command};
+use crate::executable;
+use std::fs;
 
 const REDIS: &str = "apiVersion: apps/v1
 kind: StatefulSet
@@ -47,7 +48,7 @@ fn advice_names_the_manifests_that_it_is_for(#[case] given: &str, #[case] expect
     write("budget.yaml", BUDGET);
     write("redis-conformance.yaml", CONFIG);
 
-    let mut verify = Command::new(env!("CARGO_BIN_EXE_redis-conformance"));
+    let mut verify = executable::command();
     let output = verify
         .args(["verify", "shop", "--format", "json"])
         .current_dir(folder.path())

@@ -1,5 +1,6 @@
 //! Waits that a run leaves out, and what it says about the others.
 
+use crate::executable;
 use nix::{
     sys::signal::{Signal, kill},
     unistd::Pid,
@@ -8,7 +9,7 @@ use serde_json::{Value, json};
 use std::{
     fs,
     io::{BufRead as _, BufReader},
-    process::{Child, Command, Stdio},
+    process::{Child, Stdio},
 };
 use tempfile::TempDir;
 
@@ -35,7 +36,7 @@ spec:
     );
     let folder = tempfile::tempdir().expect("a folder");
     fs::write(folder.path().join("redis.yaml"), manifests).expect("written");
-    let mut command = Command::new(env!("CARGO_BIN_EXE_redis-conformance"));
+    let mut command = executable::command();
     command
         .args(["verify", "--format", "json"])
         .args(arguments.split_whitespace())

@@ -1,5 +1,6 @@
 //! `--run-applications` with real queue libraries, and with applications that cannot be tested.
 
+use crate::executable;
 use rstest::rstest;
 use serde_json::{Value, json};
 use std::{
@@ -18,11 +19,8 @@ const ONCE: &str =
     "until redis-cli -u $$REDIS_URL ping; do sleep 1; done; redis-cli -u $$REDIS_URL blpop jobs 0";
 
 fn run(folder: &Path, arguments: &[&str]) -> (Option<i32>, String) {
-    let output = Command::new(env!("CARGO_BIN_EXE_redis-conformance"))
-        .args(arguments)
-        .current_dir(folder)
-        .output()
-        .expect("it starts");
+    let output =
+        executable::command().args(arguments).current_dir(folder).output().expect("it starts");
     let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
     println!("{text}");
     (output.status.code(), text.split_whitespace().collect::<Vec<_>>().join(" "))

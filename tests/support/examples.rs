@@ -1,5 +1,6 @@
 //! Runs the examples of a page of the manual. `tests/suite/manual.rs` says how they are marked.
 
+use crate::executable;
 use std::{env, fs, path::Path, process::Command};
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
@@ -42,10 +43,7 @@ pub(crate) fn read(path: impl AsRef<Path>) -> String {
 /// Runs the commands of a block under the built program; standard error is part of the output, as
 /// on a terminal.
 fn run(commands: &str, folder: &Path, like: Option<&Command>) -> (Option<i32>, String) {
-    let program = Path::new(env!("CARGO_BIN_EXE_redis-conformance"))
-        .parent()
-        .expect("a folder")
-        .to_path_buf();
+    let program = Path::new(executable::PATH).parent().expect("a folder").to_path_buf();
     let path = env::join_paths(
         [program].into_iter().chain(env::split_paths(&env::var_os("PATH").unwrap_or_default())),
     )

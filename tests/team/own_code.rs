@@ -1,6 +1,7 @@
 //! The team's steps in Rust and its commands on this machine, and what a fixture leaves behind.
 
 use super::{CLAIM, REDIS, SYSTEM, Team, expect};
+use crate::executable;
 use nix::{
     sys::signal::{Signal, killpg},
     unistd::Pid,
@@ -358,8 +359,7 @@ pub(super) fn plain_test() -> ExitCode {
     for line in io::stdin().lines().map(|line| line.expect("a line")) {
         if held.take().is_none() {
             let file = if line == "compose" { "compose.yaml" } else { "redis.yaml" };
-            let start =
-                Deployment::builder(file).program(env!("CARGO_BIN_EXE_redis-conformance")).start();
+            let start = Deployment::builder(file).program(executable::PATH).start();
             let shop = held.insert(runtime.block_on(start).expect("Redis runs"));
             runtime.block_on(use_it(shop, &line)).expect("a reply");
         }

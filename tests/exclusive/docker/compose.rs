@@ -1,6 +1,7 @@
 //! Compose files under real Docker Compose: it keeps and loses what our pods keep and lose.
 
 use super::{docker, left, load, mcp::call, program, ready, succeeds, told, until};
+use crate::executable;
 use rstest::rstest;
 use serde_json::{Value, json};
 use std::{
@@ -304,9 +305,6 @@ fn in_docker_a_project_of_the_same_name_keeps_its_keys_when_a_runbook_flushes() 
 fn in_docker_compose_projects_give_the_recorded_answers() {
     let _alone = crate::alone();
     let mut compare = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/ci/compose"));
-    let output = compare
-        .args(["docker", env!("CARGO_BIN_EXE_redis-conformance")])
-        .output()
-        .expect("it starts");
+    let output = compare.args(["docker", executable::PATH]).output().expect("it starts");
     assert!(output.status.success(), "{}", told(&output));
 }

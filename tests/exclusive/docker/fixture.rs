@@ -1,6 +1,7 @@
 //! A fixture whose pods are in a container.
 
 use super::{left, ready};
+use crate::executable;
 use redis_conformance::{Deployment, DeploymentBuilder, redis::AsyncTypedCommands as _};
 use std::path::Path;
 use tokio::{
@@ -11,9 +12,7 @@ use tokio::{
 
 fn builder(manifests: &str) -> DeploymentBuilder {
     let manifests = Path::new(env!("CARGO_MANIFEST_DIR")).join(manifests);
-    Deployment::builder(manifests)
-        .program(env!("CARGO_BIN_EXE_redis-conformance"))
-        .args(["--target", "docker"])
+    Deployment::builder(manifests).program(executable::PATH).args(["--target", "docker"])
 }
 
 fn leaves_nothing(test: impl Future<Output = anyhow::Result<()>>) {

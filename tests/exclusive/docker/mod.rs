@@ -14,7 +14,7 @@ mod mcp;
 #[path = "../../support/workers.rs"]
 mod workers;
 
-use crate::{alone, documents, examples::try_page, report};
+use crate::{alone, documents, examples::try_page, executable, report};
 use redis_conformance::wait::{Look, TimedOut, Until};
 use std::{
     fs,
@@ -57,10 +57,7 @@ fn ready() -> MutexGuard<'static, ()> {
 fn load(image: &str) {
     let folder = tempfile::tempdir().expect("a folder");
     let mut images = Command::new("ci/images");
-    images
-        .arg(folder.path())
-        .arg(image)
-        .env("REDIS_CONFORMANCE", env!("CARGO_BIN_EXE_redis-conformance"));
+    images.arg(folder.path()).arg(image).env("REDIS_CONFORMANCE", executable::PATH);
     let archive = succeeds(images.current_dir(env!("CARGO_MANIFEST_DIR")));
     docker(&["load", "--input", archive.trim()]);
 }
@@ -86,7 +83,7 @@ fn left() -> [String; 3] {
 }
 
 fn program(arguments: &[&str]) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_redis-conformance"));
+    let mut command = executable::command();
     command.args(arguments).current_dir(env!("CARGO_MANIFEST_DIR"));
     command
 }

@@ -1,11 +1,12 @@
 //! The steps for any application pass, fail and refuse as `steps.feature` says.
 
+use crate::executable;
 use serde_json::Value;
 use std::{path::Path, process::Command};
 
 /// The report on a system whose config file is in this folder, below that of this file.
 fn verify(folder: &str, system: &str, evidence: &Path) -> Value {
-    let mut program = Command::new(env!("CARGO_BIN_EXE_redis-conformance"));
+    let mut program = executable::command();
     program.current_dir(
         Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/suite/application").join(folder),
     );

@@ -6,6 +6,7 @@ mod stand_ins;
 mod values;
 mod verify;
 
+use crate::executable;
 use serde_json::Value;
 use server::{STORE, Server};
 use std::{fs, path::PathBuf, process::Command};
@@ -87,7 +88,7 @@ impl Scene {
     fn run(&self, line: &str) -> Answer {
         let (line, evidence) =
             (line.replace("HOST", &self.server.host), self.folder.path().join("evidence"));
-        let mut program = self.command(env!("CARGO_BIN_EXE_redis-conformance"));
+        let mut program = self.command(executable::PATH);
         let done = program
             .args(line.split(' '))
             .args(["--format", "json", "--evidence"])

@@ -2,6 +2,7 @@
 //! files of secrets.
 
 use super::{Answer, REPOSITORY, Scene};
+use crate::executable;
 use rstest::rstest;
 
 /// Its `maxmemory` is above its limit, which shows that it was judged.
@@ -34,7 +35,7 @@ impl Scene {
 
     fn check(&self, arguments: &str) -> Answer {
         let done = self
-            .command(env!("CARGO_BIN_EXE_redis-conformance"))
+            .command(executable::PATH)
             .arg("check")
             .args(arguments.split(' '))
             .output()

@@ -1,6 +1,7 @@
 //! Values files that Helm 3 and Helm 4 read differently.
 
 use super::Scene;
+use crate::executable;
 use rstest::rstest;
 
 const OFF: &str = "---\npersistence:\n  enabled: false\n";
@@ -16,7 +17,7 @@ fn a_second_document_counts_with_any_helm_and_gets_a_remark(
     let check = || {
         scene.shell(&format!(
             "'{}' check charts/store --values prod.yaml --all-findings",
-            env!("CARGO_BIN_EXE_redis-conformance")
+            executable::PATH
         ))
     };
     let before = check();

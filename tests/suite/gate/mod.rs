@@ -18,6 +18,7 @@ mod trust;
 mod upgrade;
 mod uses;
 
+use crate::executable;
 use regex::RegexBuilder;
 use rstest::rstest;
 use std::{
@@ -71,7 +72,7 @@ fn gate(folder: &Path, arguments: &[&str]) -> (Option<i32>, String) {
 }
 
 fn command(folder: &Path, arguments: &[&str]) -> Command {
-    let mut gate = Command::new(env!("CARGO_BIN_EXE_redis-conformance"));
+    let mut gate = executable::command();
     // One cache for all tests: the base is the same for most.
     gate.env("XDG_CACHE_HOME", concat!(env!("CARGO_TARGET_TMPDIR"), "/gate"));
     gate.current_dir(folder).arg("gate").args(arguments);
@@ -175,11 +176,7 @@ fn a_hook_stops_a_commit_that_loses_data() {
     let hook = shop.path().join(".git/hooks/pre-commit");
     fs::create_dir_all(shop.path().join(".git/hooks")).expect("made");
     let gate = "gate --base HEAD --staged --event pod-deleted";
-    fs::write(
-        &hook,
-        format!("#!/bin/sh\nexec {} {gate}\n", env!("CARGO_BIN_EXE_redis-conformance")),
-    )
-    .expect("written");
+    fs::write(&hook, format!("#!/bin/sh\nexec {} {gate}\n", executable::PATH)).expect("written");
     succeeds(Command::new("chmod").arg("+x").arg(&hook));
     git(shop.path(), &["apply", "--index", &format!("{CHANGES}/typing-error.diff")]);
     let commit = [

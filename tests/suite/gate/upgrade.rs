@@ -1,9 +1,10 @@
 //! `verify --from`, for the causes that `fixtures/changes/ROLLOUTS.tsv` does not show.
 
 use super::{CLAIM, expect, forgetful, gate, history};
+use crate::executable;
 use rstest::rstest;
 use serde_json::{Value, json};
-use std::{fs, process::Command};
+use std::fs;
 
 fn snapshots(image: &str) -> String {
     CLAIM.replace("'yes'", "'no'").replace("redis:7", image)
@@ -38,7 +39,7 @@ fn an_upgrade_has_one_cause(
     fs::write(folder.path().join("old.yaml"), old)
         .and_then(|()| fs::write(folder.path().join("new.yaml"), new))
         .expect("written");
-    let output = Command::new(env!("CARGO_BIN_EXE_redis-conformance"))
+    let output = executable::command()
         .current_dir(folder.path())
         .args([
             "verify", "new.yaml", "--from", "old.yaml", "--event", "upgrade", "--format", "json",
@@ -77,7 +78,7 @@ fn a_replica_that_is_not_restarted_keeps_the_old_password() {
         )
         .expect("written");
     }
-    let mut verify = Command::new(env!("CARGO_BIN_EXE_redis-conformance"));
+    let mut verify = executable::command();
     let (code, report) = super::answer(
         verify
             .current_dir(folder.path())

@@ -4,6 +4,7 @@
 mod forms;
 mod given;
 
+use crate::executable;
 use redis_conformance::{
     redact::REDACTED,
     report::{CHANGE_FORMATS, FORMATS, Format},
@@ -19,7 +20,7 @@ const BREAK: &str =
 fn shell(folder: &Path, script: &str) -> (Option<i32>, String) {
     let mut shell = Command::new("sh");
     shell
-        .env("PROGRAM", env!("CARGO_BIN_EXE_redis-conformance"))
+        .env("PROGRAM", executable::PATH)
         .env("FILES", concat!(env!("CARGO_MANIFEST_DIR"), "/tests/suite/passwords"));
     shell.env("GIT_CONFIG_GLOBAL", "/dev/null").env("REDIS_CONFORMANCE_LOG", "trace");
     let output = shell.args(["-ec", script]).current_dir(folder).output().expect("a shell");

@@ -34,6 +34,7 @@ mod ticks;
 mod unknown;
 mod uses;
 
+use crate::executable;
 use serde_json::Value;
 use std::{
     fs,
@@ -42,7 +43,7 @@ use std::{
 };
 use tempfile::TempDir;
 
-const PROGRAM: &str = env!("CARGO_BIN_EXE_redis-conformance");
+const PROGRAM: &str = executable::PATH;
 
 /// A git repository with a cache of its own. No registry is asked.
 struct Repository(TempDir);

@@ -4,6 +4,7 @@ mod blocks;
 mod fake;
 mod verbs;
 
+use crate::executable;
 use fake::Fake;
 use redis_conformance::runbook::{Block, Document, Runbook, RunbookOutput};
 use std::{collections::BTreeMap, path::Path, sync::Arc, time::Duration};
@@ -31,9 +32,8 @@ impl Lab {
     }
 
     async fn block(&self, block: &Block, limit: Duration) -> RunbookOutput {
-        let runbook = Runbook::new(self.path().join("room"))
-            .expect("a room")
-            .with_program(env!("CARGO_BIN_EXE_redis-conformance"));
+        let runbook =
+            Runbook::new(self.path().join("room")).expect("a room").with_program(executable::PATH);
         let env = BTreeMap::from([(String::from("LAB"), self.path().display().to_string())]);
         runbook.run(block, self.fake.clone(), self.path(), &env, limit).await.expect("it runs")
     }

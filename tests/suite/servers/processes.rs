@@ -1,5 +1,6 @@
 //! Processes of these tests on this machine, gone with the test.
 
+use crate::executable;
 use std::{
     net::{Ipv4Addr, TcpListener},
     os::unix::process::CommandExt as _,
@@ -18,7 +19,7 @@ impl Drop for Running {
 
 /// The program under the name of one of its servers.
 pub(crate) fn program(name: &str) -> Command {
-    let mut program = Command::new(env!("CARGO_BIN_EXE_redis-conformance"));
+    let mut program = executable::command();
     program.arg0(name);
     program
 }

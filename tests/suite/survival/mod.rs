@@ -1,9 +1,10 @@
 //! What the program says of small manifest sets: the fate of acknowledged writes at each event,
 //! with its cause, and the exit code.
 
+use crate::executable;
 use rstest::rstest;
 use serde_json::Value;
-use std::{fs, process::Command};
+use std::fs;
 
 /// A Deployment of one Redis with these arguments and this volume at this path.
 fn deployment(arguments: &str, volume: &str, path: &str) -> String {
@@ -42,7 +43,7 @@ spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}";
 fn verify(manifests: &str, arguments: &[&str]) -> (Value, Option<i32>) {
     let folder = tempfile::tempdir().expect("a folder");
     fs::write(folder.path().join("redis.yaml"), manifests).expect("written");
-    let output = Command::new(env!("CARGO_BIN_EXE_redis-conformance"))
+    let output = executable::command()
         .args(["verify", "redis.yaml", "--format", "json"])
         .args(arguments)
         .current_dir(folder.path())
@@ -144,10 +145,7 @@ fn a_feature_can_name_each_end() {
         "redis-conformance.yaml",
         "systems: {ends: {features: ends.feature, manifests: redis.yaml}}",
     );
-    let output = Command::new(env!("CARGO_BIN_EXE_redis-conformance"))
-        .args(["verify", "ends"])
-        .current_dir(folder.path())
-        .output();
+    let output = executable::command().args(["verify", "ends"]).current_dir(folder.path()).output();
     let output = output.expect("the program");
     let told = format!(
         "{}{}",
@@ -237,7 +235,7 @@ fn every_event_works_in_a_feature_of_the_user(
         "systems: {{own: {{features: {root}/tests/suite/survival/events.feature, manifests: {root}/fixtures/survival/{set}}}}}"
     );
     fs::write(folder.path().join("redis-conformance.yaml"), config).expect("written");
-    let mut program = Command::new(env!("CARGO_BIN_EXE_redis-conformance"));
+    let mut program = executable::command();
     let output = program
         .args(["verify", "own", "--guarantee", guarantee, "--format", "json"])
         .current_dir(folder.path())

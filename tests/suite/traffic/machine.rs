@@ -1,6 +1,7 @@
 //! Real Redis on loopback and a real agent beside it; each ends with its test, by its own process
 //! id.
 
+use crate::executable;
 use nix::{
     sys::signal::{self, Signal},
     unistd::Pid,
@@ -211,7 +212,7 @@ impl std::ops::Deref for Agent {
 }
 
 pub(crate) async fn agent() -> Agent {
-    let mut child = Command::new(env!("CARGO_BIN_EXE_redis-conformance"))
+    let mut child = Command::new(executable::PATH)
         .arg("__agent")
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())

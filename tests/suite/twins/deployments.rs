@@ -1,9 +1,10 @@
 //! Each scenario of deployments.txt runs on manifests where its English is true, and on some where
 //! it is false or true of nothing.
 
+use crate::executable;
 use rstest::rstest;
 use serde_json::Value;
-use std::{fs, process::Command};
+use std::fs;
 
 /// The YAML for a call such as `route(redis ; 6379)`.
 fn part(call: &str) -> String {
@@ -33,7 +34,7 @@ fn verify(steps: &str, parts: &str) -> Value {
         fs::write(folder.path().join(name), text).expect("written");
     }
 
-    let mut program = Command::new(env!("CARGO_BIN_EXE_redis-conformance"));
+    let mut program = executable::command();
     program
         .args(["verify", "own", "--guarantee", "A-1", "--format", "json"])
         .env("REDIS_CONFORMANCE_WITHOUT_REGISTRY", "1");

@@ -4,6 +4,7 @@
 mod deployments;
 mod faults;
 
+use crate::executable;
 use redis_conformance::Deployment;
 use rstest::rstest;
 use std::fs;
@@ -114,8 +115,8 @@ async fn a_check_holds_only_where_its_english_is_true(
         include_str!("manifests.yaml").replace("VERSION", &version.to_string()),
     )?;
     fs::write(folder.path().join("compose.yaml"), COMPOSE)?;
-    let builder = Deployment::builder(folder.path().join("manifests.yaml"))
-        .program(env!("CARGO_BIN_EXE_redis-conformance"));
+    let builder =
+        Deployment::builder(folder.path().join("manifests.yaml")).program(executable::PATH);
     let shop = builder.args(["--config"]).args([&config]).start().await?;
     shop.step(format!("When \"INFO\" is sent to Redis\nThen the field \"redis_version\" of the answer matches \"{version}.*\"")).await?;
     let patient =

@@ -4,9 +4,10 @@
 mod promises;
 mod topologies;
 
+use crate::executable;
 use rstest::rstest;
 use serde_json::{Value, json};
-use std::{fs, path::Path, process::Command};
+use std::{fs, path::Path};
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 const AOF: &str = "appendonly yes\nappendfsync always";
@@ -88,7 +89,7 @@ impl Report {
     }
 
     fn in_folder(folder: &Path, arguments: &[&str]) -> Self {
-        let mut program = Command::new(env!("CARGO_BIN_EXE_redis-conformance"));
+        let mut program = executable::command();
         let output = program
             .args(["verify", "--format", "json"])
             .args(arguments)

@@ -2,6 +2,7 @@
 //! the table.
 
 use super::{ROOT, Report, read};
+use crate::executable;
 use cucumber::gherkin::{Feature, GherkinEnv};
 use redis_conformance::{
     spec::Document,
@@ -9,7 +10,7 @@ use redis_conformance::{
 };
 use rstest::rstest;
 use serde_json::Value;
-use std::{fs, path::Path, process::Command};
+use std::{fs, path::Path};
 
 const FOLDER: &str = "tests/suite/vocabulary/topologies";
 
@@ -100,10 +101,8 @@ systems: {{own: {{features: own.feature, manifests: {file}, with: {ROOT}/{FOLDER
 
 #[test]
 fn the_table_has_each_general_step() {
-    let listed = Command::new(env!("CARGO_BIN_EXE_redis-conformance"))
-        .args(["steps", "--format", "json"])
-        .output()
-        .expect("the program");
+    let listed =
+        executable::command().args(["steps", "--format", "json"]).output().expect("the program");
     let listed: Value = serde_json::from_slice(&listed.stdout).expect("JSON");
     let document =
         Document::read(&Path::new(ROOT).join(FOLDER).join("general.feature")).expect("a feature");

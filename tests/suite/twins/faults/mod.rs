@@ -5,9 +5,10 @@
 //! or the phrase on its tick. A line of variants.txt has a name, a file, and perhaps a text with
 //! its replacement. `NAME-next` is its next release.
 
+use crate::executable;
 use rstest::rstest;
 use serde_json::{Value, json};
-use std::{fs, path::Path, process::Command};
+use std::{fs, path::Path};
 
 fn read(name: &str) -> String {
     fs::read_to_string(
@@ -58,7 +59,7 @@ fn verdict(scenario: &Value) -> &str {
 fn verify(feature: &str) -> anyhow::Result<()> {
     let folder = tempfile::tempdir()?;
     write_system(folder.path(), feature)?;
-    let mut program = Command::new(env!("CARGO_BIN_EXE_redis-conformance"));
+    let mut program = executable::command();
     let output =
         program.args(["verify", "own", "--format", "json"]).current_dir(&folder).output()?;
     assert!(!output.stdout.is_empty(), "{}", String::from_utf8_lossy(&output.stderr));
