@@ -1,5 +1,7 @@
-//! Records of how a run differs from production, and the one function that holds a verdict against
-//! them.
+//! Records how a run differs from production, and decides whether a verdict still counts.
+//!
+//! Each difference has a topic and an effect. [`hold`] checks a verdict against the differences on
+//! its topics: they may have to be named in the report, or turn the verdict into "not tested".
 
 use serde::{Deserialize, Serialize};
 
@@ -7,9 +9,9 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Assumption {
     pub(crate) kind: Kind,
-    /// What differs, in a few words: `password`.
+    /// The thing that differs, in a few words: `password`.
     pub(crate) subject: String,
-    /// A sentence without a full stop. It has the remedy if the record can take a verdict away.
+    /// A sentence without a full stop. It includes the remedy if the record can void a verdict.
     pub(crate) text: String,
     pub(crate) effect: Effect,
     pub(crate) topic: Topic,
@@ -27,8 +29,8 @@ pub(crate) enum Kind {
     OwnProgram,
     /// An object that no file holds was made, or one was changed to fit the cluster.
     Invented,
-    /// A check has shown less than its words say. The subject is the phrase for the line of the
-    /// guarantee.
+    /// A check has shown less than its words say. The subject is the text for the guarantee's
+    /// line.
     Caveat,
     /// A field or a limit is not enforced.
     Ignored,
@@ -48,12 +50,12 @@ pub(crate) enum Kind {
     Repeated,
 }
 
-/// What a difference can do to a verdict about its topic.
+/// The effect of a difference on a verdict about its topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Effect {
     None,
-    /// A pass may rest on it, and says so.
+    /// A pass may depend on the difference, and the report says so.
     Helps,
     /// A pass covers only a part of the guarantee.
     Narrows,
@@ -63,7 +65,7 @@ pub(crate) enum Effect {
     Decides,
 }
 
-/// What a verdict depends on.
+/// An aspect of a run that a verdict can depend on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Topic {
@@ -71,9 +73,9 @@ pub(crate) enum Topic {
     Any,
     /// Whether Redis starts.
     Start,
-    /// What happens when Redis is asked to stop.
+    /// The behaviour of Redis when it is asked to stop.
     Stop,
-    /// Whether it saves then.
+    /// Whether Redis saves when it stops.
     LastSave,
     /// Full memory, a full disk or a full data set.
     Capacity,
@@ -126,7 +128,7 @@ impl Assumption {
         }
     }
 
-    /// Whether a failure to which it was found to belong is no violation.
+    /// Whether this difference voids a failure on its topic, so that it is not a violation.
     pub(crate) fn explains_failure(&self) -> bool {
         hold(Claim::Failure, &[self.topic], std::slice::from_ref(self)).is_err()
     }
@@ -143,23 +145,28 @@ impl Assumption {
     }
 }
 
-/// A verdict before it is held against the records.
+/// A verdict before it is checked against the differences.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Claim {
     Pass,
     Failure,
 }
 
-/// Gives the records that the verdict must name. The error is a record by which it is not tested.
+/// Checks a verdict against the records on its topics, and returns those that it must name.
+///
+/// The error is the first record that turns the verdict into "not tested".
 pub(crate) fn hold<'r>(
     claim: Claim,
     topics: &[Topic],
     records: &'r [Assumption],
 ) -> Result<Vec<&'r Assumption>, &'r Assumption> {
     let mut named = Vec::new();
-    for record in
-        records.iter().filter(|record| record.topic == Topic::Any || topics.contains(&record.topic))
-    {
+    for record in records {
+        let is_relevant = record.topic == Topic::Any || topics.contains(&record.topic);
+        if !is_relevant {
+            continue;
+        }
+
         match (claim, record.effect) {
             (_, Effect::Decides) | (Claim::Failure, Effect::Hinders) => return Err(record),
             (Claim::Pass, Effect::Helps | Effect::Narrows) => named.push(record),

@@ -1,4 +1,4 @@
-//! What every stage needs: waiting, time, secrets, trust, globs, product names and the checks of
+//! Utilities for every stage: waiting, time, secrets, trust, globs, product names and the checks of
 //! the host. It reads no manifest.
 
 pub(crate) mod assumption;

@@ -9,11 +9,11 @@ use std::fs;
 const WANTED: u64 = 65_536;
 /// Enough for the 10,000 clients that Redis takes by default.
 pub(crate) const ENOUGH: u64 = 10_240;
-/// What a run holds by itself, and for each job.
-const OF_RUN: u64 = 32;
-const OF_JOB: u64 = 48;
+/// The files that a run keeps open apart from its jobs.
+const FILES_PER_RUN: u64 = 32;
+const FILES_PER_JOB: u64 = 48;
 /// Redis keeps so many for itself, and lowers `maxclients` to the rest.
-const OF_REDIS: u64 = 32;
+const RESERVED_BY_REDIS: u64 = 32;
 
 pub(crate) const REMEDY: &str = "raise it: `nofile` in /etc/security/limits.conf, `LimitNOFILE` \
                                  of a service, or `--ulimit nofile=65536` for Docker";
@@ -38,20 +38,24 @@ pub(crate) fn limit() -> u64 {
 /// which [`as_cause`] takes for a warning.
 pub(crate) fn jobs() -> usize {
     let usable = limit().next_power_of_two() / 2;
-    usize::try_from(usable.saturating_sub(OF_RUN) / OF_JOB).unwrap_or(usize::MAX).max(1)
+    usize::try_from(usable.saturating_sub(FILES_PER_RUN) / FILES_PER_JOB)
+        .unwrap_or(usize::MAX)
+        .max(1)
 }
 
-/// Says so if the limit may have caused the failure with this message.
+/// Returns a hint for the user if the limit may have caused the failure with this message.
 pub(crate) fn as_cause(message: &str) -> Option<String> {
     let limit = limit();
     // A failed `open` can surface as anything. But the table never shrinks, so none has failed
     // while the table is below the limit.
     let may_have_run_out = table_size().is_some_and(|size| size >= limit);
-    let is_suspect = may_have_run_out || has_limited_a_pod(message, limit);
-    is_suspect
-        .then(|| format!("this machine's limit of {limit} open files may be the cause; {REMEDY}"))
+    if !may_have_run_out && !has_limited_a_pod(message, limit) {
+        return None;
+    }
+    Some(format!("this machine's limit of {limit} open files may be the cause; {REMEDY}"))
 }
 
+/// Returns the size of this process's table of file descriptors.
 fn table_size() -> Option<u64> {
     let status = fs::read_to_string("/proc/self/status").ok()?;
     status.lines().find_map(|line| line.strip_prefix("FDSize:"))?.trim().parse().ok()
@@ -59,8 +63,9 @@ fn table_size() -> Option<u64> {
 
 /// Pods inherit the limit, where a cluster gives them a million.
 fn has_limited_a_pod(message: &str, limit: u64) -> bool {
-    let lowered = limit.saturating_sub(OF_REDIS).to_string();
+    let lowered = limit.saturating_sub(RESERVED_BY_REDIS).to_string();
     let has_lowered = message.contains("maxclients")
         && message.split(|letter: char| !letter.is_ascii_digit()).any(|word| word == lowered);
-    has_lowered || limit < ENOUGH && message.contains("Too many open files")
+    let has_run_out = limit < ENOUGH && message.contains("Too many open files");
+    has_lowered || has_run_out
 }

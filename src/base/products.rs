@@ -39,14 +39,23 @@ pub(crate) fn mentions_any_server(text: &str) -> bool {
 
 fn mentions<'a>(text: &str, mut names: impl Iterator<Item = &'a &'a str>) -> bool {
     let text = text.to_ascii_lowercase();
-    let is_lookalike = |name: &str, at: usize| {
-        let mut splits =
-            LOOKALIKES.iter().filter_map(|word| word.find(name).map(|start| word.split_at(start)));
-        splits.any(|(before, rest)| text[..at].ends_with(before) && text[at..].starts_with(rest))
-    };
-    names.any(|name| {
-        text.contains(name) && text.match_indices(name).any(|(at, _)| !is_lookalike(name, at))
-    })
+    names.any(|name| contains_name(&text, name))
+}
+
+fn contains_name(text: &str, name: &str) -> bool {
+    text.contains(name) && text.match_indices(name).any(|(at, _)| !is_in_lookalike(text, name, at))
+}
+
+/// Whether the name at offset `at` of the text is a part of one of [`LOOKALIKES`].
+fn is_in_lookalike(text: &str, name: &str, at: usize) -> bool {
+    for lookalike in LOOKALIKES {
+        let Some(start) = lookalike.find(name) else { continue };
+        let (before, rest) = lookalike.split_at(start);
+        if text[..at].ends_with(before) && text[at..].starts_with(rest) {
+            return true;
+        }
+    }
+    false
 }
 
 /// Whether a name is that of Redis or of a fork with this suffix, as `valkey-server` is with

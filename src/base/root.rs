@@ -22,7 +22,10 @@ impl Root {
     }
 
     pub(crate) fn folder(&self) -> io::Result<PathBuf> {
-        self.0.as_deref().map_or_else(env::current_dir, |folder| Ok(folder.to_owned()))
+        match &self.0 {
+            Some(folder) => Ok(folder.to_path_buf()),
+            None => env::current_dir(),
+        }
     }
 
     /// The absolute path with links followed, or the path as it is if it does not exist.
@@ -30,7 +33,7 @@ impl Root {
         Path::new(".").join(path).under(self).canonicalize().unwrap_or_else(|_| path.to_owned())
     }
 
-    /// What a folder holds. Each path begins with `folder`.
+    /// Lists a folder. Each path begins with `folder`.
     pub(crate) fn entries(&self, folder: &Path) -> io::Result<Vec<PathBuf>> {
         fs::read_dir(folder.under(self))?.map(|entry| Ok(folder.join(entry?.file_name()))).collect()
     }

@@ -1,22 +1,21 @@
-//! Writes and reads times of the wall clock, always in UTC; it measures nothing and waits for
-//! nothing.
+//! Formats and parses wall-clock times, always in UTC, and parses durations.
 
 use k8s_openapi::jiff::{SignedDuration, Timestamp, fmt::strtime};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-/// `2026-01-31T12:00:00.250Z`: as evidence and reports have it.
+/// Formats a time with milliseconds, for evidence and reports: `2026-01-31T12:00:00.250Z`.
 #[must_use]
 pub fn rfc3339(time: SystemTime) -> String {
     written(time, "%Y-%m-%dT%H:%M:%S.%3fZ")
 }
 
-/// `2026-01-31T12:00:00Z`: whole seconds, as the API server writes them.
+/// Formats a time in whole seconds, as the API server does: `2026-01-31T12:00:00Z`.
 #[must_use]
 pub fn in_seconds(time: SystemTime) -> String {
     written(time, "%Y-%m-%dT%H:%M:%SZ")
 }
 
-/// In the letters of `strftime`; what lies before 1970 is taken for its first moment.
+/// Formats a time with a `strftime` format. A time before 1970 becomes the Unix epoch.
 #[must_use]
 pub fn written(time: SystemTime, format: &str) -> String {
     strtime::format(format, timestamp(time)).unwrap_or_default()
@@ -33,7 +32,7 @@ fn timestamp(time: SystemTime) -> Timestamp {
         .unwrap_or(Timestamp::MAX)
 }
 
-/// The whole second that a time in RFC 3339 lies in; `None` for what is no time, and before 1970.
+/// Parses an RFC 3339 time, rounded down to a second. `None` if it is invalid or before 1970.
 #[must_use]
 pub fn read(text: &str) -> Option<SystemTime> {
     let seconds = u64::try_from(text.parse::<Timestamp>().ok()?.as_second()).ok()?;

@@ -1,4 +1,7 @@
-//! What a change that is not trusted may reach outside its repository: only what its base does.
+//! Limits what an untrusted change may use outside its repository.
+//!
+//! `gate` compares a change with its base version. While the base is read, the paths, URLs, scripts
+//! and environment variables that it uses are recorded. The change may then use only those.
 
 use crate::base::root::Root;
 use serde::{Deserialize, Serialize};
@@ -17,7 +20,7 @@ const VARIABLE: &str = "REDIS_CONFORMANCE_CONFINEMENT";
 const HARMLESS: [&str; 9] =
     ["PATH", "HOME", "USER", "LOGNAME", "LANG", "LC_ALL", "TZ", "TMPDIR", "TERM"];
 /// Variables by which this program and its tools reach registries, Docker and clusters.
-const OF_TOOLS: [&str; 7] = [
+const TOOL_VARIABLES: [&str; 7] = [
     "HTTP_PROXY",
     "HTTPS_PROXY",
     "ALL_PROXY",
@@ -26,7 +29,7 @@ const OF_TOOLS: [&str; 7] = [
     "SSH_AUTH_SOCK",
     "NO_COLOR",
 ];
-const PREFIXES_OF_TOOLS: [&str; 7] =
+const TOOL_VARIABLE_PREFIXES: [&str; 7] =
     ["REDIS_CONFORMANCE_", "XDG_", "DOCKER_", "SSL_CERT_", "HELM_", "KIND_", "TESTCONTAINERS_"];
 /// Ends each refusal.
 pub(crate) const REMEDY: &str = "if you trust the change, run gate with --trust-change";
@@ -34,7 +37,7 @@ pub(crate) const REMEDY: &str = "if you trust the change, run gate with --trust-
 /// The variables of a child process.
 pub(crate) type Environment = Vec<(OsString, OsString)>;
 
-/// What a version of the files may use.
+/// The paths, scripts and variables that one version of the repository may use.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Confinement {
     /// The folder with this version of the repository.
@@ -42,7 +45,7 @@ pub(crate) struct Confinement {
     /// The folders into which this process has copied a part of it.
     #[serde(skip)]
     pub(crate) copies: Vec<PathBuf>,
-    /// It is the base: everything is admitted and recorded.
+    /// Whether this is the base version, for which everything is admitted and recorded.
     pub(crate) is_base: bool,
     /// Paths outside the repository, and URLs.
     pub(crate) references: BTreeSet<String>,
@@ -52,8 +55,8 @@ pub(crate) struct Confinement {
     pub(crate) compose_variables: BTreeSet<String>,
     /// Variables of shell steps and logins.
     pub(crate) variables: BTreeSet<String>,
-    /// What the base's commands on this machine name. A command may change its folder, so each is
-    /// the end of a path.
+    /// The paths in the base's commands on this machine. A command may change its folder, so each
+    /// is only the end of a path.
     #[serde(skip)]
     pub(crate) named: BTreeSet<PathBuf>,
     /// A changed file that a shell step might run.
@@ -63,8 +66,9 @@ pub(crate) struct Confinement {
     pub(crate) refusals: BTreeSet<String>,
 }
 
-/// What manifests and features may reach, and where their paths begin. Clones share what they
-/// record. It has no default: each reader must be given one.
+/// The access limits for manifests and features, and the base folder of their relative paths.
+///
+/// Clones share their records. There is no default: each reader must be given one.
 #[derive(Clone, Debug)]
 pub(crate) struct Trust {
     confinement: Option<Arc<Mutex<Confinement>>>,
@@ -72,8 +76,8 @@ pub(crate) struct Trust {
 }
 
 impl Trust {
-    /// What the caller of this process allows: everything, unless that is a `gate`. Only commands
-    /// and released functions start from it.
+    /// Returns the limits set by the parent process: none, unless that is a `gate`. Only commands
+    /// and public functions call this.
     pub(crate) fn inherited() -> Self {
         Self::of_variable(env::var_os(VARIABLE))
     }
@@ -89,7 +93,7 @@ impl Trust {
         Self { confinement: Some(Arc::new(Mutex::new(confinement))), root: Root::default() }
     }
 
-    /// The same for paths that begin in this folder.
+    /// Returns a clone that resolves relative paths against this folder.
     pub(crate) fn rooted_at(&self, folder: &Path) -> Self {
         Self { root: Root::at(folder), ..self.clone() }
     }
@@ -98,10 +102,11 @@ impl Trust {
         &self.root
     }
 
+    /// Calls `read` with the locked confinement. Returns `None` if there are no limits.
     fn with<T>(&self, read: impl FnOnce(&mut Confinement) -> T) -> Option<T> {
-        self.confinement.as_ref().map(|confinement| {
-            read(&mut confinement.lock().unwrap_or_else(PoisonError::into_inner))
-        })
+        let mut confinement =
+            self.confinement.as_ref()?.lock().unwrap_or_else(PoisonError::into_inner);
+        Some(read(&mut confinement))
     }
 
     pub(crate) fn is_confined(&self) -> bool {
@@ -110,8 +115,8 @@ impl Trust {
 
     /// Admits what the base has used so far.
     pub(crate) fn admit_as(&self, base: &Self) {
-        let Some(of_base) = base.with(|confinement| confinement.clone()) else { return };
-        self.with(|own| *own = Confinement { top: own.top.clone(), is_base: false, ..of_base });
+        let Some(recorded) = base.with(|confinement| confinement.clone()) else { return };
+        self.with(|own| *own = Confinement { top: own.top.clone(), is_base: false, ..recorded });
     }
 
     /// A copy that admits what is recorded so far, and no more.
@@ -182,11 +187,13 @@ impl Trust {
     /// Records the paths that a command on this machine names, if it is of the base.
     pub(crate) fn record_named(&self, paths: BTreeSet<PathBuf>) {
         self.with(|confinement| {
-            confinement.named.extend(paths.into_iter().filter(|_| confinement.is_base));
+            if confinement.is_base {
+                confinement.named.extend(paths);
+            }
         });
     }
 
-    /// Whether such a command names this file of the repository, or a link to it.
+    /// Whether a command of the base names this file of the repository, or a link to it.
     pub(crate) fn is_named(&self, file: &Path) -> bool {
         self.with(|confinement| {
             let whole = |path: &Path| resolved(&confinement.top.join(path), &self.root);
@@ -210,26 +217,19 @@ impl Trust {
     /// # Errors
     /// Why it may not run.
     pub(crate) fn admit_script(&self, script: &str) -> Result<(), String> {
-        let refusal = self.with(|confinement| match &confinement.altered_program {
-            _ if confinement.is_base => None,
-            _ if !confinement.scripts.contains(&hash(script)) => {
-                Some("adds or alters these shell commands, which would run".to_owned())
-            }
-            file => file.as_ref().map(|file| {
-                format!("alters {}, which these shell commands could run", file.display())
-            }),
-        });
-        refusal
-            .flatten()
-            .map_or(Ok(()), |what| Err(self.refuse(&format!("the change {what} outside any pod"))))
+        let objection = self.with(|confinement| confinement.objection_to_script(script)).flatten();
+        match objection {
+            Some(what) => Err(self.refuse(&format!("the change {what} outside any pod"))),
+            None => Ok(()),
+        }
     }
 
     /// Records the variables that a Compose file of the base names.
     pub(crate) fn note_compose_variables(&self, text: &str) {
         self.with(|confinement| {
-            confinement
-                .compose_variables
-                .extend(variables_named_in(text).filter(|_| confinement.is_base));
+            if confinement.is_base {
+                confinement.compose_variables.extend(variables_named_in(text));
+            }
         });
     }
 
@@ -238,7 +238,7 @@ impl Trust {
         self.with(|confinement| confinement.environment())
     }
 
-    /// The same for Docker Compose, which lets a file read any of them.
+    /// The variables for Docker Compose. They are fewer, because a Compose file can read them all.
     pub(crate) fn compose_environment(&self) -> Option<Environment> {
         self.with(|confinement| confinement.select(|name| name == "DOCKER_CONFIG"))
     }
@@ -249,7 +249,9 @@ fn resolved(path: &Path, root: &Root) -> PathBuf {
     let mut whole = root.folder().unwrap_or_default();
     for part in path.components() {
         match part {
-            Component::ParentDir => drop(whole.pop()),
+            Component::ParentDir => {
+                whole.pop();
+            }
             part => whole.push(part),
         }
         whole = whole.canonicalize().unwrap_or(whole);
@@ -268,6 +270,19 @@ fn variables_named_in(text: &str) -> impl Iterator<Item = String> {
 }
 
 impl Confinement {
+    /// Returns why a script may not run, as the rest of a sentence about the change.
+    fn objection_to_script(&self, script: &str) -> Option<String> {
+        if self.is_base {
+            return None;
+        }
+        if !self.scripts.contains(&hash(script)) {
+            return Some("adds or alters these shell commands, which would run".to_owned());
+        }
+        let file = self.altered_program.as_ref()?;
+        Some(format!("alters {}, which these shell commands could run", file.display()))
+    }
+
+    /// Returns the variables of this process that are harmless, recorded for Compose or wanted.
     fn select(&self, is_wanted: impl Fn(&str) -> bool) -> Environment {
         let is_passed = |name: &str| {
             HARMLESS.contains(&name) || self.compose_variables.contains(name) || is_wanted(name)
@@ -276,12 +291,12 @@ impl Confinement {
     }
 
     fn environment(&self) -> Environment {
-        let is_of_a_tool = |name: &str| {
-            OF_TOOLS.contains(&name.to_uppercase().as_str())
-                || PREFIXES_OF_TOOLS.iter().any(|prefix| name.starts_with(prefix))
+        let is_tool_variable = |name: &str| {
+            TOOL_VARIABLES.contains(&name.to_uppercase().as_str())
+                || TOOL_VARIABLE_PREFIXES.iter().any(|prefix| name.starts_with(prefix))
         };
         let mut environment =
-            self.select(|name| is_of_a_tool(name) || self.variables.contains(name));
+            self.select(|name| is_tool_variable(name) || self.variables.contains(name));
         environment.push((VARIABLE.into(), serde_json::json!(self).to_string().into()));
         environment
     }

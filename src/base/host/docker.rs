@@ -12,10 +12,20 @@ pub(crate) const NODE_IMAGE: &str = "REDIS_CONFORMANCE_NODE_IMAGE";
 
 /// The nodes of `ci/k3d.yaml`. `ci/kind.yaml` has one less.
 pub(crate) const NODES: u64 = 7;
-/// What one node and its pods need of each inotify limit, and the value that kind's manual
-/// recommends. All nodes share root's limits.
-const INOTIFY: [(&str, u64, u64); 2] =
-    [("fs.inotify.max_user_instances", 32, 512), ("fs.inotify.max_user_watches", 2048, 524_288)];
+
+/// A kernel setting that limits inotify. All nodes share root's limits.
+struct InotifyLimit {
+    name: &'static str,
+    /// The amount that one node and its pods need.
+    per_node: u64,
+    /// The value that kind's manual recommends.
+    recommended: u64,
+}
+
+const INOTIFY: [InotifyLimit; 2] = [
+    InotifyLimit { name: "fs.inotify.max_user_instances", per_node: 32, recommended: 512 },
+    InotifyLimit { name: "fs.inotify.max_user_watches", per_node: 2048, recommended: 524_288 },
+];
 
 pub(crate) const CLIENT: Check = Check {
     name: "docker",
@@ -41,19 +51,19 @@ pub(crate) const K3D: Check = Check {
 pub(crate) const USER_NAMESPACES: Check = Check {
     name: "docker namespaces",
     purpose: "with --target docker, each pod has its own namespaces inside the container",
-    run: |host| of_docker_s_kernel(host, user_namespaces(host)),
+    run: |host| unknown_if_other_kernel(host, user_namespaces(host)),
 };
 
 pub(crate) const INOTIFY_LIMITS: Check = Check {
     name: "inotify",
     purpose: "the nodes of kind and k3d share these limits, and do not join without them",
-    run: |host| of_docker_s_kernel(host, inotify_limits(host)),
+    run: |host| unknown_if_other_kernel(host, inotify_limits(host)),
 };
 
 pub(crate) const BR_NETFILTER: Check = Check {
     name: "br_netfilter",
     purpose: "on k3d, Services and network policies between the pods of one node",
-    run: |host| of_docker_s_kernel(host, br_netfilter(host)),
+    run: |host| unknown_if_other_kernel(host, br_netfilter(host)),
 };
 
 pub(crate) const CGROUP_V2: Check =
@@ -73,7 +83,7 @@ fn daemon(host: &dyn Host) -> Status {
 }
 
 /// This machine's settings say nothing about a remote Docker, or one in a virtual machine.
-fn of_docker_s_kernel(host: &dyn Host, status: Status) -> Status {
+fn unknown_if_other_kernel(host: &dyn Host, status: Status) -> Status {
     let Some(ours) = host.read("/proc/sys/kernel/osrelease") else {
         return Status::Unknown("Docker runs on another kernel".into());
     };
@@ -107,19 +117,22 @@ fn user_namespaces(host: &dyn Host) -> Status {
 }
 
 fn inotify_limits(host: &dyn Host) -> Status {
-    let (mut found, mut low, mut settings) = (Vec::new(), Vec::new(), Vec::new());
-    for (name, per_node, recommended) in INOTIFY {
+    let mut current = Vec::new();
+    let mut low = Vec::new();
+    let mut settings = Vec::new();
+    for InotifyLimit { name, per_node, recommended } in INOTIFY {
         let Some(limit) = host.sysctl(name) else {
             return Status::Unknown(format!("{name} cannot be read"));
         };
-        found.push(format!("{name} is {limit}"));
+        current.push(format!("{name} is {limit}"));
         if limit < per_node * NODES {
             low.push(format!("{name} is {limit}, and {NODES} nodes need {}", per_node * NODES));
             settings.push(format!("{name}={recommended}"));
         }
     }
+
     if low.is_empty() {
-        return Status::Works(found.join(", "));
+        return Status::Works(current.join(", "));
     }
     Status::fails(low.join("; "), format!("run `sudo sysctl -w {}`", settings.join(" ")))
 }
@@ -136,6 +149,19 @@ fn br_netfilter(host: &dyn Host) -> Status {
 }
 
 /// From 1.35 on the kubelet refuses cgroup v1. kind has such an image by default since 0.31.
+/// Returns `None` if the version is unknown.
+fn nodes_need_cgroup_v2(host: &dyn Host) -> Option<bool> {
+    if let Some(image) = host.variable(NODE_IMAGE) {
+        let (_, tag) = image.rsplit_once(":v")?;
+        let (kubernetes, _) = Version::find(tag)?;
+        return Some(kubernetes >= Version(1, 35));
+    }
+
+    let output = host.run("kind", &["version"]).ok()?;
+    let (kind, _) = Version::find(&output)?;
+    Some(kind >= Version(0, 31))
+}
+
 fn cgroup_v2(host: &dyn Host) -> Status {
     let Some(cgroups) = docker_info(host, "CgroupVersion") else {
         return Status::Unknown("Docker names no cgroup version".into());
@@ -143,17 +169,8 @@ fn cgroup_v2(host: &dyn Host) -> Status {
     if cgroups != "1" {
         return Status::Works(format!("Docker uses cgroup v{cgroups}"));
     }
-    let needs_v2 = match host.variable(NODE_IMAGE) {
-        Some(image) => image
-            .rsplit_once(":v")
-            .and_then(|(_, tag)| Version::find(tag))
-            .map(|(version, _)| version >= Version(1, 35)),
-        None => host
-            .run("kind", &["version"])
-            .ok()
-            .and_then(|output| Some(Version::find(&output)?.0 >= Version(0, 31))),
-    };
-    match needs_v2 {
+
+    match nodes_need_cgroup_v2(host) {
         Some(true) => Status::fails(
             "Docker uses cgroup v1, on which Kubernetes 1.35 and later do not start",
             format!(
@@ -225,7 +242,7 @@ mod tests {
 
     #[test]
     fn bootstrap_raises_the_same_limits() {
-        for (name, per_node, recommended) in INOTIFY {
+        for InotifyLimit { name, per_node, recommended } in INOTIFY {
             let line = format!("raise_limit {name} {} {recommended}\n", per_node * NODES);
             assert!(
                 include_str!("../../../ci/bootstrap").contains(&line),

@@ -12,6 +12,7 @@ pub(crate) fn find(host: &dyn Host) -> Result<[(u32, u32); 2], Failure> {
     let [uids, gids] =
         ["/etc/subuid", "/etc/subgid"].map(|file| host.read(file).unwrap_or_default());
     let has_tools = TOOLS.iter().all(|tool| host.find(tool).is_some());
+
     match range(&uids, &user, uid).zip(range(&gids, &user, uid)) {
         Some(ranges) if has_tools => Ok(ranges.into()),
         Some(_) => Err(Failure {
@@ -19,11 +20,9 @@ pub(crate) fn find(host: &dyn Host) -> Result<[(u32, u32); 2], Failure> {
             remedy: "run `sudo apt-get install uidmap`".into(),
         }),
         None => {
-            let (install, uids, gids) = (
-                if has_tools { "" } else { "sudo apt-get install uidmap && " },
-                unused(&uids),
-                unused(&gids),
-            );
+            let install = if has_tools { "" } else { "sudo apt-get install uidmap && " };
+            let uids = unused(&uids);
+            let gids = unused(&gids);
             let remedy = format!(
                 "run `{install}sudo usermod --add-subuids {uids} --add-subgids {gids} {user}`"
             );
@@ -42,9 +41,13 @@ fn entries(text: &str) -> impl Iterator<Item = (&str, u32, u32)> {
 
 /// The first range of at least 65,534 ids that the file gives to the user.
 fn range(text: &str, user: &str, uid: u32) -> Option<(u32, u32)> {
-    entries(text).find_map(|(owner, start, count)| {
-        ((owner == user || owner.parse() == Ok(uid)) && count >= 65_534).then_some((start, count))
-    })
+    for (owner, start, count) in entries(text) {
+        let is_own = owner == user || owner.parse() == Ok(uid);
+        if is_own && count >= 65_534 {
+            return Some((start, count));
+        }
+    }
+    None
 }
 
 /// A range that overlaps no other user's.

@@ -13,7 +13,7 @@ use crate::base::remedy::Os;
 use std::path::PathBuf;
 pub(crate) use this::{ThisHost, find_program};
 
-/// What the checks may ask of a machine. Tests answer from recorded states.
+/// The machine that the checks inspect. Tests use recorded states.
 pub(crate) trait Host: Send + Sync {
     fn os(&self) -> Os;
 
@@ -32,10 +32,10 @@ pub(crate) trait Host: Send + Sync {
     /// The path of an installed program.
     fn find(&self, program: &str) -> Option<PathBuf>;
 
-    /// What an installed program prints, or why it fails.
+    /// Runs an installed program. Returns its output, or why it failed.
     fn run(&self, program: &str, arguments: &[&str]) -> Result<String, String>;
 
-    /// What happened when this program entered its namespaces, if that was tried.
+    /// The result of this program's attempt to enter its namespaces, if it made one.
     fn trial(&self) -> Option<&pods::Trial>;
 
     /// The value of a kernel setting such as `fs.inotify.max_user_instances`.
@@ -44,10 +44,10 @@ pub(crate) trait Host: Send + Sync {
     }
 }
 
-/// One thing that a machine has or lacks.
+/// A check of one requirement on the machine.
 pub(crate) struct Check {
     pub(crate) name: &'static str,
-    /// What needs it.
+    /// The feature that has this requirement.
     pub(crate) purpose: &'static str,
     pub(crate) run: fn(&dyn Host) -> Status,
 }
@@ -55,7 +55,7 @@ pub(crate) struct Check {
 /// The result of a check.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Status {
-    /// What was found, such as a version and a path.
+    /// The check passed. The text has details, such as a version and a path.
     Works(String),
     Fails(Failure),
     /// Why it could not be checked. This stops no run.
@@ -78,8 +78,10 @@ impl Status {
 
 /// Runs the checks in order, and returns the first failure.
 pub(crate) fn require(host: &dyn Host, checks: &[&Check]) -> Result<(), Failure> {
-    checks.iter().try_for_each(|check| match (check.run)(host) {
-        Status::Fails(failure) => Err(failure),
-        Status::Works(_) | Status::Unknown(_) => Ok(()),
-    })
+    for check in checks {
+        if let Status::Fails(failure) = (check.run)(host) {
+            return Err(failure);
+        }
+    }
+    Ok(())
 }

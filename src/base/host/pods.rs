@@ -10,7 +10,7 @@ const APPARMOR_RESTRICTS: &str = "kernel.apparmor_restrict_unprivileged_userns";
 const UNPRIVILEGED_CLONE: &str = "kernel.unprivileged_userns_clone";
 pub(super) const MAX_NAMESPACES: &str = "user.max_user_namespaces";
 
-/// What a report says, once, if containers with a memory limit ran without a cgroup.
+/// The note that a report shows once if containers with a memory limit ran without a cgroup.
 pub(crate) const POLLED_LIMITS: &str = "Memory limits were only polled, which misses short peaks: \
                                         this run has no cgroup. `redis-conformance doctor` shows \
                                         the fix.";
@@ -20,7 +20,7 @@ const EMPTY_TOP_CGROUP: &str = "move this container's processes out of its top c
                                 /sys/fs/cgroup; mkdir -p job; xargs -rn1 <cgroup.procs \
                                 >job/cgroup.procs; echo +memory >cgroup.subtree_control)";
 
-/// What this program found when it entered its namespaces as a run does.
+/// The result of an attempt to enter new namespaces as a run does.
 #[derive(Debug, serde::Serialize, serde::Deserialize)]
 #[serde(tag = "outcome", rename_all = "kebab-case", rename_all_fields = "kebab-case")]
 pub(crate) enum Trial {
@@ -78,11 +78,11 @@ pub(crate) const MEMORY_LIMITS: Check = Check {
 };
 
 fn uid_range(host: &dyn Host) -> Status {
-    let found = match host.user() {
+    let range = match host.user() {
         (0, _) => Ok("root".into()),
         _ => id_ranges::find(host).map(|[(start, count), _]| format!("{count} ids from {start}")),
     };
-    match (found, host.trial()) {
+    match (range, host.trial()) {
         (Err(failure), _) => Status::Fails(failure),
         (Ok(_), Some(Trial::Entered { no_other_users: Some(reason), .. })) => {
             let remedy = users_remedy(host);
@@ -113,8 +113,8 @@ fn privileged_remedy(host: &dyn Host) -> &'static str {
     }
 }
 
-/// What to do if the user has a uid range and cannot use it. In a container, a setuid `newuidmap`
-/// lacks `CAP_SYS_ADMIN`.
+/// The remedy for a user who has a uid range and cannot use it. In a container, a setuid
+/// `newuidmap` lacks `CAP_SYS_ADMIN`.
 pub(crate) fn users_remedy(host: &dyn Host) -> &'static str {
     if is_root(host) {
         "give this container or user namespace 65536 user ids"
@@ -188,6 +188,7 @@ fn apparmor_command(program: &Path) -> String {
         Some((start, end)) if is_hash(end) => format!("{start}-*"),
         _ => path.into_owned(),
     };
+
     // Other characters mean something to AppArmor or to the shell.
     let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "/._- ".contains(letter);
     let parts: Vec<&str> = path.split(|letter| !is_plain(letter)).collect();
@@ -195,6 +196,7 @@ fn apparmor_command(program: &Path) -> String {
     while pattern.contains("**") {
         pattern = pattern.replace("**", "*");
     }
+
     let words: Vec<&str> = path
         .split(|letter: char| !letter.is_ascii_alphanumeric())
         .filter(|word| !word.is_empty())

@@ -31,10 +31,15 @@ pub(crate) struct Version(pub(crate) u32, pub(crate) u32);
 impl Version {
     /// The first version in a program's output, and its full text.
     pub(crate) fn find(output: &str) -> Option<(Self, &str)> {
-        output.split(|letter: char| !letter.is_ascii_digit() && letter != '.').find_map(|word| {
-            let mut numbers = word.split('.').map(str::parse);
-            Some((Self(numbers.next()?.ok()?, numbers.next()?.ok()?), word.trim_end_matches('.')))
-        })
+        let mut words = output.split(|letter: char| !letter.is_ascii_digit() && letter != '.');
+        words.find_map(|word| Some((Self::parse(word)?, word.trim_end_matches('.'))))
+    }
+
+    fn parse(text: &str) -> Option<Self> {
+        let mut numbers = text.split('.');
+        let major = numbers.next()?.parse().ok()?;
+        let minor = numbers.next()?.parse().ok()?;
+        Some(Self(major, minor))
     }
 }
 
@@ -67,14 +72,14 @@ pub(crate) fn installed(
 }
 
 fn helm(host: &dyn Host) -> Status {
-    old_helm(host).map_or_else(
-        || installed(host, "helm", &HELM_VERSION, &host.os().install("helm", remedy::HELM)),
-        Status::Fails,
-    )
+    if let Some(failure) = old_helm(host) {
+        return Status::Fails(failure);
+    }
+    installed(host, "helm", &HELM_VERSION, &host.os().install("helm", remedy::HELM))
 }
 
-/// Says so if Helm is too old. Many charts still render with it, so a run asks only after Helm has
-/// failed.
+/// Returns a failure if Helm is too old. Many charts still render with an old Helm, so a run checks
+/// this only after Helm has failed.
 pub(crate) fn old_helm(host: &dyn Host) -> Option<Failure> {
     let output = host.run("helm", &HELM_VERSION).ok()?;
     let (_, version) = Version::find(&output).filter(|(version, _)| *version < OLDEST_HELM)?;
@@ -91,7 +96,8 @@ fn kustomize(host: &dyn Host) -> Status {
         ("kustomize", &["version"], ""),
     ] {
         let path = host.find(program).unwrap_or_else(|| program.into());
-        let (path, output) = (path.display(), host.run(program, arguments));
+        let path = path.display();
+        let output = host.run(program, arguments);
         match output.as_deref().map(|output| Version::find(output.split_once(heading)?.1)) {
             Ok(Some((version, text))) if version >= OLDEST_KUSTOMIZE => {
                 return Status::Works(format!("kustomize {text} in {path}"));

@@ -20,7 +20,7 @@ pub(crate) struct Recorded {
     pub(super) variables: BTreeMap<String, String>,
     /// The paths of the installed programs.
     installed: Vec<PathBuf>,
-    /// What each command line prints. Any other fails.
+    /// The output of each command line. Any other command fails.
     commands: BTreeMap<String, String>,
     trial: Option<Trial>,
 }
@@ -44,8 +44,9 @@ impl Recorded {
 
     /// Also installs the command's program.
     pub(crate) fn with_command(mut self, command: &str, output: &str) -> Self {
-        self.installed
-            .extend(command.split(' ').next().map(|program| Path::new("/usr/bin").join(program)));
+        if let Some(program) = command.split(' ').next() {
+            self.installed.push(Path::new("/usr/bin").join(program));
+        }
         self.commands.insert(command.into(), output.into());
         self
     }

@@ -14,7 +14,7 @@ use tokio::{process::Command, runtime::Builder};
 /// A Docker daemon may accept a connection and never answer. A busy one needs many seconds.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Its `run` blocks, so async code calls it through `spawn_blocking`.
+/// The real machine. Its `run` blocks, so async code calls it through `spawn_blocking`.
 #[derive(Default)]
 pub(crate) struct ThisHost {
     pub(crate) trial: Option<Trial>,
@@ -34,10 +34,11 @@ impl Host for ThisHost {
 
     fn user(&self) -> (u32, String) {
         let uid = Uid::effective();
-        (
-            uid.as_raw(),
-            User::from_uid(uid).ok().flatten().map_or_else(|| uid.to_string(), |user| user.name),
-        )
+        let name = match User::from_uid(uid) {
+            Ok(Some(user)) => user.name,
+            _ => uid.to_string(),
+        };
+        (uid.as_raw(), name)
     }
 
     fn program(&self) -> PathBuf {
@@ -62,6 +63,7 @@ impl Host for ThisHost {
             .enable_all()
             .build()
             .map_err(|error| error.to_string())?;
+
         let run = async {
             Command::new(&path)
                 .args(arguments)
@@ -76,17 +78,14 @@ impl Host for ThisHost {
                 format!("{} does not answer within {} s", path.display(), TIMEOUT.as_secs())
             })?
             .map_err(|error| format!("{} does not start: {error}", path.display()))?;
-        let [stdout, stderr] = [&output.stdout, &output.stderr]
-            .map(|bytes| String::from_utf8_lossy(bytes).trim().to_owned());
-        match output.status.success() {
-            true if stdout.is_empty() => Ok(stderr),
-            true => Ok(stdout),
-            false => Err(format!(
-                "{} fails: {}",
-                path.display(),
-                if stderr.is_empty() { stdout } else { stderr }
-            )),
+
+        let stdout = String::from_utf8_lossy(&output.stdout).trim().to_owned();
+        let stderr = String::from_utf8_lossy(&output.stderr).trim().to_owned();
+        if !output.status.success() {
+            let message = if stderr.is_empty() { stdout } else { stderr };
+            return Err(format!("{} fails: {message}", path.display()));
         }
+        Ok(if stdout.is_empty() { stderr } else { stdout })
     }
 
     fn trial(&self) -> Option<&Trial> {

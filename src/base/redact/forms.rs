@@ -4,13 +4,15 @@ use super::{LONG, compiled, literal};
 use regex::bytes::Regex;
 use std::{cmp::Reverse, collections::BTreeSet, sync::OnceLock};
 
-/// What each layer of quoting adds to a value or cuts it at.
+/// The characters that a layer of quoting adds to a value, or at which it cuts the value.
 const QUOTING: &[u8] = b"\"'\\$, \t";
 /// Longer texts are logs, which the pattern searches faster.
 const LONGEST_MESSAGE: usize = 4096;
 
-/// Compiling the pattern takes longer than checking a small set, so it waits for a text with the
-/// start of a secret.
+/// The plain and encoded forms of all known secrets.
+///
+/// Compiling their pattern takes longer than checking a small set of manifests, so it is compiled
+/// only when a text contains the start of a secret.
 #[derive(Debug)]
 pub(super) struct Forms {
     anywhere: BTreeSet<Vec<u8>>,
@@ -26,6 +28,8 @@ impl Forms {
     pub(super) fn new(anywhere: BTreeSet<Vec<u8>>, words: BTreeSet<Vec<u8>>) -> Self {
         let starts: Vec<&[u8]> =
             anywhere.iter().chain(&words).filter_map(|form| runs(form).next()).collect();
+
+        // A start is packed into a `u64`, and all starts must have the same length.
         let width = starts.iter().map(|start| start.len()).fold(size_of::<u64>(), usize::min);
         let mut starts: Vec<u64> = starts.iter().map(|start| packed(&start[..width])).collect();
         starts.sort_unstable();
@@ -33,33 +37,48 @@ impl Forms {
         Self { anywhere, words, starts, width, pattern: OnceLock::new() }
     }
 
-    /// `None` if the text has no secret.
+    /// Returns the pattern to search this text with, or `None` if the text has no secret.
     pub(super) fn pattern_for(&self, text: &[u8]) -> Option<&Regex> {
-        let has_start = || {
-            text.windows(self.width).any(|bytes| self.starts.binary_search(&packed(bytes)).is_ok())
-        };
-        self.pattern.get().or_else(|| {
-            (!self.starts.is_empty() && (text.len() > LONGEST_MESSAGE || has_start()))
-                .then(|| self.pattern())
-        })
+        if let Some(pattern) = self.pattern.get() {
+            return Some(pattern);
+        }
+        if self.starts.is_empty() {
+            return None;
+        }
+
+        if text.len() > LONGEST_MESSAGE || self.has_start_of_secret(text) {
+            Some(self.pattern())
+        } else {
+            None
+        }
     }
 
-    /// The longest form comes first, so that no tail stays.
+    fn has_start_of_secret(&self, text: &[u8]) -> bool {
+        text.windows(self.width).any(|bytes| self.starts.binary_search(&packed(bytes)).is_ok())
+    }
+
     fn pattern(&self) -> &Regex {
-        self.pattern.get_or_init(|| {
-            let mut alternatives: Vec<(usize, String)> =
-                self.anywhere.iter().map(|form| (form.len(), however_quoted(form))).collect();
-            alternatives.extend(self.words.iter().map(|word| {
-                (word.len(), format!(r"\b{{start-half}}{}\b{{end-half}}", literal(word)))
-            }));
-            alternatives.sort_by_key(|(length, _)| Reverse(*length));
-            compiled(
-                &alternatives.into_iter().map(|(_, pattern)| pattern).collect::<Vec<_>>().join("|"),
-            )
-        })
+        self.pattern.get_or_init(|| self.compile())
+    }
+
+    fn compile(&self) -> Regex {
+        let mut alternatives: Vec<(usize, String)> = Vec::new();
+        for form in &self.anywhere {
+            alternatives.push((form.len(), however_quoted(form)));
+        }
+        for word in &self.words {
+            let pattern = format!(r"\b{{start-half}}{}\b{{end-half}}", literal(word));
+            alternatives.push((word.len(), pattern));
+        }
+
+        // The longest form comes first, so that a shorter one does not leave its tail visible.
+        alternatives.sort_by_key(|(length, _)| Reverse(*length));
+        let patterns: Vec<String> = alternatives.into_iter().map(|(_, pattern)| pattern).collect();
+        compiled(&patterns.join("|"))
     }
 }
 
+/// Packs up to eight bytes into a number.
 fn packed(bytes: &[u8]) -> u64 {
     bytes.iter().fold(0, |number, byte| number << 8 | u64::from(*byte))
 }
@@ -76,17 +95,17 @@ fn however_quoted(secret: &[u8]) -> String {
         return literal(secret);
     }
     let runs: Vec<&[u8]> = runs(secret).collect();
-    let is_inner_quoting =
-        |index: usize| index > 0 && index + 1 < runs.len() && QUOTING.contains(&runs[index][0]);
-    (0..runs.len())
-        .map(|index| {
-            if is_inner_quoting(index) {
-                format!("[{}]+", literal(QUOTING))
-            } else {
-                literal(runs[index])
-            }
-        })
-        .collect()
+    let mut pattern = String::new();
+    for (index, run) in runs.iter().enumerate() {
+        let is_inner = index > 0 && index + 1 < runs.len();
+        let part = if is_inner && QUOTING.contains(&run[0]) {
+            format!("[{}]+", literal(QUOTING))
+        } else {
+            literal(run)
+        };
+        pattern.push_str(&part);
+    }
+    pattern
 }
 
 #[cfg(test)]

@@ -53,9 +53,11 @@ pub(crate) const LINES: &[&str] = &[
     "- name: REDIS_PASSWORD\n  value: §",
 ];
 
+/// A password in two parts. The form `±` puts only the first one in quotes.
 #[derive(Clone, Debug)]
 pub(crate) struct Password(String, String);
 
+/// Generates passwords of two marked words, with special characters before and between them.
 pub(crate) fn password() -> impl Strategy<Value = Password> {
     let start = select(
         &["", "", "/", "./", "/run/", "12/", "$", "!", "*", "%", "-", "ab$", "ab,", "ab ", "A"][..],
@@ -66,21 +68,19 @@ pub(crate) fn password() -> impl Strategy<Value = Password> {
 }
 
 impl Password {
+    /// Fills the password into one of [`ARGUMENTS`], [`VARIABLES`] or [`LINES`].
     pub(crate) fn written(&self, form: &str) -> String {
         let Self(head, tail) = self;
         let whole = format!("{head}{tail}");
-        let encode = |byte: u8| {
-            if byte.is_ascii_alphanumeric() {
-                char::from(byte).to_string()
-            } else {
-                format!("%{byte:02X}")
-            }
-        };
         form.replace('§', &whole)
             .replace('¶', &json!(whole).to_string())
             .replace('±', &format!("'{}'{tail}", head.replace('\'', r"'\''")))
-            .replace('¤', &whole.bytes().map(encode).collect::<String>())
+            .replace('¤', &whole.bytes().map(percent_encode).collect::<String>())
     }
+}
+
+fn percent_encode(byte: u8) -> String {
+    if byte.is_ascii_alphanumeric() { char::from(byte).to_string() } else { format!("%{byte:02X}") }
 }
 
 /// The lines of an output that show a part of a password.

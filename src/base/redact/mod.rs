@@ -19,7 +19,7 @@ use forms::Forms;
 use ordinary::Ordinary;
 use passwords::Search;
 use regex::bytes::{Regex, RegexBuilder};
-use serde_json::Value;
+use serde_json::{Map, Value};
 use std::{
     borrow::Cow,
     collections::{BTreeSet, HashSet},
@@ -30,47 +30,47 @@ use std::{
 };
 pub(crate) use value::{is_switch, looks_random};
 
-/// What stands where a secret stood.
+/// The text that replaces a secret.
 pub const REDACTED: &str = "[redacted]";
 /// Shorter secrets are found only as whole words, or every text would be full of holes.
 const SHORT: usize = 6;
 /// Longer secrets are files or keys, which no command line quotes.
 const LONG: usize = 256;
 
-/// Knows the secrets of a run; clones share them.
+/// Collects the secrets of a run and removes them from output. Clones share the secrets.
 #[derive(Clone, Debug, Default)]
 pub struct Redactor {
-    known: Arc<RwLock<Known>>,
+    known: Arc<RwLock<KnownSecrets>>,
 }
 
 #[derive(Debug, Default)]
-struct Known {
+struct KnownSecrets {
     secrets: BTreeSet<Vec<u8>>,
     /// Pieces of passwords, which are found only as whole words.
     pieces: BTreeSet<Vec<u8>>,
     ordinary: Ordinary,
     /// Hashes of the sets of objects that were searched: most scenarios bring the same ones.
     searched: HashSet<u64>,
-    /// Made when something is to be written, and again when there is more to know.
+    /// Compiled on first use, and reset whenever a secret or a name is added.
     patterns: OnceLock<Patterns>,
 }
 
 #[derive(Debug)]
 struct Patterns {
     secrets: Forms,
-    /// Ordinary words with what stands before them where they are secret.
+    /// Matches secrets that are ordinary words, but only after text that marks them as passwords.
     ordinary: Option<Regex>,
 }
 
 impl Redactor {
-    /// One that knows the secrets of these objects, as after [`Self::objects`].
+    /// Creates a redactor with the secrets of these objects; see [`Self::objects`].
     pub(crate) fn of<'v>(objects: impl IntoIterator<Item = &'v Value>) -> Self {
-        let mut known = Known::default();
+        let mut known = KnownSecrets::default();
         known.learn(objects);
         Self { known: Arc::new(RwLock::new(known)) }
     }
 
-    /// From now on this value is written nowhere; an ordinary word is not written where it is a
+    /// Adds a secret. An ordinary word, such as `redis`, is redacted only where it is used as a
     /// password.
     pub fn secret(&self, value: &[u8]) {
         let value = value.trim_ascii();
@@ -88,7 +88,7 @@ impl Redactor {
         self.objects([object]);
     }
 
-    /// Learns what Secrets hold, the passwords in any field of any object, and which words the
+    /// Learns the values of Secrets, the passwords in any field of any object, and which words the
     /// objects use. One object may say that a value of another is a password. Addresses without a
     /// password or a token in them are not secret, whatever holds them.
     pub fn objects<'v>(&self, objects: impl IntoIterator<Item = &'v Value>) {
@@ -118,99 +118,66 @@ impl Redactor {
         }
     }
 
-    /// Bytes without secrets.
+    /// Returns the bytes with every known secret replaced by [`REDACTED`].
     #[must_use]
     pub fn bytes<'a>(&self, bytes: &'a [u8]) -> Cow<'a, [u8]> {
         let known = self.known.read().unwrap_or_else(PoisonError::into_inner);
-        hidden(bytes, known.spans(bytes), &known.ordinary)
+        replace_spans(bytes, known.spans(bytes), &known.ordinary)
     }
 
-    /// Lines of a source file without secrets. Comments and overridden defaults hold passwords that
-    /// no object has.
+    /// Redacts lines of a source file. The text itself is searched too, because comments and
+    /// overridden defaults hold passwords that no object has.
     pub(crate) fn source(&self, text: &str) -> String {
-        let of_text = Self::of([&text.into()]);
+        let text_redactor = Self::of([&text.into()]);
         let known = self.known.read().unwrap_or_else(PoisonError::into_inner);
-        let written = &mut *of_text.known.write().unwrap_or_else(PoisonError::into_inner);
+        let in_text = &mut *text_redactor.known.write().unwrap_or_else(PoisonError::into_inner);
+
         // Most lines have no password of their own, and then need no pattern of their own.
-        written
+        in_text
             .secrets
             .retain(|secret| !known.secrets.contains(secret) || known.ordinary.has(secret));
-        written.pieces.retain(|piece| !known.pieces.contains(piece));
-        written.ordinary.learn_from(&known.ordinary, written.secrets.union(&written.pieces));
+        in_text.pieces.retain(|piece| !known.pieces.contains(piece));
+        in_text.ordinary.learn_from(&known.ordinary, in_text.secrets.union(&in_text.pieces));
+
         let bytes = text.as_bytes();
-        String::from_utf8_lossy(&hidden(
-            bytes,
-            [known.spans(bytes), written.spans(bytes)].concat(),
-            &known.ordinary,
-        ))
-        .into_owned()
+        let spans = [known.spans(bytes), in_text.spans(bytes)].concat();
+        let redacted = replace_spans(bytes, spans, &known.ordinary);
+        String::from_utf8_lossy(&redacted).into_owned()
     }
 
-    /// Whether a text is a secret or has one in it. An ordinary word counts too.
+    /// Whether a text is a secret or contains one. An ordinary word counts too.
     pub(crate) fn finds(&self, text: &str) -> bool {
-        let is_known = self
-            .known
-            .read()
-            .unwrap_or_else(PoisonError::into_inner)
-            .secrets
-            .contains(text.as_bytes());
-        is_known || self.source(text) != text
+        self.is_known_secret(text) || self.source(text) != text
     }
 
-    /// Text without secrets.
+    fn is_known_secret(&self, text: &str) -> bool {
+        let known = self.known.read().unwrap_or_else(PoisonError::into_inner);
+        known.secrets.contains(text.as_bytes())
+    }
+
+    /// Returns the text with every known secret replaced by [`REDACTED`].
     #[must_use]
     pub fn text(&self, text: &str) -> String {
         String::from_utf8_lossy(&self.bytes(text.as_bytes())).into_owned()
     }
 
-    /// A JSON value without secrets, still JSON: a number that is one becomes a string.
+    /// Redacts the keys and values of a JSON value. A number that is a secret becomes a string.
     #[must_use]
     pub fn json(&self, value: Value) -> Value {
         self.json_after("", value)
     }
 
-    /// The same for a value with what stands before it: its key, or the argument before.
+    /// Redacts a JSON value. `before` is its key or the preceding argument, which decides whether
+    /// an ordinary word is a password.
     fn json_after(&self, before: &str, value: Value) -> Value {
         match value {
             Value::String(text) => {
-                let is_known = self
-                    .known
-                    .read()
-                    .unwrap_or_else(PoisonError::into_inner)
-                    .secrets
-                    .contains(text.as_bytes());
-                let is_password =
-                    is_known && self.text(&format!("{before}={text}")).ends_with(REDACTED);
+                let is_password = self.is_known_secret(&text)
+                    && self.text(&format!("{before}={text}")).ends_with(REDACTED);
                 Value::String(if is_password { REDACTED.to_owned() } else { self.text(&text) })
             }
-            Value::Array(values) => {
-                let mut before = before.to_owned();
-                let clean = |value: Value| {
-                    // The name of the master stands between `auth-pass` and the password.
-                    let next = value.as_str().map(|word| {
-                        if before == "auth-pass" {
-                            format!("{before} {word}")
-                        } else {
-                            word.to_owned()
-                        }
-                    });
-                    let value = self.json_after(&before, value);
-                    before = next.unwrap_or_default();
-                    value
-                };
-                values.into_iter().map(clean).collect()
-            }
-            Value::Object(fields) => {
-                // A variable of a container: its name stands beside its value.
-                let variable =
-                    fields.get("name").and_then(Value::as_str).unwrap_or(before).to_owned();
-                let before =
-                    |name: &str| if name == "value" { variable.clone() } else { name.to_owned() };
-                fields
-                    .into_iter()
-                    .map(|(name, value)| (self.text(&name), self.json_after(&before(&name), value)))
-                    .collect()
-            }
+            Value::Array(items) => self.json_array(before, items),
+            Value::Object(fields) => self.json_object(before, fields),
             Value::Number(number) => {
                 let text = number.to_string();
                 let clean = self.text(&text);
@@ -219,15 +186,45 @@ impl Redactor {
             other => other,
         }
     }
+
+    /// Redacts a list, whose items may be the arguments of a command.
+    fn json_array(&self, before: &str, items: Vec<Value>) -> Value {
+        let mut before = before.to_owned();
+        let mut redacted = Vec::new();
+        for item in items {
+            let before_next = match item.as_str() {
+                // The name of the master stands between `auth-pass` and the password.
+                Some(word) if before == "auth-pass" => format!("{before} {word}"),
+                Some(word) => word.to_owned(),
+                None => String::new(),
+            };
+            redacted.push(self.json_after(&before, item));
+            before = before_next;
+        }
+        Value::Array(redacted)
+    }
+
+    fn json_object(&self, before: &str, fields: Map<String, Value>) -> Value {
+        // An environment variable of a container has its name beside its value.
+        let variable = fields.get("name").and_then(Value::as_str).unwrap_or(before).to_owned();
+
+        let mut redacted = Map::new();
+        for (key, value) in fields {
+            let name = if key == "value" { &variable } else { &key };
+            redacted.insert(self.text(&key), self.json_after(name, value));
+        }
+        Value::Object(redacted)
+    }
 }
 
-impl Known {
+impl KnownSecrets {
     fn learn<'v>(&mut self, objects: impl IntoIterator<Item = &'v Value>) {
         let mut search = Search::default();
         for object in objects {
             self.ordinary.learn(object);
             search.value("", object);
         }
+
         let mut secrets: Vec<Vec<u8>> =
             search.of_secrets.iter().flat_map(|value| secrets_in(value)).collect();
         for password in search.passwords() {
@@ -240,38 +237,55 @@ impl Known {
             ]);
             self.ordinary.learn_key(password.name);
         }
-        self.secrets.extend(
-            secrets
-                .iter()
-                .map(|secret| secret.trim_ascii().to_vec())
-                .filter(|secret| !secret.is_empty()),
-        );
+
+        for secret in &secrets {
+            let secret = secret.trim_ascii();
+            if !secret.is_empty() {
+                self.secrets.insert(secret.to_vec());
+            }
+        }
         self.patterns = OnceLock::new();
     }
 
-    /// Where secrets stand. Spans can overlap: one secret may begin inside another.
+    /// Returns the byte ranges of all secrets. They can overlap: one may begin inside another.
     fn spans(&self, bytes: &[u8]) -> Vec<Range<usize>> {
         let Patterns { secrets, ordinary } = self.patterns.get_or_init(|| patterns(self));
-        let secrets = secrets.pattern_for(bytes);
-        let next = |from| secrets?.find_at(bytes, from).map(|found| found.range());
-        let secrets = std::iter::successors(next(0), |span| {
-            next(span.end.saturating_sub(LONG).max(span.start + 1))
-        });
-        let words = ordinary.iter().flat_map(|pattern| pattern.captures_iter(bytes));
-        secrets
-            .chain(words.filter_map(|groups| Some(groups.iter().flatten().last()?.range())))
-            .collect()
+        let mut spans = Vec::new();
+
+        if let Some(pattern) = secrets.pattern_for(bytes) {
+            let mut from = 0;
+            while let Some(secret) = pattern.find_at(bytes, from) {
+                spans.push(secret.range());
+                from = secret.end().saturating_sub(LONG).max(secret.start() + 1);
+            }
+        }
+
+        if let Some(pattern) = ordinary {
+            for groups in pattern.captures_iter(bytes) {
+                // The last group that matched is the word, without the text that marks it.
+                if let Some(word) = groups.iter().flatten().last() {
+                    spans.push(word.range());
+                }
+            }
+        }
+        spans
     }
 }
 
 /// Replaces each run of overlapping spans, except within a name.
-fn hidden<'b>(bytes: &'b [u8], mut spans: Vec<Range<usize>>, ordinary: &Ordinary) -> Cow<'b, [u8]> {
+fn replace_spans<'b>(
+    bytes: &'b [u8],
+    mut spans: Vec<Range<usize>>,
+    ordinary: &Ordinary,
+) -> Cow<'b, [u8]> {
     spans.retain(|span| !ordinary.is_within_name(bytes, span));
     if spans.is_empty() {
         return Cow::Borrowed(bytes);
     }
+
     spans.sort_by_key(|span| span.start);
-    let (mut clean, mut end) = (Vec::new(), 0);
+    let mut clean = Vec::new();
+    let mut end = 0;
     for span in spans {
         if span.start >= end {
             clean.extend_from_slice(&bytes[end..span.start]);
@@ -283,11 +297,12 @@ fn hidden<'b>(bytes: &'b [u8], mut spans: Vec<Range<usize>>, ordinary: &Ordinary
     Cow::Owned(clean)
 }
 
-/// Which parts of a Secret's value are secret.
+/// Returns the secret parts of a Secret's value. A URL without a login has only its tokens.
 fn secrets_in(value: &[u8]) -> Vec<Vec<u8>> {
     let Ok(text) = std::str::from_utf8(value) else { return vec![value.to_vec()] };
     let text = text.trim();
-    if let Some((_, rest)) = text.split_once("://").filter(|_| !text.contains(char::is_whitespace))
+    if let Some((_, rest)) = text.split_once("://")
+        && !text.contains(char::is_whitespace)
     {
         let Some((user, _)) = rest.rsplit_once('@') else {
             return webhooks::tokens(rest).into_iter().map(Vec::from).collect();
@@ -302,12 +317,15 @@ pub(crate) fn percent_decoded(text: &str) -> Vec<u8> {
     let mut parts = text.split('%');
     let mut bytes = parts.next().unwrap_or_default().as_bytes().to_vec();
     for part in parts {
-        let escape = part
-            .split_at_checked(2)
-            .and_then(|(digits, rest)| Some((u8::from_str_radix(digits, 16).ok()?, rest)));
-        let (byte, rest) = escape.unwrap_or((b'%', part));
-        bytes.push(byte);
-        bytes.extend(rest.bytes());
+        if let Some((digits, rest)) = part.split_at_checked(2)
+            && let Ok(byte) = u8::from_str_radix(digits, 16)
+        {
+            bytes.push(byte);
+            bytes.extend(rest.bytes());
+        } else {
+            bytes.push(b'%');
+            bytes.extend(part.bytes());
+        }
     }
     bytes
 }
@@ -324,12 +342,13 @@ fn byte_expression(text: &str, is_unicode: bool) -> Regex {
 }
 
 /// One pattern for all secrets in all their forms, and another one for ordinary words.
-fn patterns(known: &Known) -> Patterns {
+fn patterns(known: &KnownSecrets) -> Patterns {
     let mut forms: BTreeSet<Vec<u8>> = BTreeSet::new();
     let mut words: BTreeSet<Vec<u8>> =
         known.pieces.iter().filter(|piece| !known.ordinary.has(piece)).cloned().collect();
     let (ordinary, secrets): (Vec<_>, Vec<_>) =
         known.secrets.iter().partition(|secret| known.ordinary.has(secret));
+
     for secret in secrets {
         if secret.len() < SHORT {
             words.insert(secret.clone());
@@ -340,72 +359,95 @@ fn patterns(known: &Known) -> Patterns {
         }
     }
     words.extend(ordinary.iter().map(|word| alphabets::STANDARD.encode(word).into_bytes()));
-    let ordinary = ordinary.iter().map(|word| literal(word)).collect::<Vec<_>>().join("|");
-    Patterns {
-        secrets: Forms::new(forms, words),
-        ordinary: (!ordinary.is_empty()).then(|| compiled(&known.ordinary.as_passwords(&ordinary))),
-    }
+
+    let alternatives = ordinary.iter().map(|word| literal(word)).collect::<Vec<_>>().join("|");
+    let ordinary = if alternatives.is_empty() {
+        None
+    } else {
+        Some(compiled(&known.ordinary.as_passwords(&alternatives)))
+    };
+    Patterns { secrets: Forms::new(forms, words), ordinary }
 }
 
-/// Literals always compile; only a size limit can refuse, and then nothing may be shown that was
-/// not looked through.
+/// Compiles a pattern of literals. Only a size limit can make that fail. The result then matches
+/// everything, so that no unchecked text is shown.
 fn compiled(pattern: &str) -> Regex {
     let built = RegexBuilder::new(pattern).unicode(false).size_limit(usize::MAX).build();
     built.unwrap_or_else(|_| Regex::new("(?s-u).+").expect("matches everything"))
 }
 
+/// Returns a regular expression that matches exactly these bytes.
 fn literal(bytes: &[u8]) -> String {
-    bytes.iter().fold(String::new(), |mut pattern, byte| {
-        let _ = if byte.is_ascii_alphanumeric() {
-            pattern.write_char(char::from(*byte))
+    let mut pattern = String::new();
+    for &byte in bytes {
+        if byte.is_ascii_alphanumeric() {
+            pattern.push(char::from(byte));
         } else {
-            write!(pattern, r"\x{byte:02x}")
-        };
-        pattern
-    })
-}
-
-fn encodings(secret: &[u8]) -> Vec<Vec<u8>> {
-    let mut forms: Vec<Vec<u8>> = Vec::new();
-    for engine in [&alphabets::STANDARD, &alphabets::URL_SAFE] {
-        forms.push(engine.encode(secret).into_bytes());
-        // Inside a longer text (`user:password`) the secret begins at one of three places in a
-        // group; its outer characters mix with neighbours.
-        for shift in 0..3 {
-            let mut shifted = vec![0; shift];
-            shifted.extend_from_slice(secret);
-            let encoded = engine.encode(&shifted);
-            let inner = &encoded[[0, 2, 3][shift]..shifted.len() * 8 / 6];
-            if inner.len() >= SHORT {
-                forms.push(inner.as_bytes().to_vec());
-            }
+            let _ = write!(pattern, r"\x{byte:02x}");
         }
     }
-    for upper in [true, false] {
-        let percent = secret.iter().fold(String::new(), |mut text, &byte| {
-            let _ = match byte {
-                byte if byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) => {
-                    text.write_char(char::from(byte))
-                }
-                byte if upper => write!(text, "%{byte:02X}"),
-                byte => write!(text, "%{byte:02x}"),
-            };
-            text
-        });
+    pattern
+}
+
+/// Returns the encoded and escaped forms in which a secret can appear in output.
+fn encodings(secret: &[u8]) -> Vec<Vec<u8>> {
+    let mut forms = base64_encodings(secret);
+
+    for is_uppercase in [true, false] {
+        let percent = percent_encode(secret, is_uppercase);
         forms.push(percent.replace("%20", "+").into_bytes());
         forms.push(percent.into_bytes());
     }
+
     // As Redis quotes a line of its configuration.
     forms.push(secret.escape_ascii().to_string().replace("\\'", "'").into_bytes());
-    // Once, and once more where a message quotes another one.
+
+    // Escaped for JSON once, and twice for a message that quotes another one.
     let mut escaped = std::str::from_utf8(secret).map(ToOwned::to_owned).unwrap_or_default();
     for _ in 0..2 {
         let quoted = Value::String(escaped).to_string();
         escaped = quoted[1..quoted.len() - 1].to_owned();
         forms.push(escaped.clone().into_bytes());
     }
+
     forms.retain(|form| !form.is_empty());
     forms
+}
+
+/// Returns a secret in base64, both on its own and as a part of a longer text (`user:password`).
+fn base64_encodings(secret: &[u8]) -> Vec<Vec<u8>> {
+    let mut forms = Vec::new();
+    for engine in [&alphabets::STANDARD, &alphabets::URL_SAFE] {
+        forms.push(engine.encode(secret).into_bytes());
+
+        // Inside a longer text the secret begins at one of three bytes of a base64 group. The
+        // outer characters also depend on the neighbouring bytes, so they are left out.
+        for (shift, leading_characters) in [(0, 0), (1, 2), (2, 3)] {
+            let mut shifted: Vec<u8> = vec![0; shift];
+            shifted.extend_from_slice(secret);
+            let encoded = engine.encode(&shifted);
+            let whole_characters = shifted.len() * 8 / 6;
+            let inner = &encoded[leading_characters..whole_characters];
+            if inner.len() >= SHORT {
+                forms.push(inner.as_bytes().to_vec());
+            }
+        }
+    }
+    forms
+}
+
+fn percent_encode(secret: &[u8], is_uppercase: bool) -> String {
+    let mut text = String::new();
+    for &byte in secret {
+        if byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) {
+            text.push(char::from(byte));
+        } else if is_uppercase {
+            let _ = write!(text, "%{byte:02X}");
+        } else {
+            let _ = write!(text, "%{byte:02x}");
+        }
+    }
+    text
 }
 
 #[cfg(test)]

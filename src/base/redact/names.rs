@@ -3,7 +3,7 @@
 
 use Kind::{Auth, Key, Password, Secret, Token};
 
-/// What a word in a name stands for. Callers choose the kinds that their question is about.
+/// The kind of secret that a word in a name suggests. Callers choose the kinds they look for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
     Password,
@@ -19,18 +19,42 @@ pub(crate) const ANY: &[Kind] = &[Password, Auth, Secret, Token, Key];
 /// The kinds that a client logs in with.
 pub(crate) const CREDENTIALS: &[Kind] = &[Password, Auth, Secret, Token];
 
-/// The usual words of each kind, and the rarer ones. Each also counts at the end of a longer word:
-/// `PGPASSWORD`.
-const WORDS: [(Kind, &[&str], &[&str]); 5] = [
-    (
-        Password,
-        &["password", "passwd", "pass", "pwd"],
-        &["passwords", "passphrase", "passcode", "pw", "psw", "pswd", "masterauth", "primaryauth"],
-    ),
-    (Auth, &["auth"], &["credential", "credentials", "creds", "authorization"]),
-    (Secret, &["secret"], &[]),
-    (Token, &["token"], &[]),
-    (Key, &["key"], &["salt", "cookie"]),
+/// The words for one kind of secret. Each also counts at the end of a longer word: `PGPASSWORD`.
+struct Vocabulary {
+    kind: Kind,
+    usual: &'static [&'static str],
+    rare: &'static [&'static str],
+}
+
+impl Vocabulary {
+    fn matches(&self, word: &str) -> bool {
+        self.usual.iter().chain(self.rare).any(|ending| word.ends_with(ending))
+    }
+}
+
+const WORDS: [Vocabulary; 5] = [
+    Vocabulary {
+        kind: Password,
+        usual: &["password", "passwd", "pass", "pwd"],
+        rare: &[
+            "passwords",
+            "passphrase",
+            "passcode",
+            "pw",
+            "psw",
+            "pswd",
+            "masterauth",
+            "primaryauth",
+        ],
+    },
+    Vocabulary {
+        kind: Auth,
+        usual: &["auth"],
+        rare: &["credential", "credentials", "creds", "authorization"],
+    },
+    Vocabulary { kind: Secret, usual: &["secret"], rare: &[] },
+    Vocabulary { kind: Token, usual: &["token"], rare: &[] },
+    Vocabulary { kind: Key, usual: &["key"], rare: &["salt", "cookie"] },
 ];
 /// Words that only end like one of them.
 const LOOKALIKES: &str = "askpass bypass compass noauth nopass oauth oldpwd valkey";
@@ -64,23 +88,22 @@ const SWITCHES: &str =
 /// Words that make a `key` a credential.
 const KEYS: &str = "access account api app auth encryption license private secret signing";
 
+/// Whether a word is in a list that is separated by spaces.
 pub(super) fn is_listed(list: &str, word: &str) -> bool {
     list.contains(word) && list.split_ascii_whitespace().any(|listed| listed == word)
 }
 
 fn kind(word: &str) -> Option<Kind> {
-    let found = WORDS
-        .iter()
-        .find(|(_, usual, rare)| usual.iter().chain(*rare).any(|end| word.ends_with(end)));
-    found.filter(|_| !is_listed(LOOKALIKES, word)).map(|(kind, ..)| *kind)
+    let vocabulary = WORDS.iter().find(|vocabulary| vocabulary.matches(word))?;
+    if is_listed(LOOKALIKES, word) { None } else { Some(vocabulary.kind) }
 }
 
 /// The usual words of these kinds, in lower case.
 pub(crate) fn usual_words(kinds: &[Kind]) -> Vec<&'static str> {
     WORDS
         .iter()
-        .filter(|(kind, ..)| kinds.contains(kind))
-        .flat_map(|(_, usual, _)| *usual)
+        .filter(|vocabulary| kinds.contains(&vocabulary.kind))
+        .flat_map(|vocabulary| vocabulary.usual)
         .copied()
         .collect()
 }
@@ -88,14 +111,16 @@ pub(crate) fn usual_words(kinds: &[Kind]) -> Vec<&'static str> {
 /// Whether a name or a line is about a secret of these kinds. It need not hold one:
 /// `PASSWORD_FILE`.
 pub(crate) fn mentions(text: &str, kinds: &[Kind]) -> bool {
-    words(text).iter().any(|word| {
-        let by_part = PARTS.iter().filter(|(_, part)| word.contains(part)).map(|(kind, _)| *kind);
-        kind(word)
-            .or_else(|| kind(word.strip_suffix('s')?))
-            .into_iter()
-            .chain(by_part)
-            .any(|kind| kinds.contains(&kind))
-    })
+    words(text).iter().any(|word| word_mentions(word, kinds))
+}
+
+/// Whether a word, its singular or a part of it names a secret of these kinds.
+fn word_mentions(word: &str, kinds: &[Kind]) -> bool {
+    let word_kind = kind(word).or_else(|| kind(word.strip_suffix('s')?));
+    if word_kind.is_some_and(|kind| kinds.contains(&kind)) {
+        return true;
+    }
+    PARTS.iter().any(|(kind, part)| kinds.contains(kind) && word.contains(part))
 }
 
 /// Whether the value of a variable or option is a secret of these kinds.
@@ -113,18 +138,21 @@ pub(crate) fn may_hold(field: &str, is_within: bool) -> bool {
     let field_in_lower_case = field.to_ascii_lowercase();
     // `existingSecret` and `secretName` only name a Secret, and `auth` groups all settings of a
     // login.
-    let names_one =
+    let is_reference =
         field_in_lower_case.starts_with("existing") || field_in_lower_case.ends_with("name");
-    !names_one && (is_within || field != "auth" && mentions(field, ANY))
+    if is_reference {
+        return false;
+    }
+    is_within || (field != "auth" && mentions(field, ANY))
 }
 
 /// Whether a field only resembles the name of a secret, which is enough to hide its value:
 /// `passhash`, `existingPassword`.
 pub(crate) fn resembles(field: &str) -> bool {
     let lower = field.to_ascii_lowercase();
-    let names_one =
-        describes(field) || lower.starts_with("existing") && !mentions(field, &[Password]);
-    !names_one && !is_listed(LOOKALIKES, &lower) && STEMS.iter().any(|stem| lower.contains(stem))
+    let is_reference =
+        describes(field) || (lower.starts_with("existing") && !mentions(field, &[Password]));
+    !is_reference && !is_listed(LOOKALIKES, &lower) && STEMS.iter().any(|stem| lower.contains(stem))
 }
 
 /// Whether the last word of a name says that its value is something else than a secret:
@@ -133,44 +161,48 @@ pub(crate) fn describes(name: &str) -> bool {
     words(name).last().is_some_and(|last| is_listed(DESCRIPTIONS, last))
 }
 
-/// What a name says about its value.
+/// Returns how strongly the name of a variable, field or option suggests a password.
 pub(super) fn confidence(name: &str) -> Confidence {
     let lower = name.to_ascii_lowercase();
     if !STEMS.iter().any(|stem| lower.contains(stem)) {
         return Confidence::None;
     }
+
     let mut words = words(name);
     // Variables such as `API_KEYS` hold several. Fields such as `imagePullSecrets` hold names.
     let is_variable = name.contains('_') && !name.contains(char::is_lowercase);
-    if let Some(plural) =
-        words.last_mut().filter(|last| is_variable && is_listed("keys secrets", last))
+    if is_variable
+        && let Some(last) = words.last_mut()
+        && is_listed("keys secrets", last)
     {
-        plural.pop();
+        last.pop();
     }
     let (Some(first), Some(last)) = (words.first(), words.last()) else { return Confidence::None };
-    let is_password = |word: &String| kind(word) == Some(Password);
-    let is_credential = |word: &String| matches!(kind(word), Some(Auth | Secret | Token));
-    let is_key = words
-        .concat()
-        .strip_suffix("key")
-        .is_some_and(|rest| KEYS.split(' ').any(|kind| rest.ends_with(kind)));
-    if words.iter().all(|word| kind(word).is_none())
-        || is_listed("key proxy_pass", name)
-        || is_listed(SWITCHES, first)
-    {
-        Confidence::None
-    } else if is_listed(DESCRIPTIONS, last) {
+
+    let has_secret_word = words.iter().any(|word| kind(word).is_some());
+    if !has_secret_word || is_listed("key proxy_pass", name) || is_listed(SWITCHES, first) {
+        return Confidence::None;
+    }
+
+    if is_listed(DESCRIPTIONS, last) {
         // `DB_PASSWORD_APP_USER` and `VAULT_SECRET_ID` may hold either.
-        if is_variable && is_listed("header id server service user", last) {
-            Confidence::Weak
-        } else {
-            Confidence::None
-        }
-    } else if is_key || is_credential(last) || last != "key" && words.iter().any(is_password) {
+        let is_ambiguous = is_variable && is_listed("header id server service user", last);
+        return if is_ambiguous { Confidence::Weak } else { Confidence::None };
+    }
+
+    let is_credential = matches!(kind(last), Some(Auth | Secret | Token));
+    let is_password = last != "key" && words.iter().any(|word| kind(word) == Some(Password));
+    if is_credential_key(&words.concat()) || is_credential || is_password {
         Confidence::Strong
     } else {
         Confidence::Weak
     }
+}
+
+/// Whether a name in lower case and without separators ends like `apikey` or `privatekey`.
+fn is_credential_key(name: &str) -> bool {
+    let Some(rest) = name.strip_suffix("key") else { return false };
+    KEYS.split(' ').any(|qualifier| rest.ends_with(qualifier))
 }
 
 /// The words of `REDIS_PASSWORD`, `redis.password` or `redisPassword2`, in lower case.
@@ -194,7 +226,7 @@ mod tests {
 
     #[test]
     fn every_word_has_a_stem() {
-        for word in WORDS.iter().flat_map(|(_, usual, rare)| usual.iter().chain(*rare)) {
+        for word in WORDS.iter().flat_map(|words| words.usual.iter().chain(words.rare)) {
             assert!(STEMS.iter().any(|stem| word.contains(stem)), "{word}");
         }
     }

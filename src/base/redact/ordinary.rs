@@ -1,10 +1,9 @@
-//! Secrets that are ordinary words, such as `redis` or `6379`: where they are passwords, and where
-//! they are words.
+//! Handles secrets that are ordinary words, such as `redis` or `6379`.
 //!
-//! A report without the word `redis` is of no use, and nobody learns a password from reading that
-//! word somewhere. So an ordinary word is taken out only where something before it says what it is:
-//! the key under which a Secret holds it, another key for passwords, or an option that takes a
-//! password. Every other secret is taken out wherever it stands.
+//! A report without the word `redis` is of no use, and that word alone does not reveal a password.
+//! So an ordinary word is redacted only where the text before it marks it as a password: the key
+//! under which a Secret holds it, another key for passwords, or an option that takes a password.
+//! Every other secret is redacted wherever it appears.
 
 use super::{
     names::{CREDENTIALS, is_listed, usual_words},
@@ -20,7 +19,7 @@ use std::{
 /// No name of an object or a file is longer.
 const LONGEST_NAME: usize = 255;
 
-/// What people write where a password is asked for, and what reports and manifests say anyway.
+/// Common weak passwords, and words that reports and manifests use anyway.
 const COMMON: &str = "acknowledged admin always app appendonly auth backup basic broken cache changeme claim \
      client cluster config container data database default deleted demo dev development disabled \
      docker enabled error event example failed failover false file guest holds kept key killed \
@@ -33,7 +32,7 @@ const COMMON: &str = "acknowledged admin always app appendonly auth backup basic
 const ROOTS: &str = "api app bitnami certs conf config data dev etc home mnt opt proc root run \
                      secret secrets srv tls tmp usr var vault";
 
-/// Words that are more than a secret.
+/// The words that the manifests also use for something other than a secret.
 #[derive(Debug, Default)]
 pub(super) struct Ordinary {
     /// Keys and names of the manifests.
@@ -54,10 +53,13 @@ impl Ordinary {
         collect(object, &mut words, &mut self.images);
         words.retain(|word| !self.used.contains(*word));
         self.used.extend(words.iter().map(|word| (*word).to_owned()));
+
         if object["kind"] == "Secret" {
-            let fields =
-                ["data", "stringData"].into_iter().filter_map(|field| object[field].as_object());
-            self.keys.extend(fields.flat_map(|field| field.keys().cloned()));
+            for field in ["data", "stringData"] {
+                if let Some(entries) = object[field].as_object() {
+                    self.keys.extend(entries.keys().cloned());
+                }
+            }
         }
     }
 
@@ -69,18 +71,17 @@ impl Ordinary {
     /// Whether a span is a part of a longer name, as `shop` is of `shop-web` and `shop.yaml`. The
     /// name of a pod goes on after that.
     pub(super) fn is_within_name(&self, text: &[u8], span: &Range<usize>) -> bool {
-        let is_of_name = |byte: &&u8| byte.is_ascii_alphanumeric() || b"-_.".contains(byte);
-        let start = span.start
-            - text[..span.start].iter().rev().take(LONGEST_NAME).take_while(is_of_name).count();
-        let last =
-            span.end + text[span.end..].iter().take(LONGEST_NAME).take_while(is_of_name).count();
-        (span.end..=last)
+        let start = span.start - name_length(text[..span.start].iter().rev());
+        let last_end = span.end + name_length(text[span.end..].iter());
+        (span.end..=last_end)
             .any(|end| end - start > span.len() && self.names.contains(&text[start..end]))
     }
 
     /// Learns a name that holds a password.
     pub(super) fn learn_key(&mut self, name: String) {
-        self.keys.extend(Some(name).filter(|name| !name.is_empty()));
+        if !name.is_empty() {
+            self.keys.insert(name);
+        }
     }
 
     /// Learns which of these secrets are ordinary words for `other`.
@@ -89,29 +90,29 @@ impl Ordinary {
         other: &Self,
         secrets: impl Iterator<Item = &'s Vec<u8>>,
     ) {
-        self.used.extend(
-            secrets
-                .filter(|secret| other.has(secret))
-                .map(|word| String::from_utf8_lossy(word).into_owned()),
-        );
+        for word in secrets.filter(|secret| other.has(secret)) {
+            self.used.insert(String::from_utf8_lossy(word).into_owned());
+        }
     }
 
     /// Whether a secret is an ordinary word, a usual path, a small number or too short to be one.
     pub(super) fn has(&self, secret: &[u8]) -> bool {
         let Ok(word) = std::str::from_utf8(secret) else { return false };
-        word.len() < 3
-            || (word.len() < 6 && word.bytes().all(|byte| byte.is_ascii_digit()))
-            || is_listed(COMMON, &word.to_ascii_lowercase())
-            || word
-                .strip_prefix('/')
-                .and_then(|path| path.split('/').next())
-                .is_some_and(|root| is_listed(ROOTS, root) && !is_mixed(word))
-            || self.used.contains(word)
+        let is_too_short = word.len() < 3;
+        let is_small_number = word.len() < 6 && word.bytes().all(|byte| byte.is_ascii_digit());
+        if is_too_short || is_small_number {
+            return true;
+        }
+        if is_listed(COMMON, &word.to_ascii_lowercase()) || is_usual_path(word) {
+            return true;
+        }
+        self.used.contains(word)
             || self.names.contains(secret)
             || self.images.iter().any(|image| image.contains(word))
     }
 
-    /// A pattern for the words, given as alternatives, where they are passwords; each group is one.
+    /// Returns a pattern that matches `words` only where they are passwords: after a key, after an
+    /// option or in a URL. `words` are alternatives (`a|b`). Each capture group holds the word.
     pub(super) fn as_passwords(&self, words: &str) -> String {
         let keys: String = self.keys.iter().map(|key| format!("{}|", regex::escape(key))).collect();
         let name =
@@ -119,6 +120,7 @@ impl Ordinary {
         let key = format!(
             r#"{name}(?:[\\"'\[\]]*(?:,?\s+"?value"?)?[ \t]*(?::-|[:=>])[ \t]*[\\"'>]*|(?:{ASSIGNS}|\(|["'] value=)["'`]|{XML_VALUE})(?:<!\[CDATA\[)?|\bs/{name}/|\(["']{name}["'], *["']|ENV {name} +"#
         );
+
         // Arguments may stand in a list, each in quotes or on a line of its own.
         let between = r#"[\\"',=\s-]+"#;
         let misspelt: String = self
@@ -130,28 +132,51 @@ impl Ordinary {
         let option = format!(
             r#"(?:{misspelt}requirepass|masterauth|primaryauth|auth-pass{between}[-\w.]+|\bauth(?:{between}default)?|-pass|--[-\w.]*password|(?:^|[^-\w])-a|PRIVATE KEY){between}|(?:^|[\s"'])>|\s-p|\s-u \w+:|[{{|(=-] *default \\?"|:\d+:\d+:"#
         );
+
         format!(r"(?i)(?:{key}|{option})({words})\b{{end-half}}|(?::|://)({words})@")
     }
 }
 
+/// Counts the leading bytes that can be a part of a name.
+fn name_length<'t>(bytes: impl Iterator<Item = &'t u8>) -> usize {
+    bytes
+        .take(LONGEST_NAME)
+        .take_while(|&byte| byte.is_ascii_alphanumeric() || b"-_.".contains(byte))
+        .count()
+}
+
+fn is_usual_path(word: &str) -> bool {
+    let Some(path) = word.strip_prefix('/') else { return false };
+    path.split('/').next().is_some_and(|root| is_listed(ROOTS, root)) && !is_mixed(word)
+}
+
+/// Collects the keys and names below a value in `words`, and its images in `images`.
 fn collect<'v>(value: &'v Value, words: &mut Vec<&'v str>, images: &mut BTreeSet<String>) {
     match value {
-        Value::Array(items) => items.iter().for_each(|item| collect(item, words, images)),
+        Value::Array(items) => {
+            for item in items {
+                collect(item, words, images);
+            }
+        }
         Value::Object(fields) => {
             for (key, value) in fields {
                 words.push(key);
-                words.extend(value.as_str().filter(|_| {
-                    key.as_bytes()
-                        .last_chunk::<4>()
-                        .is_some_and(|end| end.eq_ignore_ascii_case(b"name"))
-                        || key == "namespace"
-                }));
-                images.extend(value.as_str().filter(|_| key == "image").map(str::to_owned));
-                collect(value, words, images);
+                match value.as_str() {
+                    Some(name) if is_name_field(key) => words.push(name),
+                    Some(image) if key == "image" => {
+                        images.insert(image.to_owned());
+                    }
+                    _ => collect(value, words, images),
+                }
             }
         }
         Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => {}
     }
+}
+
+fn is_name_field(key: &str) -> bool {
+    let ending = key.as_bytes().last_chunk::<4>();
+    ending.is_some_and(|ending| ending.eq_ignore_ascii_case(b"name")) || key == "namespace"
 }
 
 #[cfg(test)]

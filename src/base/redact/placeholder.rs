@@ -1,4 +1,4 @@
-//! Tells a password that its owner has yet to fill in.
+//! Recognises placeholder passwords, such as `changeme` or `<password>`.
 
 /// A password with these letters in a row is a placeholder.
 const PLACEHOLDERS: &str = "changeit changeme changethis fillmein passwordhere placeholder \

@@ -12,7 +12,7 @@ static FIELDS: LazyLock<Regex> =
 /// A key within them, in any of the forms.
 static KEY: LazyLock<Regex> =
     LazyLock::new(|| expression(r#"(?:^|[\s,{\[])\\*["']?[-\w.]+\\*["']?:"#));
-/// What follows a map that Go has printed: the object's next field.
+/// The end of a map that Go has printed, and the next field of the object.
 static NEXT: LazyLock<Regex> =
     LazyLock::new(|| expression(r"\] (?:immutable|kind|metadata|stringData|type):"));
 
@@ -33,10 +33,12 @@ impl Redactor {
         while let Some(field) = FIELDS.find(rest) {
             let (before, below) = rest.split_at(field.end());
             let line = before[..field.start()].rsplit('\n').next().unwrap_or_default();
-            let (held, after) = below.split_at(length(below, line.chars().count()));
+            let column = line.chars().count();
+            let (map, after) = below.split_at(map_length(below, column));
+
             clean.push_str(before);
-            if !held.is_empty() {
-                self.learn(held);
+            if !map.is_empty() {
+                self.learn_map_values(map);
                 clean.push_str(REDACTED);
             }
             rest = after;
@@ -46,53 +48,71 @@ impl Redactor {
     }
 
     /// Learns the value after each key, also where the two are joined by `=`.
-    fn learn(&self, held: &str) {
-        for value in KEY.split(held).flat_map(|value| value.split(['\n', ',']).chain([value])) {
-            let value = value
-                .trim_matches(|c: char| c.is_whitespace() || "\\\"',{}[]*".contains(c))
-                .trim_start_matches("- ");
-            self.secret(value.as_bytes());
-            self.secret(value.split_once('=').unwrap_or_default().1.as_bytes());
-            if let Some(decoded) =
-                STANDARD.decode(value).ok().and_then(|bytes| String::from_utf8(bytes).ok())
-            {
-                self.secret(decoded.as_bytes());
+    fn learn_map_values(&self, map: &str) {
+        for after_key in KEY.split(map) {
+            for item in after_key.split(['\n', ',']) {
+                self.learn_map_value(item);
             }
+            self.learn_map_value(after_key);
+        }
+    }
+
+    /// Learns a value as it is written, its part after `=`, and the text it encodes in base64.
+    fn learn_map_value(&self, value: &str) {
+        let value = value
+            .trim_matches(|c: char| c.is_whitespace() || "\\\"',{}[]*".contains(c))
+            .trim_start_matches("- ");
+        self.secret(value.as_bytes());
+
+        if let Some((_, assigned)) = value.split_once('=') {
+            self.secret(assigned.as_bytes());
+        }
+        if let Ok(bytes) = STANDARD.decode(value)
+            && let Ok(decoded) = String::from_utf8(bytes)
+        {
+            self.secret(decoded.as_bytes());
         }
     }
 }
 
-/// How long the map is that a text begins with; 0 where it begins with something else. In doubt it
-/// is longer.
-fn length(text: &str, column: usize) -> usize {
-    let line = text.find('\n').unwrap_or(text.len());
+/// Returns the length of the map at the start of a text, or 0 if there is none. In doubt the map is
+/// taken to be longer. `column` is the indentation of its key.
+fn map_length(text: &str, column: usize) -> usize {
+    let line_end = text.find('\n').unwrap_or(text.len());
     match text.chars().next() {
-        Some('{' | '[') => balanced(text),
+        Some('{' | '[') => bracketed_length(text),
         // Go puts no quotes around values, so that brackets in them count for nothing.
         Some('m') if text.starts_with("map[") => {
-            NEXT.find(text).map_or(line, |next| next.start() + 1)
+            NEXT.find(text).map_or(line_end, |next| next.start() + 1)
         }
         // A line break that was escaped.
-        Some('\\') => line,
+        Some('\\') => line_end,
         Some('\n' | '\r') => {
-            let is_below = |line: &&str| {
-                let indent = line.len() - line.trim_start().len();
-                line.trim().is_empty()
-                    || indent > column
-                    || (indent == column && line.trim_start().starts_with("- "))
-            };
-            let below: usize =
-                text[line..].split_inclusive('\n').skip(1).take_while(is_below).map(str::len).sum();
-            text[..text.len().min(line + 1 + below)].trim_end().len()
+            let following_lines = text[line_end..].split_inclusive('\n').skip(1);
+            let block_length: usize =
+                following_lines.take_while(|line| is_in_block(line, column)).map(str::len).sum();
+            let end = text.len().min(line_end + 1 + block_length);
+            text[..end].trim_end().len()
         }
         _ => 0,
     }
 }
 
-/// Up to the bracket that closes the first one. A string ends at a quote with as many backslashes
-/// as the one that began it.
-fn balanced(text: &str) -> usize {
-    let (mut depth, mut slashes, mut quote) = (0_usize, 0_usize, None);
+/// Whether a line of YAML belongs to the block below a key at this column.
+fn is_in_block(line: &str, column: usize) -> bool {
+    let content = line.trim_start();
+    let indent = line.len() - content.len();
+    let is_list_item = indent == column && content.starts_with("- ");
+    content.is_empty() || indent > column || is_list_item
+}
+
+/// Returns the length up to the bracket that closes the first one. A string ends at a quote with as
+/// many backslashes as the one that began it.
+fn bracketed_length(text: &str) -> usize {
+    let mut depth = 0_usize;
+    let mut slashes = 0_usize;
+    // Inside a string: the number of backslashes before its opening quote.
+    let mut quote = None;
     for (at, letter) in text.char_indices() {
         match (letter, quote) {
             ('"', None) => quote = Some(slashes),

@@ -1,4 +1,4 @@
-//! Passwords in the sentences of a feature.
+//! Finds passwords in the steps of a feature file.
 
 use super::{Redactor, expression};
 use regex::Regex;
@@ -16,7 +16,8 @@ impl Redactor {
     /// Learns the passwords in the text of a step, also if the step has a typing error.
     pub(crate) fn learn_from_step(&self, step: &str) {
         self.learn_from_output(step.as_bytes());
-        for (_, [before, quoted]) in PARAMETER.captures_iter(step).map(|groups| groups.extract()) {
+        for groups in PARAMETER.captures_iter(step) {
+            let (_, [before, quoted]) = groups.extract();
             let value = &quoted[1..quoted.len() - 1];
             if strsim::damerau_levenshtein(before, "password") <= 2 {
                 self.secret(value.as_bytes());

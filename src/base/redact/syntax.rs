@@ -16,7 +16,7 @@ use std::sync::{LazyLock, OnceLock};
 const GAP: &str = r#"(?:["']?[ \t]*\r?\n\s*- +|[ \t]+(?:\\\r?\n\s*)?|\\?["']?,\s*)"#;
 /// Redis and Sentinel directives, up to their password.
 const DIRECTIVE: &str = r"(?:requirepass|masterauth|primaryauth|tls-[-a-z]+-pass|(?:sentinel~)?(?:sentinel-pass|auth-pass~(?:\{\{.*?\}\}|[^\s,])+))~";
-const OF_DIRECTIVES: [&str; 3] = ["requirepass", "auth", "-pass"];
+const DIRECTIVE_CUES: [&str; 3] = ["requirepass", "auth", "-pass"];
 /// The directives that are recognised in spite of a typing error. Redis prints the line that it
 /// refuses.
 const OFTEN_MISSPELT: [&str; 5] =
@@ -39,9 +39,9 @@ pub(super) const XML_VALUE: &str = r#"(?:["'][^<>\n]*|</[-\w]*name)>\s*(?:<[-\w]
 /// The text of an XML element.
 const XML_TEXT: &str = r"(?P<value><!\[cdata\[.*?\]\]>|[^<\s][^<\n]*?)\s*</";
 
-/// How a pattern is read.
+/// Where the value ends that follows a match, and how likely it is a password.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Form {
+enum ValueForm {
     /// The next word is the value.
     Argument,
     /// The words up to the next option are the value.
@@ -52,20 +52,23 @@ enum Form {
     Ambiguous,
 }
 
-/// Every match of a pattern has one of these, once it is [`folded`]. `\b` is the start of a word.
+/// Substrings that select a pattern: every match contains one of them, once it is [`folded`]. `\b`
+/// is the start of a word.
 type Cues = &'static [&'static str];
 
-/// Compiling all patterns takes longer than checking a small set, so each waits for a text with one
-/// of its cues.
-struct Pattern {
-    form: Form,
+/// A regular expression for the text that precedes a password.
+///
+/// Compiling all patterns takes longer than checking a small set of manifests, so each one is
+/// compiled only when a text has one of its cues.
+struct PasswordPattern {
+    form: ValueForm,
     cues: Cues,
     source: String,
-    /// For texts of ASCII, and for others.
-    compiled: [OnceLock<bytes::Regex>; 2],
+    ascii_regex: OnceLock<bytes::Regex>,
+    unicode_regex: OnceLock<bytes::Regex>,
 }
 
-impl Pattern {
+impl PasswordPattern {
     /// Most patterns search the text in lower case: one that ignores case takes several times as
     /// long to compile.
     fn needs_case(&self) -> bool {
@@ -73,27 +76,27 @@ impl Pattern {
     }
 
     fn regex(&self, is_unicode: bool) -> &bytes::Regex {
-        self.compiled[usize::from(is_unicode)].get_or_init(|| {
-            let pattern = format!(
-                "(?{}){}",
-                if self.needs_case() { "im" } else { "m" },
-                self.source.replace('~', GAP)
-            );
-            // Classes of ASCII compile and run much faster.
-            let pattern = pattern
-                .replace(r"\w", "[0-9a-z_]")
-                .replace(r"\b", r"(?-u:\b)")
-                .replace(r"\B", r"(?-u:\B)");
-            // The compiler multiplies small classes out to find literals, which the cues have found
-            // already. These bytes never occur.
-            let widened =
-                || pattern.replace(r"\s", r"[\s\x80-\xff]").replace(r"[ \t]", r"[ \t\x80-\xff]");
-            if is_unicode {
-                byte_expression(&pattern, true)
-            } else {
-                byte_expression(&widened(), false)
-            }
-        })
+        let regex = if is_unicode { &self.unicode_regex } else { &self.ascii_regex };
+        regex.get_or_init(|| self.compile(is_unicode))
+    }
+
+    fn compile(&self, is_unicode: bool) -> bytes::Regex {
+        let flags = if self.needs_case() { "im" } else { "m" };
+        let pattern = format!("(?{flags}){}", self.source.replace('~', GAP));
+
+        // ASCII classes compile and run much faster.
+        let pattern = pattern
+            .replace(r"\w", "[0-9a-z_]")
+            .replace(r"\b", r"(?-u:\b)")
+            .replace(r"\B", r"(?-u:\B)");
+        if is_unicode {
+            return byte_expression(&pattern, true);
+        }
+
+        // The regex compiler expands small classes to find literals, which the cues have found
+        // already. Bytes that never occur in ASCII text make the classes too large for that.
+        let widened = pattern.replace(r"\s", r"[\s\x80-\xff]").replace(r"[ \t]", r"[ \t\x80-\xff]");
+        byte_expression(&widened, false)
     }
 }
 
@@ -104,126 +107,148 @@ fn folded(text: &str) -> String {
 
 fn has_cue(folded: &str, cues: Cues) -> bool {
     cues.iter().any(|cue| match cue.strip_prefix(r"\b") {
-        Some(cue) => folded
-            .match_indices(cue)
-            .any(|(at, _)| !folded[..at].ends_with(|letter: char| letter.is_ascii_alphanumeric())),
+        Some(prefix) => has_word_starting_with(folded, prefix),
         None => folded.contains(cue),
     })
 }
 
-/// What stands before a value; `~` is a [`GAP`]. A group `name` says whether it is a password, and
-/// a group `value` where it ends.
-static PATTERNS: LazyLock<Vec<Pattern>> = LazyLock::new(|| {
+fn has_word_starting_with(text: &str, prefix: &str) -> bool {
+    text.match_indices(prefix)
+        .any(|(at, _)| !text[..at].ends_with(|letter: char| letter.is_ascii_alphanumeric()))
+}
+
+/// The patterns for the text before a value; `~` stands for a [`GAP`].
+///
+/// If a pattern has a group `name`, that name decides whether the value is a password. If it has a
+/// group `value`, that group is the value.
+static PATTERNS: LazyLock<Vec<PasswordPattern>> = LazyLock::new(|| {
     // The string after any other name stays unread: it may be source code itself.
     let name = format!(r"(?P<name>[-\w.]*(?:{})[-\w.]*)", STEMS.join("|"));
-    let patterns: [(Form, Cues, &str); _] = [
-        (Form::Directive, &OF_DIRECTIVES, &format!(r"(?:--|\bconfig~set~){DIRECTIVE}")),
-        (Form::Directive, &["auth-pass"], r"\bsentinel~set~\S+~auth-pass~"),
-        (Form::Setting, &OF_DIRECTIVES, &format!(r#"(?:^|["'#/|=]|\\n|\becho )[ \t]*{DIRECTIVE}"#)),
-        (Form::Ambiguous, &OF_DIRECTIVES, DIRECTIVE),
+    let patterns: [(ValueForm, Cues, &str); _] = [
+        (ValueForm::Directive, &DIRECTIVE_CUES, &format!(r"(?:--|\bconfig~set~){DIRECTIVE}")),
+        (ValueForm::Directive, &["auth-pass"], r"\bsentinel~set~\S+~auth-pass~"),
         (
-            Form::Argument,
+            ValueForm::Setting,
+            &DIRECTIVE_CUES,
+            &format!(r#"(?:^|["'#/|=]|\\n|\becho )[ \t]*{DIRECTIVE}"#),
+        ),
+        (ValueForm::Ambiguous, &DIRECTIVE_CUES, DIRECTIVE),
+        (
+            ValueForm::Argument,
             &["-a"],
             &format!(r#"(?:(?:{CLIENT}|(?:^|\s)-[hp] \S+)[\s"']|=["'] ?|^)(?-i:-a)["']?~"#),
         ),
-        (Form::Argument, &["mysql", "mariadb"], r"\b(?:mysql|mariadb)\w* (?:[^\n;|&]* )?(?-i:-p)"),
-        (Form::Argument, &["curl "], r#"\bcurl (?:[^\n;|&]* )?(?:-u|--user)~["']?[^\s:]*:"#),
-        (Form::Argument, &["pass:"], r#"\s-pass\w* ["']?pass:"#),
         (
-            Form::Setting,
+            ValueForm::Argument,
+            &["mysql", "mariadb"],
+            r"\b(?:mysql|mariadb)\w* (?:[^\n;|&]* )?(?-i:-p)",
+        ),
+        (ValueForm::Argument, &["curl "], r#"\bcurl (?:[^\n;|&]* )?(?:-u|--user)~["']?[^\s:]*:"#),
+        (ValueForm::Argument, &["pass:"], r#"\s-pass\w* ["']?pass:"#),
+        (
+            ValueForm::Setting,
             &["auth"],
             &format!(
                 r#"(?:{CLIENT} auth|(?:^|["']|\\n|\b(?:send|echo) )(?-i:AUTH))\\? (?:[-\w]+\\? +\b)?"#
             ),
         ),
         (
-            Form::Ambiguous,
+            ValueForm::Ambiguous,
             &["-a", "bearer ", "basic ", "password ", "identified by ", "auth "],
             r#"\s-a~|\b(?:bearer|basic|password|identified by) +|\bauth (?:\w+ )?"#,
         ),
-        (Form::Argument, &[r"\b-"], r#"(?:^|\B)--?(?P<name>[a-z][-\w.]*)~"#),
+        (ValueForm::Argument, &[r"\b-"], r#"(?:^|\B)--?(?P<name>[a-z][-\w.]*)~"#),
         (
-            Form::Argument,
+            ValueForm::Argument,
             &["="],
             r#"(?P<name>[a-z_][-\w.]*)(?:(?:\]|%5d|\[[01]?\])?=|["']?\]?[ \t]+=>?[ \t]*|["']=>[ \t]*)"#,
         ),
-        (Form::Argument, &["env "], r"^[ \t]*(?-i:ENV) (?P<name>\w+) +"),
-        (Form::Argument, &STEMS, &format!("{name}{ASSIGNS}(?P<value>{STRING})")),
-        (Form::Argument, &["`"], &format!(r"{name}(?:(?:: string)? =|:) `(?P<value>[^`\n]+)`")),
+        (ValueForm::Argument, &["env "], r"^[ \t]*(?-i:ENV) (?P<name>\w+) +"),
+        (ValueForm::Argument, &STEMS, &format!("{name}{ASSIGNS}(?P<value>{STRING})")),
+        (
+            ValueForm::Argument,
+            &["`"],
+            &format!(r"{name}(?:(?:: string)? =|:) `(?P<value>[^`\n]+)`"),
+        ),
         // `define('NAME', …)`, `getenv("NAME", …)`, `set :name, …`.
         (
-            Form::Argument,
+            ValueForm::Argument,
             &["(", "set :"],
             &format!(
                 r#"(?:\(\s*["']|\(:|set :)(?P<name>[-\w.]+)(?:["'] ?)?,\s*(?:default ?= ?|\[ ?{STRING}, *)?(?P<value>{STRING})"#
             ),
         ),
         (
-            Form::Argument,
+            ValueForm::Argument,
             &["(\"", "('"],
             &format!(
                 r"\b(?P<name>(?:set|with)\w+|password|auth)\((?:{STRING}, *)?(?P<value>{STRING})"
             ),
         ),
         (
-            Form::Argument,
+            ValueForm::Argument,
             &["#define ", "set $"],
             &format!(r"(?:#define +|\bset \$){name}[ \t]+(?P<value>{STRING})"),
         ),
         // Java properties.
-        (Form::Argument, &[".pass"], r"^[ \t]*(?P<name>[-\w.]+\.pass\w*)[ \t]*[:=][ \t]*"),
-        (Form::Argument, &["${"], r"(?P<value>\$\{(?P<name>\w+)[-=:][^}\n]*\})"),
-        (Form::Argument, &["{{"], r"(?P<value>\{\{[^}\n]*?[.$](?P<name>\w*pass\w*)\b.*?\}\})"),
+        (ValueForm::Argument, &[".pass"], r"^[ \t]*(?P<name>[-\w.]+\.pass\w*)[ \t]*[:=][ \t]*"),
+        (ValueForm::Argument, &["${"], r"(?P<value>\$\{(?P<name>\w+)[-=:][^}\n]*\})"),
+        (ValueForm::Argument, &["{{"], r"(?P<value>\{\{[^}\n]*?[.$](?P<name>\w*pass\w*)\b.*?\}\})"),
         (
-            Form::Argument,
+            ValueForm::Argument,
             &["value"],
             r#"\bname["']?: *["']?(?P<name>[-\w.]+)["']?,?\s+["']?value["']?: *"#,
         ),
         (
-            Form::Argument,
+            ValueForm::Argument,
             &[r"\bs/", r"\bs|"],
             r"\bs[/|](?P<name>[^\s/|]+)[/|](?P<value>[^\n/|]+)[/|]",
         ),
-        (Form::Argument, &["</"], &format!(r"<(?P<name>[-\w.:]+)(?: [^<>\n]*)?>\s*{XML_TEXT}")),
         (
-            Form::Argument,
+            ValueForm::Argument,
+            &["</"],
+            &format!(r"<(?P<name>[-\w.:]+)(?: [^<>\n]*)?>\s*{XML_TEXT}"),
+        ),
+        (
+            ValueForm::Argument,
             &["</"],
             &format!(r#"(?:\b(?:name|key)=["']|name>)(?P<name>[-\w.:]+){XML_VALUE}{XML_TEXT}"#),
         ),
         (
-            Form::Argument,
+            ValueForm::Argument,
             &["value="],
             &format!(
                 r#"\b(?:name|key)=["'](?P<name>[-\w.:]+)["'][^<>]*?\svalue=(?P<value>{STRING})"#
             ),
         ),
         (
-            Form::Argument,
+            ValueForm::Argument,
             &["value="],
             &format!(r#"\bvalue=(?P<value>{STRING})[^<>]*?\s(?:name|key)=["'](?P<name>[-\w.:]+)"#),
         ),
         (
-            Form::Setting,
+            ValueForm::Setting,
             &[": ", ":\t", "\":", "':"],
             r#"(?:^[ \t]*(?:- *)?|[#{,] *|["'])(?P<name>[a-z_][-\w.]*)(?:\\?["']: *|:[ \t]+(?:[|>]-?\r?\n\s*)?)"#,
         ),
-        (Form::Ambiguous, &[": "], r"(?P<name>[a-z_][-\w.]*): +"),
+        (ValueForm::Ambiguous, &[": "], r"(?P<name>[a-z_][-\w.]*): +"),
         // `label:host:port:database:password`. The host is no part of a time or of an IPv6 address.
         (
-            Form::Argument,
+            ValueForm::Argument,
             &["0:0", "}:0"],
             r#"(?:[g-z.}][-\w.]*|[g-z]\w*:[a-f]\w*):(?:[0-9]{3,5}|\$\{[^}\n]*\}):[0-9]{1,2}:"#,
         ),
-        (Form::Argument, &["@"], r#"\b(?:redis|valkey)s?://(?P<value>[^\s:?]+)@"#),
-        (Form::Ambiguous, &["@"], r#"://(?P<value>[^\s:/@"']+)@"#),
+        (ValueForm::Argument, &["@"], r#"\b(?:redis|valkey)s?://(?P<value>[^\s:?]+)@"#),
+        (ValueForm::Ambiguous, &["@"], r#"://(?P<value>[^\s:/@"']+)@"#),
     ];
     patterns
         .into_iter()
-        .map(|(form, cues, source)| Pattern {
+        .map(|(form, cues, source)| PasswordPattern {
             form,
             cues,
             source: source.to_owned(),
-            compiled: Default::default(),
+            ascii_regex: OnceLock::new(),
+            unicode_regex: OnceLock::new(),
         })
         .collect()
 });
@@ -231,7 +256,7 @@ static PATTERNS: LazyLock<Vec<Pattern>> = LazyLock::new(|| {
 static LONG_WORD: LazyLock<Regex> =
     LazyLock::new(|| expression(&format!(r"(?-u:\b)([A-Za-z][-A-Z_a-z]{{7,16}}){GAP}")));
 /// A directive of Sentinel and the name of its master, up to its value.
-static OF_SENTINEL: LazyLock<Regex> =
+static SENTINEL_DIRECTIVE: LazyLock<Regex> =
     LazyLock::new(|| expression(&format!(r"sentinel ([-A-Z_a-z]{{7,11}} \S+){GAP}")));
 /// A user and its rules, or a line with rules alone.
 static ACL: LazyLock<Regex> = LazyLock::new(|| {
@@ -239,7 +264,7 @@ static ACL: LazyLock<Regex> = LazyLock::new(|| {
         r"(?im)(?:^.*?user{GAP}(?:\\\r?\n|\n\s*- |.)*|^.*(?:\+@[a-z]|~\*|(?-u:\b)on >).*)"
     ))
 });
-/// What tells ACL rules from a sentence about a user.
+/// Distinguishes ACL rules from a sentence about a user.
 static ACL_RULE: LazyLock<Regex> = LazyLock::new(|| {
     expression(
         r#"(?i)(?:set|--|^[-\s]*|["'=]|[#:] ?)user[\s"',]|[\s"'=](?:on|off|allkeys|[+~]\S+)(?:[\s"',]|$)"#,
@@ -264,8 +289,8 @@ static LOGIN: LazyLock<Regex> = LazyLock::new(|| {
 static BEFORE_HOST: LazyLock<Regex> = LazyLock::new(|| {
     expression(r"^((?:\S+ +){0,12}?\S*)@(?:[$\[{/A-Z_a-z]|[0-9]+\.[0-9]+\.[0-9]+\.)")
 });
-/// What only looks like a login: a port and what follows it, the digest of an image, an address for
-/// mail.
+/// Text that only looks like a login: a port with the text after it, an image digest or an email
+/// address.
 static NO_LOGIN: LazyLock<Regex> = LazyLock::new(|| {
     expression(concat!(
         r#"^[^@]*?[0-9A-Za-z})]:(?:[0-9]{2,5}|\$[({]?[A-Z_]*PORT[)}]?)(?:/[0-9]*|/[-/_a-z]+)?(?:[\s"']|:[0-9]+:|[,;?][-.0-9A-Z\[\]_a-z]+[=:])"#,
@@ -284,183 +309,277 @@ pub(super) struct Candidate {
     pub(super) confidence: Confidence,
 }
 
-/// The candidates of a command line, or of one text.
+/// Returns the possible passwords in a command line. Any other text is passed as one argument.
 pub(super) fn candidates(arguments: &[&str]) -> Vec<Candidate> {
-    let text = arguments.join(" ");
-    let starts: Vec<usize> = arguments
-        .iter()
-        .scan(0, |at, argument| Some(std::mem::replace(at, *at + argument.len() + 1)))
-        .collect();
-    let readings_at = |at: usize, reach: Reach| match starts.binary_search(&at) {
-        Ok(index) => {
-            let (first, rest) = (arguments[index], &arguments[index + 1..]);
-            let surplus =
-                rest.iter().take_while(|next| is_literal(first) && reach.includes(next)).count();
-            vec![
-                arguments[index..=index + surplus].join(" "),
-                first.to_owned(),
-                first.trim_matches(['"', '\'']).to_owned(),
-            ]
+    let command = JoinedArguments::new(arguments);
+    let text = command.text.as_str();
+    let folded = folded(text);
+
+    let mut candidates = command.pattern_candidates(&folded);
+    candidates.extend(command.misspelt_directive_candidates());
+    if has_cue(&folded, &["user", "+@", "~*", "on >"]) {
+        candidates
+            .extend(command.acl_passwords().iter().map(|password| Candidate::strong(password)));
+    }
+    for argument in arguments {
+        candidates.extend(login_passwords(argument).into_iter().map(Candidate::strong));
+    }
+    if has_cue(&folded, &["private key"]) {
+        for key in PRIVATE_KEY.captures_iter(text) {
+            let body = key[1].replace("\\n", " ");
+            candidates.extend(body.split_whitespace().map(Candidate::strong));
         }
-        Err(next) => readings(arguments[next - 1], at - starts[next - 1], reach),
-    };
-    let mut found = Vec::new();
-    let mut add = |name: &str, confidence, values: Vec<String>| {
-        found.extend(values.into_iter().map(|value| Candidate {
-            name: name.to_owned(),
-            value,
-            confidence,
-        }));
-    };
-    let (lower, folded) = (text.to_ascii_lowercase(), folded(&text));
-    let has = |cues: Cues| has_cue(&folded, cues);
-    for pattern @ Pattern { form, .. } in PATTERNS.iter().filter(|pattern| has(pattern.cues)) {
-        for groups in pattern
-            .regex(!text.is_ascii())
-            .captures_iter(if pattern.needs_case() { &text } else { &lower }.as_bytes())
-        {
-            let group = |name| groups.name(name).map(|group| &text[group.range()]);
-            let (name, end) = (group("name").unwrap_or_default(), groups.get_match().end());
-            let by_name = if name.is_empty() { Confidence::Strong } else { confidence(name) };
-            let is_sentence = *form == Form::Setting && is_sentence(line_from(&text, end));
-            let reach = if matches!(form, Form::Directive | Form::Setting) {
-                Reach::Argument
+    }
+    candidates
+}
+
+impl Candidate {
+    fn new(name: &str, value: &str, confidence: Confidence) -> Self {
+        Self { name: name.to_owned(), value: value.to_owned(), confidence }
+    }
+
+    /// A value without a name that is a password because of where it stands.
+    fn strong(value: &str) -> Self {
+        Self::new("", value, Confidence::Strong)
+    }
+}
+
+/// A command line as one text, so that a pattern can match across its arguments.
+struct JoinedArguments<'a> {
+    arguments: &'a [&'a str],
+    /// The arguments, joined by spaces.
+    text: String,
+    /// The offset of each argument in `text`.
+    starts: Vec<usize>,
+}
+
+impl<'a> JoinedArguments<'a> {
+    fn new(arguments: &'a [&'a str]) -> Self {
+        let mut starts = Vec::new();
+        let mut offset = 0;
+        for argument in arguments {
+            starts.push(offset);
+            offset += argument.len() + 1;
+        }
+        Self { arguments, text: arguments.join(" "), starts }
+    }
+
+    /// Returns the possible readings of the value that begins at `offset` of the text.
+    fn readings_at(&self, offset: usize, reach: Reach) -> Vec<String> {
+        match self.starts.binary_search(&offset) {
+            Ok(index) => self.readings_of_argument(index, reach),
+            // The value begins inside the argument before `next`.
+            Err(next) => readings(self.arguments[next - 1], offset - self.starts[next - 1], reach),
+        }
+    }
+
+    /// Reads an argument with those that continue it, alone, and without its quotes.
+    fn readings_of_argument(&self, index: usize, reach: Reach) -> Vec<String> {
+        let first = self.arguments[index];
+        let rest = &self.arguments[index + 1..];
+        let surplus =
+            rest.iter().take_while(|next| is_literal(first) && reach.includes(next)).count();
+        vec![
+            self.arguments[index..=index + surplus].join(" "),
+            first.to_owned(),
+            first.trim_matches(['"', '\'']).to_owned(),
+        ]
+    }
+
+    /// Returns the values that [`PATTERNS`] find. `folded` is the [`folded`] text.
+    fn pattern_candidates(&self, folded: &str) -> Vec<Candidate> {
+        let lowercase = self.text.to_ascii_lowercase();
+        let mut candidates = Vec::new();
+        for pattern in PATTERNS.iter().filter(|pattern| has_cue(folded, pattern.cues)) {
+            let regex = pattern.regex(!self.text.is_ascii());
+            let haystack = if pattern.needs_case() { &self.text } else { &lowercase };
+            for groups in regex.captures_iter(haystack.as_bytes()) {
+                candidates.extend(self.match_candidates(pattern.form, &groups));
+            }
+        }
+        candidates
+    }
+
+    /// Returns the readings of the value of one match.
+    fn match_candidates(&self, form: ValueForm, groups: &bytes::Captures<'_>) -> Vec<Candidate> {
+        let text = self.text.as_str();
+        let matched = groups.get_match();
+        let name = groups.name("name").map(|group| &text[group.range()]).unwrap_or_default();
+        let name_confidence = if name.is_empty() { Confidence::Strong } else { confidence(name) };
+        let sentence_follows =
+            form == ValueForm::Setting && is_sentence(line_from(text, matched.end()));
+
+        let reach = match form {
+            ValueForm::Directive | ValueForm::Setting => Reach::Argument,
+            ValueForm::Argument | ValueForm::Ambiguous => Reach::Word,
+        };
+        let values = match groups.name("value") {
+            Some(value) => vec![without_quotes(&text[value.range()]).to_owned()],
+            None => self.readings_at(matched.end(), reach),
+        };
+
+        let mut candidates = Vec::new();
+        if sentence_follows {
+            let is_comment_or_message = text[matched.range()].contains(['#', '"', '\'']);
+            let is_appended_to_file = line_from(text, matched.end()).contains(" >>");
+            let is_passphrase = !is_comment_or_message || is_appended_to_file;
+            // Only the whole passphrase counts. Its first word alone is no secret.
+            if is_passphrase && let Some(whole) = values.first() {
+                candidates.push(Candidate::new(name, whole, name_confidence));
+            }
+        }
+        for value in &values {
+            if sentence_follows || form == ValueForm::Ambiguous {
+                candidates.push(Candidate::new("", value, name_confidence.min(Confidence::Weak)));
             } else {
-                Reach::Word
-            };
-            let values = group("value").map_or_else(
-                || readings_at(end, reach),
-                |value| vec![without_quotes(value).to_owned()],
-            );
-            if is_sentence
-                && (!text[groups.get_match().range()].contains(['#', '"', '\''])
-                    || line_from(&text, end).contains(" >>"))
-            {
-                // A passphrase, not a comment or a message. Its first word alone is no secret.
-                add(name, by_name, values.iter().take(1).cloned().collect());
-            }
-            if is_sentence || *form == Form::Ambiguous {
-                add("", by_name.min(Confidence::Weak), values);
-            } else {
-                add(name, by_name, values);
+                candidates.push(Candidate::new(name, value, name_confidence));
             }
         }
+        candidates
     }
-    for (name, end) in misspelt_directives(&text) {
-        let before = text[..end].rsplit('\n').next().unwrap_or_default();
-        let is_setting = before.trim_start().starts_with(name)
-            || before.contains(&format!("--{name}"))
-            || !is_sentence(line_from(&text, end));
-        add(
-            name,
-            if is_setting { Confidence::Strong } else { Confidence::Weak },
-            readings_at(end, Reach::Argument),
-        );
-    }
-    for user in has(&["user", "+@", "~*", "on >"])
-        .then(|| ACL.find_iter(&text))
-        .into_iter()
-        .flatten()
-        .filter(|user| ACL_RULE.is_match(user.as_str()))
-    {
-        for rule in
-            ACL_PASSWORD.captures_iter(user.as_str()).filter_map(|groups| groups.name("value"))
-        {
-            let start = user.start() + rule.start();
-            if REDIRECTION
-                .is_match(line_from(&text, text.floor_char_boundary(start.saturating_sub(2))))
-            {
-                continue;
+
+    /// Returns the values of password directives that have a typing error.
+    fn misspelt_directive_candidates(&self) -> Vec<Candidate> {
+        let text = self.text.as_str();
+        let mut candidates = Vec::new();
+        for (name, value_start) in misspelt_directives(text) {
+            let before = text[..value_start].rsplit('\n').next().unwrap_or_default();
+            let is_setting = before.trim_start().starts_with(name)
+                || before.contains(&format!("--{name}"))
+                || !is_sentence(line_from(text, value_start));
+            let confidence = if is_setting { Confidence::Strong } else { Confidence::Weak };
+
+            for value in self.readings_at(value_start, Reach::Argument) {
+                candidates.push(Candidate::new(name, &value, confidence));
             }
-            let rules = readings_at(start, Reach::Word);
-            let passwords = rules.iter().filter_map(|rule| {
-                rule.trim_start_matches(['"', '\'', '\\']).strip_prefix(['>', '<', '#', '!'])
-            });
-            add(
-                "",
-                Confidence::Strong,
-                passwords.map(|password| password.trim_matches(['"', '\'']).to_owned()).collect(),
-            );
         }
+        candidates
     }
-    add(
-        "",
-        Confidence::Strong,
-        arguments
-            .iter()
-            .flat_map(|argument| login_passwords(argument))
-            .map(str::to_owned)
-            .collect(),
-    );
-    for key in has(&["private key"]).then(|| PRIVATE_KEY.captures_iter(&text)).into_iter().flatten()
-    {
-        add(
-            "",
-            Confidence::Strong,
-            key[1].replace("\\n", " ").split_whitespace().map(ToOwned::to_owned).collect(),
-        );
+
+    /// Returns the passwords and hashes in ACL rules: `>password`, `<password`, `#hash`, `!hash`.
+    fn acl_passwords(&self) -> Vec<String> {
+        let mut passwords = Vec::new();
+        for user in ACL.find_iter(&self.text).filter(|user| ACL_RULE.is_match(user.as_str())) {
+            for groups in ACL_PASSWORD.captures_iter(user.as_str()) {
+                let Some(rule) = groups.name("value") else { continue };
+                let start = user.start() + rule.start();
+                if is_redirection(&self.text, start) {
+                    continue;
+                }
+
+                let rules = self.readings_at(start, Reach::Word);
+                passwords.extend(rules.iter().filter_map(|rule| acl_rule_password(rule)));
+            }
+        }
+        passwords
     }
-    found
+}
+
+/// Whether the `<` or `>` at `start` is a shell redirection or a placeholder, and not an ACL rule.
+fn is_redirection(text: &str, start: usize) -> bool {
+    let context_start = text.floor_char_boundary(start.saturating_sub(2));
+    REDIRECTION.is_match(line_from(text, context_start))
+}
+
+fn acl_rule_password(rule: &str) -> Option<String> {
+    let password = rule.trim_start_matches(['"', '\'', '\\']).strip_prefix(['>', '<', '#', '!'])?;
+    Some(password.trim_matches(['"', '\'']).to_owned())
 }
 
 /// The password of each `user:password@host`, whether or not its special characters are encoded.
-fn login_passwords(text: &str) -> impl Iterator<Item = &str> {
-    let lines = text.lines().filter(|line| line.contains('@'));
-    lines.flat_map(|line| LOGIN.captures_iter(line).map(move |login| (line, login))).filter_map(
-        |(line, login)| {
-            let (start, rest) =
-                (login.get_match().start(), line_from(line, login.get_match().end()));
-            let password = BEFORE_HOST.captures(rest.split("://").next()?)?.get(1)?.as_str();
-            let is_marked = login.name("scheme").is_some()
-                || !password.starts_with("//")
-                    && (!password.contains(' ') || password.starts_with("{{"));
-            (is_marked && !NO_LOGIN.is_match(line_from(line, start))).then_some(password)
-        },
-    )
+fn login_passwords(text: &str) -> Vec<&str> {
+    let mut passwords = Vec::new();
+    for line in text.lines().filter(|line| line.contains('@')) {
+        passwords
+            .extend(LOGIN.captures_iter(line).filter_map(|login| login_password(line, &login)));
+    }
+    passwords
 }
 
-/// Each misspelt password directive, and where its value begins.
-fn misspelt_directives(text: &str) -> impl Iterator<Item = (&str, usize)> {
-    let mut runs =
-        text.split(|letter: char| !letter.is_ascii_alphabetic() && !matches!(letter, '-' | '_'));
-    let is_word = |word: &str| !word.starts_with('-') && is_near(word, &OFTEN_MISSPELT);
-    let has_one = runs
-        .any(|run| is_word(run) || run.match_indices('-').any(|(at, _)| is_word(&run[at + 1..])));
-    let words = has_one
-        .then(|| &*LONG_WORD)
-        .into_iter()
-        .chain(text.contains("sentinel ").then(|| &*OF_SENTINEL))
-        .flat_map(|pattern| pattern.captures_iter(text));
-    words
-        .filter_map(|groups| Some((groups.get(1)?.as_str(), groups.get_match().end())))
-        .filter(|(name, _)| is_misspelt(name))
+/// Returns the password after a match of [`LOGIN`], or `None` if the match is not a login.
+fn login_password<'t>(line: &'t str, login: &regex::Captures<'_>) -> Option<&'t str> {
+    let matched = login.get_match();
+    let up_to_next_url = line_from(line, matched.end()).split("://").next()?;
+    let password = BEFORE_HOST.captures(up_to_next_url)?.get(1)?.as_str();
+
+    let has_scheme = login.name("scheme").is_some();
+    let is_word_or_template = !password.contains(' ') || password.starts_with("{{");
+    let looks_like_login = has_scheme || (!password.starts_with("//") && is_word_or_template);
+    if !looks_like_login || NO_LOGIN.is_match(line_from(line, matched.start())) {
+        return None;
+    }
+    Some(password)
+}
+
+/// Returns each misspelt password directive, and the offset of its value.
+fn misspelt_directives(text: &str) -> Vec<(&str, usize)> {
+    let mut patterns: Vec<&Regex> = Vec::new();
+    if has_misspelt_word(text) {
+        patterns.push(&LONG_WORD);
+    }
+    if text.contains("sentinel ") {
+        patterns.push(&SENTINEL_DIRECTIVE);
+    }
+
+    let mut directives = Vec::new();
+    for groups in patterns.into_iter().flat_map(|pattern| pattern.captures_iter(text)) {
+        if let Some(name) = groups.get(1)
+            && is_misspelt(name.as_str())
+        {
+            directives.push((name.as_str(), groups.get_match().end()));
+        }
+    }
+    directives
+}
+
+/// Whether a word, or its rest after a hyphen, is close to one of [`OFTEN_MISSPELT`].
+fn has_misspelt_word(text: &str) -> bool {
+    let is_separator = |letter: char| !letter.is_ascii_alphabetic() && !matches!(letter, '-' | '_');
+    let is_typo = |word: &str| !word.starts_with('-') && is_near(word, &OFTEN_MISSPELT);
+    for word in text.split(is_separator) {
+        let mut tails = word.match_indices('-').map(|(at, _)| &word[at + 1..]);
+        if is_typo(word) || tails.any(is_typo) {
+            return true;
+        }
+    }
+    false
 }
 
 /// Whether a text begins with a password directive that has a typing error.
 pub(super) fn is_misspelt(text: &str) -> bool {
-    text.split_once(' ').map_or_else(
-        || is_near(text, &OFTEN_MISSPELT),
-        |(word, _master)| is_near(word, &["auth-pass"]),
-    )
+    match text.split_once(' ') {
+        Some((directive, _master)) => is_near(directive, &["auth-pass"]),
+        None => is_near(text, &OFTEN_MISSPELT),
+    }
 }
 
-/// Whether one or two edits make one of the names. Each letter that a name lacks takes an edit.
+/// Whether one or two edits turn the word into one of the names.
 fn is_near(word: &str, names: &[&str]) -> bool {
-    names.iter().any(|name| {
-        word.len().abs_diff(name.len()) <= 2
-            && word
-                .chars()
-                .filter(|letter| !name.contains(letter.to_ascii_lowercase()))
-                .nth(2)
-                .is_none()
-            && (1..=2).contains(&strsim::osa_distance(&word.to_ascii_lowercase(), name))
-    })
+    names.iter().any(|name| is_typo_of(word, name))
 }
 
+fn is_typo_of(word: &str, name: &str) -> bool {
+    const MAX_EDITS: usize = 2;
+    if word.len().abs_diff(name.len()) > MAX_EDITS {
+        return false;
+    }
+
+    // Each letter that the name lacks takes an edit.
+    let mut foreign_letters =
+        word.chars().filter(|letter| !name.contains(letter.to_ascii_lowercase()));
+    if foreign_letters.nth(MAX_EDITS).is_some() {
+        return false;
+    }
+
+    let edits = strsim::osa_distance(&word.to_ascii_lowercase(), name);
+    (1..=MAX_EDITS).contains(&edits)
+}
+
+/// Whether a line begins with plain words, as prose does.
 fn is_sentence(line: &str) -> bool {
-    line.split_once(' ').is_some_and(|(first, rest)| {
-        !first.contains(['"', '\'', '\\', ',', ';', '$']) && rest.starts_with(char::is_alphabetic)
-    }) && line.split(' ').take(3).all(|word| !is_mixed(word))
+    let Some((first, rest)) = line.split_once(' ') else { return false };
+    let has_syntax = first.contains(['"', '\'', '\\', ',', ';', '$']);
+    !has_syntax && rest.starts_with(char::is_alphabetic) && !line.split(' ').take(3).any(is_mixed)
 }
 
 #[cfg(test)]
@@ -470,7 +589,7 @@ mod tests {
 
     #[test]
     fn every_match_of_a_pattern_has_a_cue_and_needs_no_unicode_in_ascii() {
-        for pattern @ Pattern { cues, source, .. } in PATTERNS.iter() {
+        for pattern @ PasswordPattern { cues, source, .. } in PATTERNS.iter() {
             let unanchored = source
                 .replace("[^", "\0")
                 .replace('^', "")

@@ -8,21 +8,21 @@ use regex::{Regex, bytes};
 use std::sync::LazyLock;
 
 /// Longer lines are cut, so that the time to scan a text stays linear.
-const LONGEST: usize = 4096;
-/// What a template, Compose, Kubernetes or a shell fills in. It may hold spaces and quotes.
+const LONGEST_LINE: usize = 4096;
+/// A substitution of a template, Compose, Kubernetes or a shell. It may hold spaces and quotes.
 pub(super) const SUBSTITUTION: &str =
     r"\{\{.*?\}\}|\$\{(?:[^{}\n]|\{[^{}\n]*\})*\}|\$\{[^}\n]*\}|\$\((?:[^()\n]|\([^()\n]*\))*\)";
 const QUOTES: [&str; 3] = ["\\\"", "\"", "'"];
 /// Syntax that can follow a value without a space.
 const CLOSERS: [char; 8] = ['"', '\'', ';', ',', ')', ']', '}', '\\'];
 
-/// A part of a word that no space ends.
+/// A quoted or substituted part of a word. A space inside it does not end the word.
 static GROUP: LazyLock<Regex> = LazyLock::new(|| {
     expression(&format!(
         r#"^(?:{SUBSTITUTION}|`[^`]*`|\\"(?:\\\\\\.|.)*?\\"|"(?:{SUBSTITUTION}|\\.|[^"\\])*"|''[^ ',].*?''|'[^']*')"#
     ))
 });
-/// What follows the last quote of a string.
+/// The text that can follow the closing quote of a string.
 static AFTER_STRING: LazyLock<Regex> =
     LazyLock::new(|| expression(r#"^(?:[,;)\]}]*(?:\s|$)|[,;)\]}]+["'\\{\[]|>>|>/)"#));
 /// The start of a line or string that holds one value and nothing else: `password: `, `- `,
@@ -47,14 +47,14 @@ static NEXT_ARGUMENT: LazyLock<Regex> = LazyLock::new(|| {
         r#"^(?:["'\\]*(?:--[a-z]|-[a-z](?:[ ",]|$)|[-.0-9A-Z_a-z]+["']?(?:=|: )|[<>~+&{]|[12]>|\$[({@A-Z])|[|;\]}])"#,
     )
 });
-/// A match begins and ends with ASCII.
-static FILLED_IN: LazyLock<bytes::Regex> = LazyLock::new(|| {
+/// Any substitution, also in backticks or as `$NAME`. A match begins and ends with ASCII.
+static ANY_SUBSTITUTION: LazyLock<bytes::Regex> = LazyLock::new(|| {
     byte_expression(
         &format!(r"\\?\$*(?:{SUBSTITUTION}|`[^`]*`|\$(?:[A-Z_][0-9A-Z_]*|[0-9])\b)"),
         false,
     )
 });
-/// What stands in the place of a password and is none: half a substitution, a map, a placeholder, a
+/// Text in the position of a password that is not one: half a substitution, a map, a placeholder, a
 /// pattern, a URL, or the next option.
 static NO_PASSWORD: LazyLock<Regex> = LazyLock::new(|| {
     expression(concat!(
@@ -79,77 +79,128 @@ pub(super) enum Reach {
 impl Reach {
     /// Whether the first word of `rest` continues the value.
     pub(super) fn includes(self, rest: &str) -> bool {
-        let Some(word) = rest.split_whitespace().next().filter(|_| !NEXT_COMMAND.is_match(rest))
-        else {
+        let Some(word) = rest.split_whitespace().next() else { return false };
+        if NEXT_COMMAND.is_match(rest) {
             return false;
-        };
-        self == Self::Line
-            || !NEXT_ARGUMENT.is_match(rest)
-                && (self == Self::Argument || generated_words(word).next().is_some())
+        }
+
+        match self {
+            Self::Line => true,
+            Self::Argument => !NEXT_ARGUMENT.is_match(rest),
+            Self::Word => !NEXT_ARGUMENT.is_match(rest) && generated_words(word).next().is_some(),
+        }
     }
 }
 
+/// Returns the rest of the line from `start`, cut at [`LONGEST_LINE`] bytes.
 pub(super) fn line_from(text: &str, start: usize) -> &str {
     let rest = &text[start..];
-    rest[..rest.floor_char_boundary(LONGEST)].lines().next().unwrap_or_default()
+    rest[..rest.floor_char_boundary(LONGEST_LINE)].lines().next().unwrap_or_default()
 }
 
-/// The value at `start`: first all of it as it is written, then as programs may read it. What
-/// stands before it can widen `reach`.
+/// Returns the readings of the value at `start`: first all of it as it is written, then as programs
+/// may read it. The text before the value can change `reach`.
 pub(super) fn readings(text: &str, start: usize, reach: Reach) -> Vec<String> {
-    let before = text[text.ceil_char_boundary(start.saturating_sub(LONGEST))..start]
-        .rsplit('\n')
-        .next()
-        .unwrap_or_default();
-    let (line, (open, key)) = (line_from(text, start), open_quotes(before));
+    let (open, key) = open_quotes(line_before(text, start));
     let is_field = FIELD_KEY.is_match(key);
-    let field_end = |from| NEXT_FIELD.find_at(line, from).map_or(line.len(), |field| field.start());
-    let line = if is_field {
-        &line[..field_end(GROUP.find(line).map_or(0, |group| group.end()))]
+    let mut line = line_from(text, start);
+    if is_field {
+        line = up_to_next_field(line);
+    }
+
+    let first = ValueWord::at(line, 0, &open);
+    let first_as_written = &line[..first.text_end];
+    let reach = if stands_alone(first_as_written, key) {
+        Reach::Word
+    } else if ONLY_KEY.is_match(key) {
+        Reach::Line
+    } else if is_field || key.ends_with(": ") {
+        Reach::Argument
     } else {
-        line
+        reach
     };
-    let first = Word::at(line, 0, &open);
-    let word = without_quotes(&line[..first.text_end]);
-    let reach = match reach {
-        _ if word.len() < first.text_end || word.starts_with('$') => Reach::Word,
-        // After `AUTH=no` a command follows, and after `password: no` the rest of a passphrase.
-        _ if !is_literal(word)
-            && (!word.starts_with(char::is_alphanumeric) || key.ends_with('=')) =>
-        {
-            Reach::Word
-        }
-        _ if ONLY_KEY.is_match(key) => Reach::Line,
-        _ if is_field || key.ends_with(": ") => Reach::Argument,
-        reach => reach,
-    };
+
+    let last = last_word(line, first, &open, key, reach);
+    let end = if reach == Reach::Line { last.end } else { last.text_end };
+
+    let mut readings = vec![without_quotes(&line[..end]).to_owned()];
+    readings.extend(first_word_readings(line, first_as_written));
+    readings.dedup();
+    readings
+}
+
+/// Returns the part of the line before `end`, cut at [`LONGEST_LINE`] bytes.
+fn line_before(text: &str, end: usize) -> &str {
+    let start = text.ceil_char_boundary(end.saturating_sub(LONGEST_LINE));
+    text[start..end].rsplit('\n').next().unwrap_or_default()
+}
+
+/// Cuts a line where the next field of a connection string begins.
+fn up_to_next_field(line: &str) -> &str {
+    let after_group = GROUP.find(line).map_or(0, |group| group.end());
+    match NEXT_FIELD.find_at(line, after_group) {
+        Some(field) => &line[..field.start()],
+        None => line,
+    }
+}
+
+/// Whether the first word of a value is all of it, so that plain words after it are something else.
+fn stands_alone(as_written: &str, key: &str) -> bool {
+    let word = without_quotes(as_written);
+    let is_quoted = word.len() < as_written.len();
+    if is_quoted || word.starts_with('$') {
+        return true;
+    }
+
+    // After `AUTH=no` a command follows, and after `password: no` the rest of a passphrase.
+    let may_begin_passphrase = word.starts_with(char::is_alphanumeric) && !key.ends_with('=');
+    !is_literal(word) && !may_begin_passphrase
+}
+
+/// Returns the last word of the value that begins with `first`.
+fn last_word(line: &str, first: ValueWord, open: &[&str], key: &str, reach: Reach) -> ValueWord {
+    let may_be_command = reach != Reach::Line || key.ends_with('=');
     let mut last = first;
-    loop {
+    while !last.ends_string {
+        let closers = &line[last.text_end..last.end];
+        let ends_command = may_be_command && closers.contains([';', ')', ']', '}']);
+        let next_reach = if ends_command { Reach::Word } else { reach };
+
         let rest = line[last.end..].trim_start();
-        let ends_command = (reach != Reach::Line || key.ends_with('='))
-            && line[last.text_end..last.end].contains([';', ')', ']', '}']);
-        if last.ends_string || !(if ends_command { Reach::Word } else { reach }).includes(rest) {
+        if !next_reach.includes(rest) {
             break;
         }
-        last = Word::at(line, line.len() - rest.len(), &open);
+        last = ValueWord::at(line, line.len() - rest.len(), open);
     }
-    let whole =
-        without_quotes(&line[..if reach == Reach::Line { last.end } else { last.text_end }]);
-    let mut readings = vec![whole.to_owned(), word.to_owned()];
-    if word.contains(['"', '\'', '\\']) && !FILLED_IN.is_match(word.as_bytes()) {
-        readings.extend(shlex::split(&line[..first.text_end]).map(|words| words.join(" ")));
-        readings.extend(serde_json::from_str(&format!("\"{}\"", word.replace("\\$", "$"))).ok());
+    last
+}
+
+/// Returns the first word of a line without quotes, unescaped, and cut at separators.
+fn first_word_readings(line: &str, as_written: &str) -> Vec<String> {
+    const SHORTEST_PREFIX: usize = 8;
+    let word = without_quotes(as_written);
+    let mut readings = vec![word.to_owned()];
+
+    if word.contains(['"', '\'', '\\']) && !ANY_SUBSTITUTION.is_match(word.as_bytes()) {
+        if let Some(shell_words) = shlex::split(as_written) {
+            readings.push(shell_words.join(" "));
+        }
+        let json = format!("\"{}\"", word.replace("\\$", "$"));
+        if let Ok(unescaped) = serde_json::from_str::<String>(&json) {
+            readings.push(unescaped);
+        }
     }
+
     if !GROUP.is_match(line) {
-        readings.extend(NEXT_FIELD.split(word).next().map(str::to_owned));
-        readings.extend(
-            word.split(['"', '\'', ';', '&', '|', ',', '>', '/'])
-                .next()
-                .filter(|start| start.len() >= 8)
-                .map(str::to_owned),
-        );
+        if let Some(field) = NEXT_FIELD.split(word).next() {
+            readings.push(field.to_owned());
+        }
+        if let Some(prefix) = word.split(['"', '\'', ';', '&', '|', ',', '>', '/']).next()
+            && prefix.len() >= SHORTEST_PREFIX
+        {
+            readings.push(prefix.to_owned());
+        }
     }
-    readings.dedup();
     readings
 }
 
@@ -167,22 +218,26 @@ fn open_quotes(text: &str) -> (Vec<&'static str>, &str) {
             None => open.push((quote, at + 1)),
         }
     }
-    (
-        open.iter().map(|(quote, _)| *quote).collect(),
-        &text[open.last().map_or(0, |(_, end)| *end)..],
-    )
+
+    let quotes = open.iter().map(|(quote, _)| *quote).collect();
+    let after_last_quote = open.last().map_or(0, |(_, end)| *end);
+    (quotes, &text[after_last_quote..])
 }
 
+/// Removes every layer of quotes or CDATA markers around a word.
 pub(super) fn without_quotes(word: &str) -> &str {
-    let mut pairs = QUOTES.into_iter().map(|quote| (quote, quote)).chain([("<![CDATA[", "]]>")]);
-    pairs
-        .find_map(|(open, close)| word.strip_prefix(open)?.strip_suffix(close))
-        .map_or(word, without_quotes)
+    let between = |open: &str, close: &str| word.strip_prefix(open)?.strip_suffix(close);
+    for quote in QUOTES {
+        if let Some(inner) = between(quote, quote) {
+            return without_quotes(inner);
+        }
+    }
+    between("<![CDATA[", "]]>").map_or(word, without_quotes)
 }
 
 /// A word of bare, quoted and substituted parts.
 #[derive(Clone, Copy)]
-struct Word {
+struct ValueWord {
     end: usize,
     /// The end without [`CLOSERS`].
     text_end: usize,
@@ -190,74 +245,101 @@ struct Word {
     ends_string: bool,
 }
 
-impl Word {
+impl ValueWord {
+    /// Reads the word at `start`. `open` lists the quotes of the strings that enclose it.
     fn at(line: &str, start: usize, open: &[&str]) -> Self {
         let mut word = Self { end: start, text_end: start, ends_string: false };
-        while let Some(letter) =
-            line[word.end..].chars().next().filter(|letter| !letter.is_whitespace())
-        {
+        while let Some(letter) = line[word.end..].chars().next() {
+            if letter.is_whitespace() {
+                break;
+            }
+
             let rest = &line[word.end..];
-            let after_outer = open
-                .iter()
-                .find_map(|quote| rest.strip_prefix(quote))
-                .filter(|_| !rest.starts_with("''"));
+            let after_quote = after_enclosing_quote(rest, open);
             let is_line_break =
-                rest.starts_with(r"\r\n") || !open.is_empty() && rest.starts_with(r"\n");
-            if is_line_break || after_outer.is_some_and(|after| AFTER_STRING.is_match(after)) {
+                rest.starts_with(r"\r\n") || (!open.is_empty() && rest.starts_with(r"\n"));
+            if is_line_break || after_quote.is_some_and(|after| AFTER_STRING.is_match(after)) {
                 return Self { ends_string: true, ..word };
             }
-            if let Some(group) = (letter.is_ascii_punctuation() && after_outer.is_none())
-                .then(|| GROUP.find(rest))
-                .flatten()
-            {
-                let (is_first, after) = (word.end == 0, &rest[group.end()..]);
+
+            let may_begin_group = letter.is_ascii_punctuation() && after_quote.is_none();
+            if may_begin_group && let Some(group) = GROUP.find(rest) {
+                let is_first = word.end == 0;
+                let after = &rest[group.end()..];
                 word.end += group.end();
                 word.text_end = word.end;
                 if is_first && AFTER_STRING.is_match(after) {
                     return Self { ends_string: !after.starts_with(' '), ..word };
                 }
             } else {
-                word.end += rest
-                    .chars()
-                    .take(if letter == '\\' { 2 } else { 1 })
-                    .map(char::len_utf8)
-                    .sum::<usize>();
-                word.text_end = if CLOSERS.contains(&letter) { word.text_end } else { word.end };
+                // A backslash takes the next character with it.
+                let char_count = if letter == '\\' { 2 } else { 1 };
+                word.end += rest.chars().take(char_count).map(char::len_utf8).sum::<usize>();
+                if !CLOSERS.contains(&letter) {
+                    word.text_end = word.end;
+                }
             }
         }
         word
     }
 }
 
-/// The texts that the substitutions of a value can yield: `${NAME:-text}`,
+/// Returns the rest of a text that begins with one of the `open` quotes. `''` does not count.
+fn after_enclosing_quote<'t>(text: &'t str, open: &[&str]) -> Option<&'t str> {
+    if text.starts_with("''") {
+        return None;
+    }
+    open.iter().find_map(|quote| text.strip_prefix(quote))
+}
+
+/// Returns the default values of the substitutions in a value: `${NAME:-text}`,
 /// `{{ .Values.name | default "text" }}`.
 pub(super) fn defaults(value: &str) -> Vec<String> {
-    static OF_VARIABLE: LazyLock<Regex> =
+    static VARIABLE_WITH_DEFAULT: LazyLock<Regex> =
         LazyLock::new(|| expression(r"^\\?\$+\{[.0-9A-Z_a-z]+(?::?[-=+](.+)|:([^?].{3,}))\}$"));
+
+    let mut defaults = Vec::new();
+    for matched in ANY_SUBSTITUTION.find_iter(value.as_bytes()) {
+        let substitution = &value[matched.range()];
+        if substitution.contains("${")
+            && let Some(groups) = VARIABLE_WITH_DEFAULT.captures(substitution)
+        {
+            let (_, [default]) = groups.extract();
+            defaults.push(without_quotes(default).to_owned());
+        }
+        if let Some(template) = substitution.strip_prefix("{{") {
+            defaults.extend(template_defaults(template));
+        }
+    }
+    defaults
+}
+
+/// Returns the literals that an expression of a Go template can evaluate to.
+fn template_defaults(template: &str) -> Vec<String> {
     static TOKEN: LazyLock<Regex> = LazyLock::new(|| {
         expression(r#"\\".*?\\"|"(?:\\.|[^"\\])*"|`[^`]*`|'[^']*'|[$.0-9A-Z_a-z]+|[()|]"#)
     });
-    // Other functions take names and messages.
+    // The functions that return an argument. Other functions take names and messages.
     const RETURN_ARGUMENT: &str =
         "default coalesce ternary or print printf cat quote squote b64enc";
+
     let mut defaults = Vec::new();
-    for substitution in FILLED_IN.find_iter(value.as_bytes()).map(|found| &value[found.range()]) {
-        let variable =
-            substitution.contains("${").then(|| OF_VARIABLE.captures(substitution)).flatten();
-        defaults
-            .extend(variable.map(|groups| without_quotes(groups.extract::<1>().1[0]).to_owned()));
-        let Some(template) = substitution.strip_prefix("{{") else { continue };
-        let (mut is_returned, mut outer) = (true, Vec::new());
-        for token in TOKEN.find_iter(template).map(|token| token.as_str()) {
-            match token {
-                "(" => outer.push(is_returned),
-                ")" => is_returned = outer.pop().unwrap_or(true),
-                _ if token.starts_with(char::is_alphabetic) => {
-                    is_returned = is_listed(RETURN_ARGUMENT, token);
+    // Whether the current function returns its arguments, and the same for the enclosing ones.
+    let mut is_returned = true;
+    let mut enclosing = Vec::new();
+    for token in TOKEN.find_iter(template).map(|token| token.as_str()) {
+        match token {
+            "(" => enclosing.push(is_returned),
+            ")" => is_returned = enclosing.pop().unwrap_or(true),
+            function if function.starts_with(char::is_alphabetic) => {
+                is_returned = is_listed(RETURN_ARGUMENT, function);
+            }
+            argument => {
+                let is_constant =
+                    !argument.starts_with(['.', '$', '|']) && !argument.contains("%s");
+                if is_returned && is_constant {
+                    defaults.push(without_quotes(argument).trim_matches('`').to_owned());
                 }
-                _ if !is_returned || token.starts_with(['.', '$', '|']) || token.contains("%s") => {
-                }
-                _ => defaults.push(without_quotes(token).trim_matches('`').to_owned()),
             }
         }
     }
@@ -267,18 +349,28 @@ pub(super) fn defaults(value: &str) -> Vec<String> {
 /// The pieces that programs cut a password into and name in their messages: surplus arguments, and
 /// the variable in `pa$sword`.
 pub(super) fn pieces(password: &str) -> impl Iterator<Item = &str> {
+    let mut pieces = accidental_variables(password);
+    pieces.extend(generated_words(password));
+    pieces.retain(|piece| *piece != password);
+    pieces.into_iter()
+}
+
+/// Returns the parts of a password that a program would mistake for the name of a variable.
+fn accidental_variables(password: &str) -> Vec<&str> {
     static VARIABLE: LazyLock<Regex> =
         LazyLock::new(|| expression(r"(?:^|[^$])\$([A-Z_a-z][0-9A-Z_a-z]{2,})"));
-    let names = password
-        .contains('$')
-        .then(|| VARIABLE.captures_iter(password))
-        .into_iter()
-        .flatten()
-        .filter_map(|groups| groups.get(1));
-    let variables = names
-        .filter(|name| is_mixed(name.as_str()) || name.start() > 1 && !name.as_str().contains('_'))
-        .map(|name| name.as_str());
-    variables.chain(generated_words(password)).filter(move |piece| *piece != password)
+
+    let mut variables = Vec::new();
+    if !password.contains('$') {
+        return variables;
+    }
+    for name in VARIABLE.captures_iter(password).filter_map(|groups| groups.get(1)) {
+        let follows_text = name.start() > 1;
+        if is_mixed(name.as_str()) || (follows_text && !name.as_str().contains('_')) {
+            variables.push(name.as_str());
+        }
+    }
+    variables
 }
 
 fn generated_words(text: &str) -> impl Iterator<Item = &str> {
@@ -289,19 +381,23 @@ fn generated_words(text: &str) -> impl Iterator<Item = &str> {
 /// Whether a value has text of its own, and is no placeholder or switch.
 pub(super) fn is_literal(value: &str) -> bool {
     let value = value.trim_start_matches(['"', '\'']);
-    if FILLED_IN.find(value.as_bytes()).is_some_and(|substitution| substitution.start() == 0) {
-        // Other text is the rest of a command, as in `s/a/$B/g`.
-        let is_joined = |text: &str| {
-            text.trim_start_matches(['"', '\'', '-', '_', '!']).starts_with(char::is_alphanumeric)
-        };
-        return FILLED_IN
-            .split(value.as_bytes())
-            .map(String::from_utf8_lossy)
-            .any(|text| is_joined(&text) || generated_words(&text).next().is_some());
+    if ANY_SUBSTITUTION.find(value.as_bytes()).is_some_and(|substitution| substitution.start() == 0)
+    {
+        let mut other_parts = ANY_SUBSTITUTION.split(value.as_bytes()).map(String::from_utf8_lossy);
+        return other_parts.any(|part| is_part_of_password(&part));
     }
+
     !NO_PASSWORD.is_match(value)
         && !value.contains(REDACTED.trim_end_matches(']'))
         && !is_switch(value)
+}
+
+/// Whether text next to a substitution belongs to the password. Other text is the rest of a
+/// command, as in `s/a/$B/g`.
+fn is_part_of_password(text: &str) -> bool {
+    let is_joined =
+        text.trim_start_matches(['"', '\'', '-', '_', '!']).starts_with(char::is_alphanumeric);
+    is_joined || generated_words(text).next().is_some()
 }
 
 /// Whether a value only turns something on or off.
@@ -314,19 +410,22 @@ pub(crate) fn is_switch(value: &str) -> bool {
 /// Whether a value is taken for a secret under any name. It is stricter than [`looks_generated`],
 /// which `cache01` and `1048576kb` pass.
 pub(crate) fn looks_random(value: &str) -> bool {
-    let has_both_cases =
-        |word: &str| word.contains(char::is_uppercase) && word.contains(char::is_lowercase);
-    let is_random = |word: &str| {
-        word.matches(char::is_alphabetic).count() >= 4
-            && word.len() >= if has_both_cases(word) { 8 } else { 16 }
-    };
-    !value.contains(char::is_whitespace) && generated_words(value).any(is_random)
+    !value.contains(char::is_whitespace) && generated_words(value).any(is_random_word)
 }
 
+fn is_random_word(word: &str) -> bool {
+    let has_both_cases = word.contains(char::is_uppercase) && word.contains(char::is_lowercase);
+    let min_length = if has_both_cases { 8 } else { 16 };
+    word.matches(char::is_alphabetic).count() >= 4 && word.len() >= min_length
+}
+
+/// Whether a value has both digits and letters.
 pub(super) fn is_mixed(value: &str) -> bool {
     value.contains(|letter: char| letter.is_ascii_digit()) && value.contains(char::is_alphabetic)
 }
 
+/// Whether a value is long enough for a generated password, and is not a file name or an address.
 pub(super) fn looks_generated(value: &str) -> bool {
-    value.len() >= if is_mixed(value) { 7 } else { 16 } && !FILE_OR_ADDRESS.is_match(value)
+    let min_length = if is_mixed(value) { 7 } else { 16 };
+    value.len() >= min_length && !FILE_OR_ADDRESS.is_match(value)
 }

@@ -1,4 +1,6 @@
-//! The one place that waits: a condition, a limit, and the memory of the last look.
+//! Polls conditions with a timeout, and keeps the last result for the error message.
+//!
+//! No other module sleeps.
 
 mod watched;
 
@@ -7,11 +9,11 @@ use tokio::{sync::watch, time::Instant};
 use watched::Open;
 pub use watched::{Waiting, watched};
 
-/// What one look at the world gave.
+/// The result of polling a condition once.
 pub enum Look<T> {
     /// The condition holds.
     Ready(T),
-    /// It does not hold yet; what was seen instead.
+    /// The condition does not hold yet. The text describes the current state.
     NotYet(String),
 }
 
@@ -21,15 +23,15 @@ pub enum Look<T> {
 pub struct TimedOut {
     /// The condition.
     pub what: String,
-    /// How long.
+    /// How long the wait lasted.
     pub waited: Duration,
-    /// What the last look saw.
+    /// The state that the last poll found.
     pub last: String,
-    /// No look came back in time: nothing is known of the condition.
+    /// No poll returned in time, so nothing is known of the condition.
     pub blind: bool,
 }
 
-/// Whole seconds, as a person would say it; a short time with its tenths.
+/// Formats a duration in whole seconds, or with tenths if it is under ten seconds.
 fn seconds(time: &Duration) -> String {
     if *time < Duration::from_secs(10) {
         format!("{:.1} s", time.as_secs_f64())
@@ -38,7 +40,7 @@ fn seconds(time: &Duration) -> String {
     }
 }
 
-/// Waits until a condition holds, at most for `limit`, looking each `every` and at each wake-up.
+/// Polls a condition at an interval, and optionally on each change, until it holds or times out.
 #[derive(Clone, Debug)]
 pub struct Until {
     limit: Duration,
@@ -47,21 +49,21 @@ pub struct Until {
 }
 
 impl Until {
-    /// A wait of at most `limit` that looks every 20 ms.
+    /// Creates a wait with a timeout of `limit` that polls every 20 ms.
     #[must_use]
     pub fn within(limit: Duration) -> Self {
         Self { limit, every: Duration::from_millis(20), changes: None }
     }
 
-    /// Looks each `every` instead.
+    /// Sets the interval between polls.
     #[must_use]
     pub fn every(mut self, every: Duration) -> Self {
         self.every = every;
         self
     }
 
-    /// Looks at each change, so that no time is lost between two looks, and else only now and then:
-    /// twenty waits that look fifty times a second each would be the load that they wait for.
+    /// Polls on each change, and otherwise at most every 200 ms. Many waits that poll often would
+    /// slow down the work that they wait for.
     #[must_use]
     pub fn on(mut self, changes: watch::Receiver<u64>) -> Self {
         self.every = self.every.max(Duration::from_millis(200));
@@ -69,10 +71,10 @@ impl Until {
         self
     }
 
-    /// Looks until `look` is ready.
+    /// Calls `observe` until it returns [`Look::Ready`]. `what` describes the condition.
     ///
     /// # Errors
-    /// [`TimedOut`] with the last look when the limit has passed; an error of `look` itself ends
+    /// [`TimedOut`] with the last result when the timeout has passed. An error from `observe` ends
     /// the wait at once.
     pub async fn met<T, E, F>(
         mut self,
@@ -87,12 +89,16 @@ impl Until {
         let start = Instant::now();
         let deadline = start + self.limit;
         let _open = Open::new(&what, deadline);
+
         let mut last = String::from("nothing, no look came back in time");
         let mut blind = true;
         loop {
             match tokio::time::timeout_at(deadline, observe()).await {
                 Ok(Ok(Look::Ready(value))) => return Ok(value),
-                Ok(Ok(Look::NotYet(seen))) => (last, blind) = (seen, false),
+                Ok(Ok(Look::NotYet(state))) => {
+                    last = state;
+                    blind = false;
+                }
                 Ok(Err(error)) => return Err(error),
                 Err(_) => {}
             }
@@ -103,7 +109,8 @@ impl Until {
         }
     }
 
-    /// Apart from [`Self::met`], which is compiled once for each caller.
+    /// Sleeps until the next poll is due. It is separate from [`Self::met`], which is compiled once
+    /// for each caller.
     async fn next_poll(&mut self, deadline: Instant) {
         let nap = nap(self.every.min(deadline.saturating_duration_since(Instant::now())));
         match &mut self.changes {
@@ -116,15 +123,15 @@ impl Until {
     }
 }
 
-/// Gives work that reports by itself when it is done at most `limit`; nothing when that has passed.
+/// Awaits `work` with a timeout. Returns `None` if it is not done within `limit`.
 pub async fn at_most<F: Future>(limit: Duration, what: &str, work: F) -> Option<F::Output> {
     let deadline = Instant::now() + limit;
     let _open = Open::new(what, deadline);
     tokio::time::timeout_at(deadline, work).await.ok()
 }
 
-/// Lets `time` pass because the promise itself speaks of time ("for the derived window nothing
-/// happens", a probe's period).
+/// Sleeps for `time`. Use it only where the duration itself matters, as in the period of a probe or
+/// a guarantee that nothing happens for some time.
 pub async fn pause(time: Duration) {
     let _open = Open::new("the time to pass", Instant::now() + time);
     nap(time).await;
@@ -144,7 +151,7 @@ async fn nap(time: Duration) {
 /// The answer of one poll in a wait whose condition and deadline change.
 pub(crate) enum Poll<T> {
     Ready(T),
-    /// What is awaited, and for how much longer at most.
+    /// The condition that is awaited, and the time left until its deadline.
     Pending(String, Duration),
 }
 
@@ -155,21 +162,29 @@ pub(crate) async fn poll<T, E>(
     mut ask: impl AsyncFnMut() -> Result<Poll<T>, E>,
 ) -> Result<T, E> {
     const LONGEST: Duration = Duration::from_millis(500);
-    let (mut shown, mut since, mut deadline, mut open) =
-        (None, Instant::now(), Instant::now(), None);
+    let mut awaited: Option<String> = None;
+    let mut awaited_since = Instant::now();
+    let mut deadline = Instant::now();
+    let mut open_wait = None;
     loop {
-        let (what, left) = match ask().await? {
+        let (what, time_left) = match ask().await? {
             Poll::Ready(value) => return Ok(value),
-            Poll::Pending(what, left) => (what, left),
+            Poll::Pending(what, time_left) => (what, time_left),
         };
-        let (now, is_new) = (Instant::now(), shown.as_ref() != Some(&what));
-        if is_new || now + left > deadline + LONGEST {
-            deadline = now + left;
-            drop(open.replace(Open::new(&what, deadline)));
+
+        // Report the wait again if its condition has changed or its deadline has moved.
+        let now = Instant::now();
+        let is_new = awaited.as_ref() != Some(&what);
+        if is_new || now + time_left > deadline + LONGEST {
+            deadline = now + time_left;
+            drop(open_wait.replace(Open::new(&what, deadline)));
         }
         if is_new {
-            (shown, since) = (Some(what), now);
+            awaited = Some(what);
+            awaited_since = now;
         }
-        nap((since.elapsed() / 5).max(shortest).min(LONGEST)).await;
+
+        let interval = (awaited_since.elapsed() / 5).max(shortest).min(LONGEST);
+        nap(interval).await;
     }
 }

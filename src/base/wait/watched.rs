@@ -1,5 +1,4 @@
-//! Lets the caller of a piece of work see which wait of it is under way and how long it may take;
-//! it waits for nothing itself.
+//! Reports which wait of a task is in progress and when it times out, so that a caller can show it.
 
 use std::{
     collections::BTreeMap,
@@ -12,22 +11,28 @@ use tokio::time::Instant;
 /// A wait that is under way.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Waiting {
-    /// For what.
+    /// The condition that is awaited.
     pub what: String,
-    /// When it is given up, or over.
+    /// The time at which the wait times out or ends.
     pub until: std::time::Instant,
 }
 
 tokio::task_local! {
-    /// Waits are deep in steps and targets, and the one who shows them is far above: it is known to
-    /// the task that runs the work, and to no other, so that what a target does in the background
-    /// is shown to nobody.
+    /// Waits happen deep in steps and targets, far from the code that shows them. The listener is
+    /// local to the task that runs the work, so the background waits of a target are not shown.
     static WATCH: Arc<Watch>;
 }
 
-/// The open waits of a piece of work, by their order, and their listener.
+/// The waits in progress, numbered in the order in which they began.
+#[derive(Debug, Default)]
+struct OpenWaits {
+    next_number: u64,
+    by_number: BTreeMap<u64, Waiting>,
+}
+
+/// The open waits of a piece of work, and their listener.
 struct Watch {
-    open: Mutex<(u64, BTreeMap<u64, Waiting>)>,
+    open: Mutex<OpenWaits>,
     notify: Box<dyn Fn(Option<Waiting>) + Send + Sync>,
 }
 
@@ -37,9 +42,9 @@ impl fmt::Debug for Watch {
     }
 }
 
-/// Does work, and reports each time which wait of it is under way from now on, if any.
+/// Runs `work`, and calls `notify` whenever its current wait changes; `None` means no wait.
 ///
-/// Of several it is the one that began first: the others are looks of its own, or run beside it.
+/// If several waits are open, the oldest is reported. The others are nested in it or run beside it.
 pub async fn watched<F: Future>(
     notify: impl Fn(Option<Waiting>) + Send + Sync + 'static,
     work: F,
@@ -47,17 +52,16 @@ pub async fn watched<F: Future>(
     WATCH.scope(Arc::new(Watch { open: Mutex::default(), notify: Box::new(notify) }), work).await
 }
 
-/// A wait is open as long as this lives.
+/// A guard that reports a wait as in progress until it is dropped.
 #[derive(Debug)]
 pub(super) struct Open(Option<(Arc<Watch>, u64)>);
 
 impl Open {
-    /// Begins a wait; nothing where nobody watches.
+    /// Begins a wait. Does nothing outside [`watched`].
     pub(super) fn new(what: &str, until: Instant) -> Self {
-        Self(WATCH.try_with(Arc::clone).ok().map(|watch| {
-            let number = watch.begin(Waiting { what: what.to_owned(), until: until.into_std() });
-            (watch, number)
-        }))
+        let Ok(watch) = WATCH.try_with(Arc::clone) else { return Self(None) };
+        let number = watch.begin(Waiting { what: what.to_owned(), until: until.into_std() });
+        Self(Some((watch, number)))
     }
 }
 
@@ -71,21 +75,20 @@ impl Drop for Open {
 
 impl Watch {
     fn begin(&self, waiting: Waiting) -> u64 {
-        let mut held = self.open.lock().unwrap_or_else(PoisonError::into_inner);
-        let (next, open) = &mut *held;
-        let number = *next;
-        *next += 1;
-        open.insert(number, waiting.clone());
-        if open.len() == 1 {
-            // Under the lock, so that nobody hears of two changes in the wrong order.
+        let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
+        let number = open.next_number;
+        open.next_number += 1;
+        open.by_number.insert(number, waiting.clone());
+        if open.by_number.len() == 1 {
+            // Under the lock, so that the listener gets two changes in the right order.
             (self.notify)(Some(waiting));
         }
         number
     }
 
     fn end(&self, number: u64) {
-        let mut held = self.open.lock().unwrap_or_else(PoisonError::into_inner);
-        let open = &mut held.1;
+        let mut waits = self.open.lock().unwrap_or_else(PoisonError::into_inner);
+        let open = &mut waits.by_number;
         let was_shown = open.first_key_value().is_some_and(|(first, _)| *first == number);
         open.remove(&number);
         if was_shown {

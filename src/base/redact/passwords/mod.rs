@@ -10,7 +10,7 @@ use super::{
 };
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use regex::Regex;
-use serde_json::Value;
+use serde_json::{Map, Value};
 use std::{
     collections::{BTreeSet, HashMap, HashSet},
     sync::LazyLock,
@@ -31,7 +31,15 @@ static HINT: LazyLock<Regex> = LazyLock::new(|| {
     ))
 });
 
-/// The values seen so far that may be passwords.
+/// A field of a Secret or a ConfigMap that maps keys to contents.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum DataField {
+    SecretBase64,
+    SecretText,
+    ConfigMapBase64,
+}
+
+/// A search for passwords in objects. It collects the values that may be passwords.
 #[derive(Default)]
 pub(super) struct Search {
     candidates: Vec<Candidate>,
@@ -52,74 +60,85 @@ impl Search {
             }
             Value::Array(items) => {
                 self.arguments(items.iter());
-                items.iter().for_each(|item| self.value(name, item));
-            }
-            Value::Object(fields) => {
-                // Comparing a few keys is faster than hashing one.
-                let field = |name: &str| {
-                    fields
-                        .iter()
-                        .find(|(key, _)| *key == name)
-                        .map_or(&Value::Null, |(_, field)| field)
-                };
-                // A variable or an HTTP header has its name beside its value.
-                let variable = field("name").as_str().unwrap_or(name);
-                if let Some(key) = field("valueFrom")["configMapKeyRef"]["key"].as_str() {
-                    self.add(variable, &format!("$(cat /{key})"));
-                }
-                if let (Some(command), Some(args)) =
-                    (field("command").as_array(), field("args").as_array())
-                {
-                    self.arguments(command.iter().chain(args));
-                }
-                let kind = field("kind").as_str();
-                for (key, field) in fields {
-                    match (kind, key.as_str()) {
-                        (Some("Secret"), "data" | "stringData") => {
-                            self.entries(field, key == "data", true);
-                        }
-                        (_, "binaryData") => self.entries(field, true, false),
-                        (_, "value") => self.value(variable, field),
-                        _ => self.value(key, field),
-                    }
+                for item in items {
+                    self.value(name, item);
                 }
             }
+            Value::Object(fields) => self.object(name, fields),
             Value::Null | Value::Bool(_) | Value::Number(_) => {}
         }
     }
 
-    fn entries(&mut self, entries: &Value, is_base64: bool, is_secret: bool) {
-        for (key, entry) in entries.as_object().into_iter().flatten() {
+    fn object(&mut self, name: &str, fields: &Map<String, Value>) {
+        // A variable or an HTTP header has its name beside its value.
+        let variable = field_or_null(fields, "name").as_str().unwrap_or(name);
+        if let Some(key) = field_or_null(fields, "valueFrom")["configMapKeyRef"]["key"].as_str() {
+            self.add(variable, &format!("$(cat /{key})"));
+        }
+
+        if let Some(command) = field_or_null(fields, "command").as_array()
+            && let Some(args) = field_or_null(fields, "args").as_array()
+        {
+            self.arguments(command.iter().chain(args));
+        }
+
+        let kind = field_or_null(fields, "kind").as_str();
+        for (key, field) in fields {
+            match (kind, key.as_str()) {
+                (Some("Secret"), "data") => self.entries(field, DataField::SecretBase64),
+                (Some("Secret"), "stringData") => self.entries(field, DataField::SecretText),
+                (_, "binaryData") => self.entries(field, DataField::ConfigMapBase64),
+                (_, "value") => self.value(variable, field),
+                _ => self.value(key, field),
+            }
+        }
+    }
+
+    /// Searches the entries of a Secret, or the binary entries of a ConfigMap.
+    fn entries(&mut self, entries: &Value, data_field: DataField) {
+        let Some(entries) = entries.as_object() else { return };
+        for (key, entry) in entries {
             let Some(text) = scalar(entry) else { continue };
-            let decoded =
-                is_base64.then(|| STANDARD.decode(text.replace(['\r', '\n'], "")).ok()).flatten();
-            // A password that was not encoded by mistake is still one.
-            let bytes = decoded.unwrap_or_else(|| text.into_bytes());
+            let bytes = if data_field == DataField::SecretText {
+                text.into_bytes()
+            } else {
+                // A password that was not encoded by mistake is still one.
+                STANDARD
+                    .decode(text.replace(['\r', '\n'], ""))
+                    .unwrap_or_else(|_| text.into_bytes())
+            };
+
             if let Ok(text) = std::str::from_utf8(&bytes) {
                 self.field(key, text);
             }
-            self.of_secrets.extend(is_secret.then_some(bytes));
+            if data_field != DataField::ConfigMapBase64 {
+                self.of_secrets.push(bytes);
+            }
         }
     }
 
+    /// Searches a list as if it were a command line.
     fn arguments<'v>(&mut self, items: impl Iterator<Item = &'v Value>) {
         let words: Vec<String> = items.filter_map(scalar).collect();
         if words.len() > 1 {
-            self.candidates
-                .extend(candidates(&words.iter().map(String::as_str).collect::<Vec<_>>()));
+            let words: Vec<&str> = words.iter().map(String::as_str).collect();
+            self.candidates.extend(candidates(&words));
         }
     }
 
+    /// Searches the text of one field.
     fn field(&mut self, name: &str, text: &str) {
         if self.searched.get(name).is_some_and(|texts| texts.contains(text)) {
             return;
         }
         self.searched.entry(name.to_owned()).or_default().insert(text.to_owned());
+
         if text.trim_start().starts_with(['{', '['])
             && let Ok(json) = serde_json::from_str(text)
         {
             return self.value(name, &json);
         }
+
         if text.contains("://") {
             self.of_secrets.extend(webhooks::secrets(name, text).into_iter().map(Vec::from));
         }
@@ -142,43 +161,52 @@ impl Search {
         });
     }
 
-    /// The candidates that are passwords.
+    /// Returns the candidates that are passwords.
     pub(super) fn passwords(self) -> Vec<Candidate> {
         let names: HashSet<String> =
             self.candidates.iter().map(|candidate| candidate.name.clone()).collect();
-        let (mut found, mut others): (Vec<_>, Vec<_>) = self
+        let (mut passwords, mut others): (Vec<_>, Vec<_>) = self
             .candidates
             .into_iter()
             .partition(|candidate| candidate.confidence == Confidence::Strong);
-        let (mut next, mut followed) = (0, BTreeSet::new());
-        while let Some(Candidate { name, value, confidence }) = found.get(next).cloned() {
-            found.extend(defaults(&value).into_iter().map(|value| Candidate {
-                name: name.clone(),
-                value,
-                confidence,
-            }));
-            // Of a command, only a file that it prints is the password; its arguments are not.
-            let most = if value.contains(' ') { 1 } else { usize::MAX };
-            for (_, [name]) in
-                REFERENCE.captures_iter(&value).take(most).map(|groups| groups.extract())
-            {
-                if followed.insert(name.to_owned()) {
-                    found.extend(others.extract_if(.., |other| other.name == name));
-                }
-            }
-            next += 1;
-        }
+
+        follow_references(&mut passwords, &mut others);
+
         for weak in others.into_iter().filter(|other| other.confidence == Confidence::Weak) {
-            let values = defaults(&weak.value)
-                .into_iter()
-                .chain([weak.value.clone()])
-                .filter(|value| looks_generated(value));
-            found.extend(values.map(|value| Candidate { value, ..weak.clone() }));
+            let mut values = defaults(&weak.value);
+            values.push(weak.value.clone());
+            for value in values.into_iter().filter(|value| looks_generated(value)) {
+                passwords.push(Candidate { value, ..weak.clone() });
+            }
         }
+
         let is_variable =
             |value: &str| value.strip_prefix('$').is_some_and(|name| names.contains(name));
-        found.retain(|candidate| is_literal(&candidate.value) && !is_variable(&candidate.value));
-        found
+        passwords
+            .retain(|candidate| is_literal(&candidate.value) && !is_variable(&candidate.value));
+        passwords
+    }
+}
+
+/// Extends `passwords` by the defaults of their substitutions, and by those of `others` that they
+/// refer to as a variable or a file. The added ones are followed too.
+fn follow_references(passwords: &mut Vec<Candidate>, others: &mut Vec<Candidate>) {
+    let mut followed = BTreeSet::new();
+    let mut next = 0;
+    while let Some(password) = passwords.get(next).cloned() {
+        for value in defaults(&password.value) {
+            passwords.push(Candidate { value, ..password.clone() });
+        }
+
+        // Of a command, only a file that it prints is the password; its arguments are not.
+        let max_references = if password.value.contains(' ') { 1 } else { usize::MAX };
+        for groups in REFERENCE.captures_iter(&password.value).take(max_references) {
+            let (_, [name]) = groups.extract();
+            if followed.insert(name.to_owned()) {
+                passwords.extend(others.extract_if(.., |other| other.name == name));
+            }
+        }
+        next += 1;
     }
 }
 
@@ -186,22 +214,35 @@ impl Search {
 /// words do not count.
 pub(super) fn in_output(text: &str) -> impl Iterator<Item = String> {
     // A server in a loop repeats its lines with other time stamps.
-    static STAMP: LazyLock<Regex> =
-        LazyLock::new(|| expression("^[0-9]+:[A-Z] [0-9]+ [A-Za-z]{3} [0-9 :.]+"));
-    let mut seen = std::collections::HashSet::new();
-    let lines = text.lines().filter(move |line| {
-        HINT.is_match(line) && seen.insert(&line[STAMP.find(line).map_or(0, |stamp| stamp.end())..])
-    });
-    let named = lines
+    let mut seen = HashSet::new();
+    text.lines()
+        .filter(move |&line| HINT.is_match(line) && seen.insert(without_time_stamp(line)))
         .flat_map(|line| candidates(&[line]))
-        .filter(|candidate| candidate.confidence > Confidence::None);
-    named
+        .filter(|candidate| candidate.confidence > Confidence::None)
         .map(|candidate| candidate.value)
         .filter(|value| looks_generated(value) && is_literal(value))
 }
 
+/// Removes the process id, role and time from the start of a line of the Redis log.
+fn without_time_stamp(line: &str) -> &str {
+    static STAMP: LazyLock<Regex> =
+        LazyLock::new(|| expression("^[0-9]+:[A-Z] [0-9]+ [A-Za-z]{3} [0-9 :.]+"));
+    let start = STAMP.find(line).map_or(0, |stamp| stamp.end());
+    &line[start..]
+}
+
+/// Looks a field up by a linear search: comparing a few keys is faster than hashing one.
+fn field_or_null<'v>(fields: &'v Map<String, Value>, name: &str) -> &'v Value {
+    fields.iter().find(|(key, _)| *key == name).map_or(&Value::Null, |(_, field)| field)
+}
+
+/// Returns a string or a number as text.
 fn scalar(value: &Value) -> Option<String> {
-    value.as_str().map(ToOwned::to_owned).or_else(|| value.as_number().map(ToString::to_string))
+    match value {
+        Value::String(text) => Some(text.clone()),
+        Value::Number(number) => Some(number.to_string()),
+        _ => None,
+    }
 }
 
 #[cfg(test)]
