@@ -28,7 +28,7 @@ impl Exemption {
         self.system == system && self.guarantee == guarantee
     }
 
-    /// Gives it its file, and refuses it without a reason.
+    /// Records the config file as the exemption's location, and checks that it has a reason.
     pub(super) fn resolve(&mut self, file: &Path) -> Result<(), ConfigError> {
         self.place.file = file.to_owned().into();
         if self.reason.is_empty() {

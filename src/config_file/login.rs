@@ -45,6 +45,7 @@ impl ClientConfig {
         if self.cert_file.is_some() != self.key_file.is_some() {
             return invalid("an entry of `clients` needs `cert-file` and `key-file` together");
         }
+
         let Self { password_file, ca_file, cert_file, key_file, .. } = self;
         for (key, path) in [
             ("password-file", password_file),

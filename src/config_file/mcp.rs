@@ -59,24 +59,29 @@ pub struct ToolConfig {
     pub arguments: Map<String, Value>,
 }
 
-/// A misspelt placeholder would reach the server as text, and the server would get the blame.
+/// Reads a map and checks the placeholders in it. A misspelt placeholder would reach the server as
+/// text, and the server would get the blame.
 fn templates<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Map<String, Value>, D::Error> {
     let templates = Map::deserialize(deserializer)?;
     let text = Value::Object(templates.clone()).to_string();
+
+    // YAML reads an unquoted `{tenant}` as a map with one key and no value.
     if let Some(name) =
         PLACEHOLDERS.iter().find(|name| text.contains(&format!(":{{\"{name}\":null}}")))
     {
         return Err(D::Error::custom(format!("the placeholder needs quotes: \"{{{name}}}\"")));
     }
-    let is_word = |name: &&str| {
-        !name.is_empty() && name.chars().all(|letter| letter.is_ascii_alphabetic() || letter == '_')
-    };
-    let mut used = text.split('{').filter_map(|rest| Some(rest.split_once('}')?.0)).filter(is_word);
-    match used.find(|name| !PLACEHOLDERS.contains(name)) {
+
+    let mut in_braces = text.split('{').filter_map(|rest| Some(rest.split_once('}')?.0));
+    match in_braces.find(|name| is_word(name) && !PLACEHOLDERS.contains(name)) {
         Some(name) => Err(D::Error::custom(format!(
             "unknown placeholder {{{name}}}, expected one of {}",
             PLACEHOLDERS.join(", ")
         ))),
         None => Ok(templates),
     }
+}
+
+fn is_word(text: &str) -> bool {
+    !text.is_empty() && text.chars().all(|letter| letter.is_ascii_alphabetic() || letter == '_')
 }

@@ -33,8 +33,8 @@ pub(crate) use systems::{Source, Systems, not_one_project, not_under_start};
 
 /// The file's name in the current folder.
 pub const FILE: &str = "redis-conformance.yaml";
-/// More than any such file needs; what is longer is something else.
-const MOST: u64 = 1 << 20;
+/// No config file needs this many bytes, so a longer file must be something else.
+const MAX_FILE_SIZE: u64 = 1 << 20;
 
 /// What a user configures.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, JsonSchema)]
@@ -124,19 +124,23 @@ enum Workloads {
     Named(Vec<String>),
 }
 
+/// Reads `run-applications`. `None` means no workloads, and an empty list means all.
 fn workloads<'de, D: serde::Deserializer<'de>>(
     deserializer: D,
 ) -> Result<Option<Vec<String>>, D::Error> {
     Ok(match Workloads::deserialize(deserializer)? {
-        Workloads::All(is_on) => is_on.then(Vec::new),
-        Workloads::Named(names) => Some(names).filter(|names| !names.is_empty()),
+        Workloads::All(true) => Some(Vec::new()),
+        Workloads::All(false) => None,
+        Workloads::Named(names) if names.is_empty() => None,
+        Workloads::Named(names) => Some(names),
     })
 }
 
 fn reason<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<String, D::Error> {
-    let reason =
-        Option::<String>::deserialize(deserializer)?.filter(|reason| !reason.trim().is_empty());
-    reason.ok_or_else(|| serde::de::Error::custom("`reason` is empty"))
+    match Option::<String>::deserialize(deserializer)? {
+        Some(reason) if !reason.trim().is_empty() => Ok(reason),
+        _ => Err(serde::de::Error::custom("`reason` is empty")),
+    }
 }
 
 /// `--require`, `--max-outage`, `--max-loss` and an operator's time to fail over, for one path.
@@ -194,7 +198,7 @@ impl Default for RegistryConfig {
 }
 
 impl RegistryConfig {
-    /// The same for those who ask registries.
+    /// Converts these settings into those of the registry client.
     #[must_use]
     pub fn registries(&self) -> Registries {
         let Self { offline, mirrors, authorities, .. } = self.clone();
@@ -202,7 +206,7 @@ impl RegistryConfig {
     }
 }
 
-/// Where a system of the user's lies.
+/// The files of a user-defined system.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct SystemPaths {
@@ -215,16 +219,16 @@ pub struct SystemPaths {
 /// The config file cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum ConfigError {
-    /// It cannot be read.
+    /// The file cannot be read.
     #[error("the config file {} cannot be read", path.display())]
     Unreadable {
         /// The file.
         path: PathBuf,
-        /// The system's words.
+        /// The error from the operating system.
         #[source]
         cause: io::Error,
     },
-    /// It says something that is not known.
+    /// The file has invalid syntax, an unknown key or a wrong value.
     #[error(
         "{place}: {problem}; a config file has `accept:` (a list of finding, reason, path), \
          `clients:` (a list of logins), `data-budget:` and `data-size:` (sizes), `images:` \
@@ -237,7 +241,7 @@ pub enum ConfigError {
     Invalid {
         /// File, line and column.
         place: String,
-        /// The parser's words.
+        /// The parser's message.
         problem: String,
     },
     /// A registry has a name or an address that cannot be used.
@@ -245,15 +249,15 @@ pub enum ConfigError {
     Registries {
         /// The config file.
         file: PathBuf,
-        /// Which, and what to write.
+        /// The invalid entry, and how to fix it.
         cause: ImageError,
     },
-    /// It names a path that is not there.
+    /// The file names a path that does not exist.
     #[error("{}: {key} names {}, which does not exist", file.display(), path.display())]
     Missing {
         /// The config file.
         file: PathBuf,
-        /// Which entry.
+        /// The key of the entry.
         key: String,
         /// The path.
         path: PathBuf,
@@ -269,7 +273,10 @@ impl Config {
 
     /// The built-in system of this name, unless the file replaces its features.
     pub(crate) fn built_in(&self, name: &str) -> Option<&'static BuiltIn> {
-        self.built_ins.find(name).filter(|_| !self.systems.own.contains_key(name))
+        if self.systems.own.contains_key(name) {
+            return None;
+        }
+        self.built_ins.find(name)
     }
 
     /// The sections that change what the steps of a system do, as a text to compare.
@@ -287,7 +294,7 @@ impl Config {
             .find(|entry| entry.finding == id && entry.path.as_ref().is_none_or(is_below))
     }
 
-    /// What the applications do with a Redis.
+    /// Returns how the applications use a Redis.
     pub(crate) fn usage(&self, applications: &Applications, redis: &Redis) -> Usage {
         applications.usage(redis, self.stated_use(&redis.server.id.workload), !self.all_findings)
     }
@@ -305,19 +312,30 @@ impl Config {
     pub(crate) fn restate_use(&mut self, key: &ObjectKey, kind: Option<Use>) {
         if self.stated_use(key) != kind {
             self.uses.retain(|name, _| !names_redis(name, key));
-            self.uses.extend(kind.map(|kind| (format!("{}/{}", key.namespace, key.name), kind)));
+            if let Some(kind) = kind {
+                self.uses.insert(format!("{}/{}", key.namespace, key.name), kind);
+            }
         }
     }
 
     /// The shortest `operator-failover` of the entries at or above one of these paths.
     pub(crate) fn operator_failover(&self, paths: &[&Path]) -> Option<Duration> {
-        let is_below = |path: &Path, top: &Path| matches!((path.under(&self.root_of_paths).canonicalize(), top.under(&self.root_of_paths).canonicalize()), (Ok(path), Ok(top)) if path.starts_with(&top));
-        let timeouts =
-            self.limits.iter().filter_map(|(top, limits)| Some((top, limits.operator_failover?)));
-        timeouts
-            .filter(|(top, _)| paths.iter().any(|path| is_below(path, top)))
-            .map(|(_, timeout)| timeout)
-            .min()
+        let mut timeouts = Vec::new();
+        for (top, limits) in &self.limits {
+            if let Some(timeout) = limits.operator_failover
+                && paths.iter().any(|path| self.is_at_or_below(path, top))
+            {
+                timeouts.push(timeout);
+            }
+        }
+        timeouts.into_iter().min()
+    }
+
+    /// Compares two paths with their links followed. Both must exist.
+    fn is_at_or_below(&self, path: &Path, top: &Path) -> bool {
+        let Ok(path) = path.under(&self.root_of_paths).canonicalize() else { return false };
+        let Ok(top) = top.under(&self.root_of_paths).canonicalize() else { return false };
+        path.starts_with(top)
     }
 
     /// The top of the Git repository that the file is in, or else its folder, as an absolute path.
@@ -326,22 +344,26 @@ impl Config {
         folder.ancestors().find(|above| above.join(".git").exists()).unwrap_or(&folder).to_owned()
     }
 
-    /// The file that was named, or else the one in the current folder, or else an empty configuration.
+    /// Reads the named file, or else the one in the current folder. Without either, the
+    /// configuration is empty.
     pub(crate) fn find(named: Option<&Path>, root: &Root) -> Result<Self, ConfigError> {
         Self::find_before(named, None, root)
     }
 
-    /// The same before a feature is written, which the file may name already.
+    /// Like [`Self::find`], but the file may name `feature` although that is not written yet.
     pub(crate) fn find_before(
         named: Option<&Path>,
         feature: Option<&Path>,
         root: &Root,
     ) -> Result<Self, ConfigError> {
-        let path = named.or_else(|| Some(Path::new(FILE)).filter(|path| path.under(root).exists()));
-        path.map_or_else(
-            || Ok(Self { root_of_paths: root.clone(), ..Self::default() }),
-            |path| Self::read_before(path, feature, root),
-        )
+        let default_file = Path::new(FILE);
+        match named {
+            Some(path) => Self::read_before(path, feature, root),
+            None if default_file.under(root).exists() => {
+                Self::read_before(default_file, feature, root)
+            }
+            None => Ok(Self { root_of_paths: root.clone(), ..Self::default() }),
+        }
     }
 
     /// Reads a file; its paths are relative to it.
@@ -352,6 +374,7 @@ impl Config {
     fn read_before(path: &Path, feature: Option<&Path>, root: &Root) -> Result<Self, ConfigError> {
         let mut config = parse(&text_of(path, root)?, path)?;
         let folder = path.parent().unwrap_or(Path::new(""));
+
         for (image, program) in &mut config.images {
             // A bare name is looked up in PATH when it is started.
             if program.components().count() > 1 {
@@ -361,6 +384,7 @@ impl Config {
         for client in &mut config.clients {
             client.resolve(folder, path, root)?;
         }
+
         for authority in &mut config.registries.authorities {
             *authority = existing(folder, authority, path, "registries.authorities".into(), root)?;
         }
@@ -369,12 +393,13 @@ impl Config {
             .registries()
             .check()
             .map_err(|cause| ConfigError::Registries { file: path.to_path_buf(), cause })?;
+
         config.systems.resolve(folder, path, feature, root)?;
         for (manifests, limits) in std::mem::take(&mut config.limits) {
-            config
-                .limits
-                .insert(existing(folder, &manifests, path, "limits".into(), root)?, limits);
+            let manifests = existing(folder, &manifests, path, "limits".into(), root)?;
+            config.limits.insert(manifests, limits);
         }
+
         Ok(Self { folder: folder.to_owned(), root_of_paths: root.clone(), ..config })
     }
 }
@@ -389,9 +414,9 @@ fn names_redis(name: &str, key: &ObjectKey) -> bool {
 fn text_of(path: &Path, root: &Root) -> Result<String, ConfigError> {
     let unreadable = |cause| ConfigError::Unreadable { path: path.to_path_buf(), cause };
     let length = fs::metadata(path.under(root)).map_err(unreadable)?.len();
-    if length > MOST {
+    if length > MAX_FILE_SIZE {
         return Err(unreadable(io::Error::other(format!(
-            "it has {length} bytes; at most {MOST} are read"
+            "it has {length} bytes; at most {MAX_FILE_SIZE} are read"
         ))));
     }
     fs::read_to_string(path.under(root)).map_err(unreadable)
@@ -403,22 +428,26 @@ fn parse(text: &str, path: &Path) -> Result<Config, ConfigError> {
     if only_comments {
         return Ok(Config::default());
     }
-    serde_saphyr::from_str(text).map_err(|error| {
-        let place = match error.location() {
-            Some(at) => format!("{}:{}:{}", path.display(), at.line(), at.column()),
-            None => path.display().to_string(),
-        };
-        if matches!(error.without_snippet(), serde_saphyr::Error::NullIntoString { .. }) {
-            return ConfigError::Invalid { place, problem: "a value is missing".into() };
-        }
-        // The parser's own picture of the place would say it a second time.
-        let words = error.without_snippet().to_string();
-        let problem = words.lines().next().unwrap_or_default();
-        let problem = problem.split_once(" at line ").map_or(problem, |(problem, _)| problem);
-        ConfigError::Invalid { place, problem: problem.trim_start_matches("error: ").to_owned() }
-    })
+    serde_saphyr::from_str(text).map_err(|error| invalid_file(&error, path))
 }
 
+fn invalid_file(error: &serde_saphyr::Error, path: &Path) -> ConfigError {
+    let place = match error.location() {
+        Some(at) => format!("{}:{}:{}", path.display(), at.line(), at.column()),
+        None => path.display().to_string(),
+    };
+    if matches!(error.without_snippet(), serde_saphyr::Error::NullIntoString { .. }) {
+        return ConfigError::Invalid { place, problem: "a value is missing".into() };
+    }
+
+    // The parser's snippet and position would repeat the location.
+    let message = error.without_snippet().to_string();
+    let problem = message.lines().next().unwrap_or_default();
+    let problem = problem.split_once(" at line ").map_or(problem, |(problem, _)| problem);
+    ConfigError::Invalid { place, problem: problem.trim_start_matches("error: ").to_owned() }
+}
+
+/// Joins `path` to `folder` and checks that it exists. The error names `file` and `key`.
 fn existing(
     folder: &Path,
     path: &Path,

@@ -7,20 +7,21 @@ use schemars::{
 };
 use serde_json::json;
 
-/// In draft 7, which most editors know.
+/// Returns the schema as JSON in draft 7, which most editors know.
 pub(crate) fn schema() -> String {
     let settings = SchemaSettings::draft07().with_transform(RecursiveTransform(for_yaml));
     format!("{:#}\n", settings.into_generator().into_root_schema_for::<Config>().as_value())
 }
 
 fn for_yaml(schema: &mut Schema) {
-    // An editor would insert them, and they are Rust's empty values.
+    // An editor would insert the defaults, which are only Rust's empty values.
     schema.remove("default");
+
     let needs_keys = schema.get("required").or(schema.get("anyOf")).is_some();
     // A key with only comments below it is an empty map or list.
-    if let Some(kind) = schema
-        .get_mut("type")
-        .filter(|kind| (**kind == "object" || **kind == "array") && !needs_keys)
+    if !needs_keys
+        && let Some(kind) = schema.get_mut("type")
+        && (*kind == "object" || *kind == "array")
     {
         *kind = json!([kind.clone(), "null"]);
     }

@@ -7,14 +7,14 @@ use crate::{
     plan::built_in::BuiltIns,
 };
 use schemars::JsonSchema;
-use serde::{Deserialize, Deserializer, de::Error as _};
+use serde::{Deserialize, Deserializer};
 use serde_saphyr::Spanned;
 use std::{
     collections::BTreeMap,
     path::{Path, PathBuf},
 };
 
-/// What the config file says about systems, by their names.
+/// The entries below `systems`, split into maps by the name of the system.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Systems {
     /// Those with features of their own. Of several Compose files, `manifests` is the last.
@@ -152,46 +152,8 @@ with_source! {
 impl<'de> Deserialize<'de> for Systems {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let mut systems = Self::default();
-        for (name, Spanned { value: entry, referenced, .. }) in
-            BTreeMap::<String, Spanned<Entry>>::deserialize(deserializer)?
-        {
-            let source = entry.source(&Source::default());
-            let variants: BTreeMap<_, _> = entry
-                .variants
-                .iter()
-                .map(|(name, variant)| (name.clone(), variant.source(&source)))
-                .collect();
-            let documents: Vec<PathBuf> = items_or(entry.documents.as_ref(), &[]);
-            let has_no_own_keys =
-                source == Source::default() && variants.is_empty() && entry.start.is_none();
-            match (entry.features, source.manifests.last().cloned()) {
-                (Some(features), Some(manifests)) => {
-                    systems.own.insert(name.clone(), SystemPaths { features, manifests });
-                }
-                (None, Some(_)) => {
-                    systems.built_in.insert(
-                        name.clone(),
-                        Place { line: referenced.line(), ..Place::default() },
-                    );
-                }
-                (None, None)
-                    if (!documents.is_empty() || entry.exempt.is_some()) && has_no_own_keys => {}
-                (_, None) => return Err(D::Error::missing_field("manifests")),
-            }
-
-            if !source.manifests.is_empty() {
-                systems.sources.insert(name.clone(), source);
-                systems.variants.insert(name.clone(), variants);
-                systems.start.extend(entry.start.map(|start| (name.clone(), start)));
-            }
-            systems.exemptions.extend(
-                entry
-                    .exempt
-                    .into_iter()
-                    .flatten()
-                    .map(|(id, reason)| Exemption::new(&name, id, &reason)),
-            );
-            systems.documents.insert(name, documents);
+        for (name, entry) in BTreeMap::<String, Spanned<Entry>>::deserialize(deserializer)? {
+            systems.add_entry::<D::Error>(name, entry)?;
         }
         Ok(systems)
     }
@@ -208,6 +170,49 @@ impl JsonSchema for Systems {
 }
 
 impl Systems {
+    fn add_entry<E: serde::de::Error>(
+        &mut self,
+        name: String,
+        entry: Spanned<Entry>,
+    ) -> Result<(), E> {
+        let Spanned { value: entry, referenced, .. } = entry;
+        let source = entry.source(&Source::default());
+        let mut variants = BTreeMap::new();
+        for (variant_name, variant) in &entry.variants {
+            variants.insert(variant_name.clone(), variant.source(&source));
+        }
+        let documents: Vec<PathBuf> = items_or(entry.documents.as_ref(), &[]);
+
+        // Only an entry with nothing but `documents` or `exempt` needs no manifests.
+        let has_annotations = !documents.is_empty() || entry.exempt.is_some();
+        let has_no_own_keys =
+            source == Source::default() && variants.is_empty() && entry.start.is_none();
+        match (entry.features, source.manifests.last().cloned()) {
+            (Some(features), Some(manifests)) => {
+                self.own.insert(name.clone(), SystemPaths { features, manifests });
+            }
+            (None, Some(_)) => {
+                let location = Place { line: referenced.line(), ..Place::default() };
+                self.built_in.insert(name.clone(), location);
+            }
+            (None, None) if has_annotations && has_no_own_keys => {}
+            (_, None) => return Err(E::missing_field("manifests")),
+        }
+
+        if !source.manifests.is_empty() {
+            self.sources.insert(name.clone(), source);
+            self.variants.insert(name.clone(), variants);
+            if let Some(start) = entry.start {
+                self.start.insert(name.clone(), start);
+            }
+        }
+        for (id, reason) in entry.exempt.unwrap_or_default() {
+            self.exemptions.push(Exemption::new(&name, id, &reason));
+        }
+        self.documents.insert(name, documents);
+        Ok(())
+    }
+
     /// Refuses a system that has no features and is not built in.
     pub(super) fn check_built_in(&self, built_ins: BuiltIns) -> Result<(), ConfigError> {
         let Some((name, place)) =
@@ -236,17 +241,28 @@ impl Systems {
 
     /// The paths that the entry of a system names for its scenarios.
     pub(crate) fn files(&self, name: &str) -> Vec<&PathBuf> {
-        let sources = self
-            .sources
-            .get(name)
-            .into_iter()
-            .chain(self.variants.get(name).into_iter().flat_map(BTreeMap::values));
-        let paths = sources
-            .flat_map(|source| source.manifests.iter().chain(&source.with).chain(&source.values));
-        self.own.get(name).map(|system| &system.features).into_iter().chain(paths).collect()
+        let mut sources: Vec<&Source> = Vec::new();
+        if let Some(source) = self.sources.get(name) {
+            sources.push(source);
+        }
+        if let Some(variants) = self.variants.get(name) {
+            sources.extend(variants.values());
+        }
+
+        let mut files = Vec::new();
+        if let Some(system) = self.own.get(name) {
+            files.push(&system.features);
+        }
+        for source in sources {
+            files.extend(&source.manifests);
+            files.extend(&source.with);
+            files.extend(&source.values);
+        }
+        files
     }
 
-    /// Checks the entries and resolves their paths against the folder of the config file. The `unwritten` feature need not exist.
+    /// Checks the entries and resolves their paths against the folder of the config file. The
+    /// `unwritten` feature need not exist.
     pub(super) fn resolve(
         &mut self,
         folder: &Path,
@@ -255,18 +271,14 @@ impl Systems {
         root: &Root,
     ) -> Result<(), ConfigError> {
         for (name, paths) in &mut self.own {
-            paths.features = match unwritten
-                .filter(|feature| normal(&folder.join(&paths.features)) == normal(feature))
+            if let Some(feature) = unwritten
+                && normal(&folder.join(&paths.features)) == normal(feature)
             {
-                Some(feature) => feature.to_owned(),
-                None => existing(
-                    folder,
-                    &paths.features,
-                    file,
-                    format!("systems.{name}.features"),
-                    root,
-                )?,
-            };
+                paths.features = feature.to_path_buf();
+            } else {
+                let key = format!("systems.{name}.features");
+                paths.features = existing(folder, &paths.features, file, key, root)?;
+            }
         }
         for place in self.built_in.values_mut() {
             place.file = file.to_owned().into();
@@ -279,12 +291,8 @@ impl Systems {
                 paths.manifests = source.manifests.last().cloned().unwrap_or_default();
             }
             for (variant, source) in variants {
-                source.resolve(
-                    folder,
-                    file,
-                    &format!("systems.{name}.variants.{variant}"),
-                    root,
-                )?;
+                let key = format!("systems.{name}.variants.{variant}");
+                source.resolve(folder, file, &key, root)?;
             }
         }
         for document in self.documents.values_mut().flatten() {
@@ -297,11 +305,8 @@ impl Systems {
 impl Source {
     /// Whether its path alone gives the same objects.
     pub(crate) fn is_one_path(&self) -> bool {
-        *self
-            == Self {
-                manifests: self.manifests.iter().take(1).cloned().collect(),
-                ..Self::default()
-            }
+        let first_path = self.manifests.iter().take(1).cloned().collect();
+        *self == Self { manifests: first_path, ..Self::default() }
     }
 
     fn resolve(
@@ -325,23 +330,25 @@ impl Source {
                 *path = existing(folder, path, file, format!("{key}.{name}"), root)?;
             }
         }
-        let wrong = |problem: String| {
+
+        let invalid = |problem: String| {
             Err(ConfigError::Invalid { place: file.display().to_string(), problem })
         };
         if let Some(problem) = not_one_project(&self.manifests, "`with`", root) {
-            return wrong(format!("{key}.manifests: {problem}"));
+            return invalid(format!("{key}.manifests: {problem}"));
         }
         // The entry is not quoted: it may be a password.
         match self.set.iter().position(|set| !set.contains('=')) {
             Some(index) => {
-                wrong(format!("entry {} of {key}.set has no `=`; write KEY=VALUE", index + 1))
+                invalid(format!("entry {} of {key}.set has no `=`; write KEY=VALUE", index + 1))
             }
             None => Ok(()),
         }
     }
 }
 
-/// Why these paths cannot be the manifests of one system. `with` is the key or the flag for further manifests.
+/// Why these paths cannot be the manifests of one system. `with` is the key or the flag for further
+/// manifests.
 pub(crate) fn not_one_project(paths: &[PathBuf], with: &str, root: &Root) -> Option<String> {
     let [first, _, ..] = paths else { return None };
     let (kind, other) = if is_compose_file(first, root) {
