@@ -1,4 +1,5 @@
-//! Released functions that know the built-in systems without being given them.
+//! Released functions that use the built-in systems implicitly. The engine takes them as an
+//! argument.
 
 use crate::{
     base::root::Root,
@@ -27,7 +28,7 @@ pub fn mutants() -> impl Iterator<Item = &'static Mutant> {
     BUILT_INS.mutants()
 }
 
-/// All phrases in reading order: by topic, and there `Given`, `When` and `Then`.
+/// Returns all steps, sorted by topic and then by `Given`, `When` and `Then`.
 #[must_use]
 pub fn phrases() -> Vec<Phrase> {
     steps::phrases(BUILT_INS)
@@ -46,13 +47,13 @@ impl System {
 }
 
 impl Subject {
-    /// Nothing is rendered yet.
+    /// Creates a subject for a system. Its manifests are not rendered yet.
     #[must_use]
     pub fn new(system: System) -> Arc<Self> {
         Self::supplied(system, Vec::new())
     }
 
-    /// The same, with manifests that supply what the system's own do not contain.
+    /// Like [`Self::new`], with further manifests for objects that the system's own lack.
     #[must_use]
     pub fn supplied(system: System, with: Vec<PathBuf>) -> Arc<Self> {
         Self::configured(
@@ -84,7 +85,7 @@ impl Programs {
         Self::configured(&BTreeMap::new())
     }
 
-    /// What is found here, and before it what a config file names: image → program.
+    /// Like [`Self::find`], but `images` (image → program, from a config file) takes precedence.
     #[must_use]
     pub fn configured(images: &BTreeMap<String, PathBuf>) -> Self {
         Self::new(BUILT_INS, images)
@@ -98,13 +99,13 @@ impl Course {
         Self::constant(BUILT_INS, pods, measure, value)
     }
 
-    /// All is well, then a measure has this value.
+    /// A course that starts healthy, after which a measure has this value.
     #[must_use]
     pub fn to(pods: &[Labels], measure: Measure, value: f64) -> Self {
         Self::changing(BUILT_INS, pods, measure, value)
     }
 
-    /// All is well, then there is trouble.
+    /// A course that starts healthy, after which this trouble begins.
     #[must_use]
     pub fn into_trouble(pods: &[Labels], trouble: Trouble) -> Self {
         Self::failing(BUILT_INS, pods, trouble)

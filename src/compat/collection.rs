@@ -26,7 +26,7 @@ impl Failure {
         LAST_FAILURE.try_with(RefCell::take).ok().flatten()
     }
 
-    /// Whether there is one to take.
+    /// Whether [`Self::take`] would return a failure.
     #[must_use]
     pub fn is_pending() -> bool {
         LAST_FAILURE.try_with(|last| last.borrow().is_some()).unwrap_or(false)
@@ -38,15 +38,15 @@ impl World {
     /// program's steps in Rust.
     #[must_use]
     pub fn collection() -> Collection<Self> {
-        let mut all = Collection::new();
+        let mut steps = Collection::new();
         for Function { keyword, pattern, location, .. } in Function::all() {
-            all = match keyword {
-                StepType::Given => all.given(Some(location), pattern.clone(), call_or_panic),
-                StepType::When => all.when(Some(location), pattern.clone(), call_or_panic),
-                StepType::Then => all.then(Some(location), pattern.clone(), call_or_panic),
+            steps = match keyword {
+                StepType::Given => steps.given(Some(location), pattern.clone(), call_or_panic),
+                StepType::When => steps.when(Some(location), pattern.clone(), call_or_panic),
+                StepType::Then => steps.then(Some(location), pattern.clone(), call_or_panic),
             };
         }
-        all
+        steps
     }
 }
 

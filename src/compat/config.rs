@@ -9,7 +9,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// What a user configures.
+/// The contents of the config file.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(from = "crate::config_file::Config")]
 #[expect(missing_docs, reason = "the engine's type describes the fields")]
@@ -28,11 +28,11 @@ pub struct Config {
     pub real_time: bool,
 }
 
-type Engine = crate::config_file::Config;
+type EngineConfig = crate::config_file::Config;
 
-impl From<Engine> for Config {
-    fn from(config: Engine) -> Self {
-        let Engine {
+impl From<EngineConfig> for Config {
+    fn from(config: EngineConfig) -> Self {
+        let EngineConfig {
             accept,
             clients,
             data_budget,
@@ -71,7 +71,7 @@ impl Config {
     /// # Errors
     /// [`ConfigError`] when it cannot be read, has an unknown key, or names what is not there.
     pub fn find(named: Option<&Path>) -> Result<Self, ConfigError> {
-        Engine::find(named, Root::CURRENT).map(Self::from)
+        EngineConfig::find(named, Root::CURRENT).map(Self::from)
     }
 
     /// Reads a file; its paths are relative to it.
@@ -79,6 +79,6 @@ impl Config {
     /// # Errors
     /// As [`Config::find`].
     pub fn read(path: &Path) -> Result<Self, ConfigError> {
-        Engine::read(path).map(Self::from)
+        EngineConfig::read(path).map(Self::from)
     }
 }

@@ -29,7 +29,7 @@ impl Runner {
 }
 
 impl Trial {
-    /// What became of the mutant, given the results of its baseline and of itself.
+    /// Judges the mutant by the results of the scenarios without and with it.
     #[must_use]
     pub fn result(&self, baseline: &[ScenarioResult], mutated: &[ScenarioResult]) -> MutantResult {
         let [baseline, mutated] = [baseline, mutated]
@@ -39,7 +39,7 @@ impl Trial {
 }
 
 impl Case {
-    /// What happens to Redis in the scenario, as its tags say.
+    /// Returns the event in the scenario's tags; `None` if there is no released one.
     #[must_use]
     pub fn event(&self) -> Option<Event> {
         self.tagged_event().and_then(Event::of)

@@ -62,7 +62,8 @@ pub mod spec {
 
     /// The name of each built-in system, and the kustomization that its document applies.
     pub const BUILT_IN: &[(&str, &str)] = &{
-        let (mut all, mut index) = ([("", ""); BUILT_INS.0.len()], 0);
+        let mut all = [("", ""); BUILT_INS.0.len()];
+        let mut index = 0;
         while index < all.len() {
             all[index] = (BUILT_INS.0[index].name, BUILT_INS.0[index].entry);
             index += 1;

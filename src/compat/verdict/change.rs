@@ -6,7 +6,7 @@ pub use crate::verdicts::change::*;
 use serde::Serialize;
 use std::{collections::BTreeSet, mem};
 
-/// What was compared, and what was not.
+/// The differences between the verdicts of two versions, and what could not be compared.
 #[derive(Clone, Debug, Default, Serialize)]
 #[expect(missing_docs, reason = "the engine's type describes the fields")]
 pub struct Changes {
@@ -42,7 +42,7 @@ impl Changes {
         *self = changes.into();
     }
 
-    /// Those that turned out in one of these ways.
+    /// Returns the changes that have one of these outcomes.
     pub fn turned<'c>(&'c self, turns: &'c [Turn]) -> impl Iterator<Item = &'c Change> {
         self.changes.iter().filter(|change| turns.contains(&change.turn))
     }

@@ -27,7 +27,16 @@ macro_rules! scenario_result {
 
         impl From<ScenarioResult> for engine::ScenarioResult {
             fn from(result: ScenarioResult) -> Self {
-                Self::from_stored(Self { $($field: result.$field,)+ gap: None, qualifiers: Vec::new(), assumed: Vec::new(), last_step: None, step_lines: Vec::new(), checks: Vec::new(), stated_title: None })
+                Self::from_stored(Self {
+                    $($field: result.$field,)+
+                    gap: None,
+                    qualifiers: Vec::new(),
+                    assumed: Vec::new(),
+                    last_step: None,
+                    step_lines: Vec::new(),
+                    checks: Vec::new(),
+                    stated_title: None,
+                })
             }
         }
     };
@@ -61,7 +70,7 @@ impl ScenarioResult {
         self.clone().into()
     }
 
-    /// Whether it was not tried since the manifests do not contain what it is about.
+    /// Whether the scenario was skipped because the manifests lack its subject.
     #[must_use]
     pub fn is_absent(&self) -> bool {
         self.engine().is_absent()
@@ -81,7 +90,7 @@ pub struct Guarantee<'a> {
 }
 
 impl Guarantee<'_> {
-    /// Whether all that was not tried of it is about something that the manifests do not contain.
+    /// Whether every untested part of the guarantee is about something that the manifests lack.
     #[must_use]
     pub fn is_absent(&self) -> bool {
         let scenarios: Vec<_> = self.scenarios.iter().map(|scenario| scenario.engine()).collect();
@@ -98,7 +107,7 @@ impl Guarantee<'_> {
     }
 }
 
-/// What a run came to.
+/// The results of a whole run.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(from = "engine::Verdict")]
 #[expect(missing_docs, reason = "the engine's type describes the fields")]
@@ -133,32 +142,38 @@ impl Verdict {
     /// The guarantees in the order in which they first appear, each with all its scenarios.
     #[must_use]
     pub fn guarantees(&self) -> Vec<Guarantee<'_>> {
-        let borrowed = |guarantee: engine::Guarantee<'_>| {
-            let scenarios = self
-                .scenarios
-                .iter()
-                .filter(|it| guarantee.is_about(&it.system, &it.feature, &it.guarantee));
-            let scenarios: Vec<_> = scenarios.collect();
-            let ScenarioResult { system, feature, promise, .. } = *scenarios.first()?;
-            Some(Guarantee {
-                system,
-                feature,
-                id: guarantee.id,
-                promise,
-                standing: guarantee.standing,
-                scenarios,
-            })
-        };
-        self.engine().guarantees().into_iter().filter_map(borrowed).collect()
+        self.engine()
+            .guarantees()
+            .into_iter()
+            .filter_map(|guarantee| self.released_guarantee(guarantee))
+            .collect()
     }
 
-    /// How many guarantees stand how.
+    /// Rebuilds a guarantee of the engine so that it borrows from this verdict's scenarios.
+    fn released_guarantee(&self, guarantee: engine::Guarantee<'_>) -> Option<Guarantee<'_>> {
+        let scenarios: Vec<_> = self
+            .scenarios
+            .iter()
+            .filter(|result| guarantee.is_about(&result.system, &result.feature, &result.guarantee))
+            .collect();
+        let ScenarioResult { system, feature, promise, .. } = *scenarios.first()?;
+        Some(Guarantee {
+            system,
+            feature,
+            id: guarantee.id,
+            promise,
+            standing: guarantee.standing,
+            scenarios,
+        })
+    }
+
+    /// Counts the guarantees by their standing.
     #[must_use]
     pub fn counts(&self) -> Counts {
         self.engine().counts()
     }
 
-    /// What is wrong with each Redis: one finding per cause, errors first.
+    /// Returns the findings for each Redis: one finding per cause, errors first.
     #[must_use]
     pub fn findings(&self) -> Vec<Reported> {
         self.engine().findings()

@@ -30,8 +30,9 @@ macro_rules! released {
 }
 
 released! {
-    ContainerKilled ContainerTerminated PodDeleted PodForceDeleted Rollout NodeDrained NodeRebooted NodeLost Failover MasterIsolated
-    AllPodsDeleted Upgrade PowerCut MemoryFull DiskFull RestartAtCapacity BackupRestored
+    ContainerKilled ContainerTerminated PodDeleted PodForceDeleted Rollout NodeDrained
+    NodeRebooted NodeLost Failover MasterIsolated AllPodsDeleted Upgrade PowerCut MemoryFull
+    DiskFull RestartAtCapacity BackupRestored
 }
 
 impl Event {
@@ -40,19 +41,19 @@ impl Event {
         Self::ALL.iter().copied().find(|released| *released == event)
     }
 
-    /// `pod-deleted`.
+    /// Returns the id of the event, such as `pod-deleted`.
     #[must_use]
     pub fn name(self) -> &'static str {
         Engine::from(self).name()
     }
 
-    /// What happens, in one sentence.
+    /// Describes the event in one sentence.
     #[must_use]
     pub fn meaning(self) -> &'static str {
         Engine::from(self).meaning()
     }
 
-    /// `pod deleted`.
+    /// Returns the name for use in a sentence, such as `pod deleted`.
     #[must_use]
     pub fn words(self) -> String {
         Engine::from(self).words()
