@@ -1,5 +1,5 @@
-//! What a verdict says beside a violation: the section that makes the promise, the lines to edit,
-//! and build errors that a copy got past.
+//! The details that a verdict gives with a violation: the fix, the section of the document that
+//! states the guarantee, the lines to edit, and build errors that were repaired in a copy.
 
 use super::{
     Reported, ScenarioResult, Verdict,
@@ -11,7 +11,7 @@ use crate::{
 };
 
 impl Fix {
-    /// A change that no run has tried.
+    /// Creates a fix that no run has verified.
     pub(crate) fn advice(text: String, safe_for_existing_data: bool) -> Self {
         Self {
             text,
@@ -25,25 +25,28 @@ impl Fix {
         }
     }
 
-    /// Several such changes as one, each sentence once.
+    /// Merges fixes into one unverified fix, without repetitions. `None` if they have neither a
+    /// text nor a correction.
     pub(crate) fn joined<'f>(fixes: impl IntoIterator<Item = &'f Self>) -> Option<Self> {
         let mut texts = Vec::new();
-        let mut all = Self::advice(String::new(), true);
+        let mut merged = Self::advice(String::new(), true);
+
         for fix in fixes {
-            all.safe_for_existing_data &= fix.safe_for_existing_data;
+            merged.safe_for_existing_data &= fix.safe_for_existing_data;
             if !fix.text.is_empty() && !texts.contains(&fix.text.as_str()) {
                 texts.push(fix.text.as_str());
             }
-            all.corrections.extend_from_slice(&fix.corrections);
+            merged.corrections.extend_from_slice(&fix.corrections);
             for step in &fix.steps {
-                if !all.steps.contains(step) {
-                    all.steps.push(step.clone());
+                if !merged.steps.contains(step) {
+                    merged.steps.push(step.clone());
                 }
             }
         }
-        all.corrections.dedup();
-        all.text = texts.join(" ");
-        (!texts.is_empty() || !all.corrections.is_empty()).then_some(all)
+
+        merged.corrections.dedup();
+        merged.text = texts.join(" ");
+        (!texts.is_empty() || !merged.corrections.is_empty()).then_some(merged)
     }
 }
 
@@ -54,18 +57,19 @@ impl ScenarioResult {
         self.errors().filter(|error| error.id != self.guarantee)
     }
 
-    /// Where the document makes the promise that it violates.
+    /// The section of the document that states the violated guarantee.
     pub(crate) fn citation(&self) -> Option<&Citation> {
         self.errors().find_map(|error| error.citation.as_deref())
     }
 
-    /// The lines to edit.
+    /// The lines to edit: the scenario's own list or, if that is empty, the lines of its errors.
     pub(crate) fn lines(&self) -> impl Iterator<Item = &Place> {
-        self.manifests.iter().chain(
-            self.errors()
-                .filter_map(|error| error.place.as_ref())
-                .filter(|_| self.manifests.is_empty()),
-        )
+        let places: Vec<&Place> = if self.manifests.is_empty() {
+            self.errors().filter_map(|error| error.place.as_ref()).collect()
+        } else {
+            self.manifests.iter().collect()
+        };
+        places.into_iter()
     }
 }
 
@@ -88,30 +92,30 @@ impl Verdict {
     /// Gives each citation its lines in the documents, and warns of the sections that are not
     /// found.
     pub(crate) fn cite(&mut self, coverage: &Coverage) {
-        for scenario in
-            self.scenarios.iter_mut().filter(|scenario| scenario.system == coverage.system)
-        {
-            for finding in scenario.findings.iter_mut().filter(|finding| finding.citation.is_some())
-            {
-                let added_by_us =
-                    finding.citation.as_ref().is_some_and(|citation| citation.added_by_us);
-                let located = coverage.citations.get(&scenario.guarantee).cloned();
-                finding.citation =
-                    located.map(|citation| Box::new(Citation { added_by_us, ..citation }));
-            }
-            for Mismatch { id, text, place, fix } in
-                coverage.mismatches.get(&scenario.guarantee).into_iter().flatten()
-            {
-                let warning = Finding::warning(
-                    id,
-                    scenario.guarantee.clone(),
-                    text.clone(),
-                    Some(place.clone()),
-                );
-                scenario
-                    .findings
-                    .push(Finding { fix: Some(Fix::advice(fix.clone(), true)), ..warning });
+        for scenario in &mut self.scenarios {
+            if scenario.system == coverage.system {
+                fill_in_citations(scenario, coverage);
+                warn_of_mismatches(scenario, coverage);
             }
         }
+    }
+}
+
+fn fill_in_citations(scenario: &mut ScenarioResult, coverage: &Coverage) {
+    let located = coverage.citations.get(&scenario.guarantee);
+    for finding in &mut scenario.findings {
+        let Some(citation) = &finding.citation else { continue };
+        let added_by_us = citation.added_by_us;
+        finding.citation =
+            located.map(|located| Box::new(Citation { added_by_us, ..located.clone() }));
+    }
+}
+
+fn warn_of_mismatches(scenario: &mut ScenarioResult, coverage: &Coverage) {
+    let Some(mismatches) = coverage.mismatches.get(&scenario.guarantee) else { return };
+    for Mismatch { id, text, place, fix } in mismatches {
+        let warning =
+            Finding::warning(id, scenario.guarantee.clone(), text.clone(), Some(place.clone()));
+        scenario.findings.push(Finding { fix: Some(Fix::advice(fix.clone(), true)), ..warning });
     }
 }

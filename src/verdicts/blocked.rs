@@ -1,5 +1,5 @@
 //! Guarantees that could not be tried because of another fault. They fail the run as violated ones
-//! do, and reports name them apart.
+//! do, and reports list them separately.
 
 use super::{
     Cause, Guarantee, Outcome, ScenarioResult, Verdict,
@@ -25,14 +25,13 @@ impl ScenarioResult {
         self.gap == Some(Gap::Blocked)
     }
 
-    /// Why it did not pass.
+    /// Returns the first line of the reason why the scenario did not pass.
     pub(super) fn first_line(&self) -> &str {
-        self.cause
-            .as_ref()
-            .map_or(step_and_message(&self.outcome).1, |cause| &cause.text)
-            .lines()
-            .next()
-            .unwrap_or_default()
+        let reason = match &self.cause {
+            Some(cause) => cause.text.as_str(),
+            None => step_and_message(&self.outcome).1,
+        };
+        reason.lines().next().unwrap_or_default()
     }
 }
 
@@ -50,13 +49,11 @@ impl Finding {
 impl<'v> Guarantee<'v> {
     /// Its first failed scenario, if all that failed are blocked.
     pub(crate) fn blocked_by(&self) -> Option<&'v ScenarioResult> {
-        let failed = || {
-            self.scenarios
-                .iter()
-                .copied()
-                .filter(|scenario| matches!(scenario.outcome, Outcome::Failed { .. }))
-        };
-        failed().next().filter(|_| failed().all(ScenarioResult::is_blocked))
+        let scenarios = self.scenarios.iter().copied();
+        let mut failed =
+            scenarios.filter(|scenario| matches!(scenario.outcome, Outcome::Failed { .. }));
+        let first = failed.next()?;
+        (first.is_blocked() && failed.all(ScenarioResult::is_blocked)).then_some(first)
     }
 
     /// Whether it failed only by faults that it is not about.
@@ -74,14 +71,24 @@ impl Verdict {
     /// A scenario that passed only without a crashing container, if no scenario failed by that
     /// crash. The run fails all the same.
     pub(crate) fn bypassed_fault(&self) -> Option<(&ScenarioResult, &Cause)> {
-        let caused = || {
-            self.scenarios.iter().filter_map(|scenario| Some((scenario, scenario.cause.as_ref()?)))
-        };
-        let is_reported = |cause: &Cause| {
-            caused().any(|(other, its)| other.outcome != Outcome::Passed && its.text == cause.text)
-        };
-        caused()
-            .find(|(scenario, cause)| scenario.outcome == Outcome::Passed && !is_reported(cause))
+        for scenario in &self.scenarios {
+            if scenario.outcome == Outcome::Passed
+                && let Some(cause) = &scenario.cause
+                && !self.is_reported_by_a_scenario(cause)
+            {
+                return Some((scenario, cause));
+            }
+        }
+        None
+    }
+
+    /// Whether a scenario that did not pass has this cause.
+    fn is_reported_by_a_scenario(&self, cause: &Cause) -> bool {
+        self.scenarios
+            .iter()
+            .filter(|scenario| scenario.outcome != Outcome::Passed)
+            .filter_map(|scenario| scenario.cause.as_ref())
+            .any(|reported| reported.text == cause.text)
     }
 }
 

@@ -1,5 +1,5 @@
-//! Why a scenario did not hold, as data: guarantees with the same cause fail for the same reason,
-//! and a report shows it once.
+//! The cause of a scenario that did not pass. Guarantees with the same cause fail for the same
+//! reason, so a report shows that cause once.
 
 use super::{Outcome, ScenarioResult, Standing};
 use crate::manifest::Place;
@@ -13,7 +13,7 @@ pub(super) const BLOCKED: &str = "blocked: ";
 pub struct Cause {
     /// One sentence: `Sentinel does not start: container sentinel ends with exit code 1`.
     pub text: String,
-    /// The last lines of the program that ended.
+    /// The last log lines of the program that exited.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub last_words: Vec<String>,
     /// The manifests do not contain what the guarantee is about.
@@ -35,7 +35,7 @@ impl ScenarioResult {
     }
 }
 
-/// What two scenarios have in common that ended for the same reason.
+/// A key that is equal for two scenarios that ended for the same reason.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Key {
     standing: Standing,
@@ -44,7 +44,7 @@ pub(crate) struct Key {
 }
 
 impl Key {
-    /// `None` for a scenario that held.
+    /// Returns `None` for a scenario that passed.
     pub(crate) fn of(scenario: &ScenarioResult) -> Option<Self> {
         let standing = scenario.outcome.standing();
         let text = match (&scenario.cause, &scenario.outcome) {
@@ -64,20 +64,20 @@ impl Key {
     }
 }
 
-/// A text without what differs from one try to the next: pods, times, addresses and ports have
-/// digits. Lines of the manifests have some as well, and are compared by themselves.
+/// Replaces each word that has a digit by `#`.
+///
+/// That hides the pods, times, addresses and ports, which differ from one attempt to the next. It
+/// also hides lines of the manifests, so those are compared separately.
 pub(crate) fn without_names(text: &str) -> String {
-    let word = |word: &str| {
-        if word.contains(|letter: char| letter.is_ascii_digit()) {
-            "#".to_owned()
-        } else {
-            word.to_owned()
-        }
-    };
-    text.split_whitespace().map(word).collect::<Vec<_>>().join(" ")
+    let has_digit = |word: &str| word.contains(|letter: char| letter.is_ascii_digit());
+    let mut words = Vec::new();
+    for word in text.split_whitespace() {
+        words.push(if has_digit(word) { "#" } else { word });
+    }
+    words.join(" ")
 }
 
-/// The step that did not hold, and what it saw.
+/// Returns the step that failed and its message. Each is empty if the outcome has none.
 pub(crate) fn step_and_message(outcome: &Outcome) -> (&str, &str) {
     match outcome {
         Outcome::Failed { step, message } | Outcome::Broken { step, message } => {

@@ -1,4 +1,4 @@
-//! Which exit code a verdict makes, and why; nothing else chooses one.
+//! Chooses the exit code of a run, with a reason in one sentence. No other module chooses one.
 
 use super::{
     Fate, Guarantee, Mutation, Outcome, Standing, Verdict,
@@ -19,10 +19,10 @@ macro_rules! documented {
         }
 
         impl $of {
-            /// Every one, in order.
+            /// All variants, in order.
             pub const ALL: &[Self] = &[$(Self::$name),+];
 
-            /// What stands for it outside of this program.
+            /// Returns the value that represents it outside of this program.
             #[must_use]
             pub fn $value(self) -> $type {
                 match self {
@@ -30,7 +30,7 @@ macro_rules! documented {
                 }
             }
 
-            /// What it means, in one or two sentences.
+            /// Returns its meaning, in one or two sentences.
             #[must_use]
             pub fn meaning(self) -> &'static str {
                 match self {
@@ -75,7 +75,7 @@ impl fmt::Display for Exit {
 }
 
 impl Exit {
-    /// What people read in place of its name.
+    /// Returns the name that reports show.
     pub(crate) fn words(self) -> String {
         match self {
             Self::Undecided => "not tested".into(),
@@ -96,7 +96,7 @@ impl From<Exit> for ExitCode {
 pub struct Ending {
     /// The code.
     pub exit: Exit,
-    /// Why this one.
+    /// The reason for the code.
     pub reason: String,
 }
 
@@ -114,30 +114,16 @@ impl Ending {
 }
 
 impl Verdict {
-    /// The exit code that this verdict makes, and why; `strict` makes what is not proven here
-    /// undecided.
+    /// Returns the exit code of this verdict and the reason. With `strict`, a guarantee that could
+    /// not be proven on this target makes the run undecided.
     ///
-    /// Precedence: interrupted, violated, broken, undecided. A bug of ours (70) is no verdict: it
-    /// is caught above.
+    /// Precedence: interrupted, violated, broken, undecided. A bug in this program (70) is not a
+    /// verdict; the caller catches it.
     #[must_use]
     pub fn exit(&self, strict: bool) -> Ending {
         let counts = self.counts();
         if self.interrupted {
-            let tried = self
-                .scenarios
-                .iter()
-                .filter(|scenario| !matches!(scenario.outcome, Outcome::Skipped { .. }))
-                .count();
-            let violated = self.named(Standing::Violated);
-            let also = if violated.is_empty() {
-                violated
-            } else {
-                format!("; already violated: {violated}")
-            };
-            return Ending::new(
-                Exit::Interrupted,
-                format!("interrupted after {}{also}", plural(tried, "scenario")),
-            );
+            return self.exit_when_interrupted();
         }
         if self.scenarios.is_empty() && self.shard.as_ref().is_some_and(|shard| shard.is_empty) {
             return Ending::new(
@@ -151,29 +137,28 @@ impl Verdict {
         if self.scenarios.iter().all(|scenario| scenario.survival.is_some()) {
             return self.exit_of_survival(strict);
         }
-        if let Some(reason) = self.faults() {
+
+        if let Some(reason) = self.describe_faults() {
             return Ending::new(Exit::Violated, reason);
         }
         if counts.broken > 0 {
             return Ending::new(
                 Exit::Unusable,
-                format!("no verdict: the test itself failed for {}", self.named(Standing::Broken)),
+                format!(
+                    "no verdict: the test itself failed for {}",
+                    self.ids_with(Standing::Broken)
+                ),
             );
         }
+
         if counts.undecided > 0 || self.scenarios.iter().any(has_stand_in_that_does_not_start) {
             return Ending::new(Exit::Undecided, format!("not tested: {}", self.gaps()));
         }
-        if let Some(reason) = self.untested() {
+        if let Some(reason) = self.first_untested_subject() {
             return Ending::new(Exit::Undecided, reason);
         }
         // Only the checks of the manifests have run, which is too little to pass.
-        let lacks_users = |outcome: &Outcome| {
-            matches!(
-                outcome,
-                Outcome::Unsupported { capability: crate::targets::Capability::RunAsUser, .. }
-            )
-        };
-        if self.scenarios.iter().any(|scenario| lacks_users(&scenario.outcome)) {
+        if self.scenarios.iter().any(needs_another_user) {
             return Ending::new(
                 Exit::Undecided,
                 format!(
@@ -185,11 +170,37 @@ impl Verdict {
         if counts.holds == 0 {
             return Ending::new(
                 Exit::Undecided,
-                format!("not tested: {}", self.named(Standing::NotProven)),
+                format!("not tested: {}", self.ids_with(Standing::NotProven)),
             );
         }
+
+        self.exit_when_none_failed(strict)
+    }
+
+    fn exit_when_interrupted(&self) -> Ending {
+        let tried = self
+            .scenarios
+            .iter()
+            .filter(|scenario| !matches!(scenario.outcome, Outcome::Skipped { .. }))
+            .count();
+        let violated = self.ids_with(Standing::Violated);
+        let also = if violated.is_empty() {
+            String::new()
+        } else {
+            format!("; already violated: {violated}")
+        };
+        Ending::new(
+            Exit::Interrupted,
+            format!("interrupted after {}{also}", plural(tried, "scenario")),
+        )
+    }
+
+    /// Returns the exit code of a run in which some guarantees hold and none failed.
+    fn exit_when_none_failed(&self, strict: bool) -> Ending {
+        let counts = self.counts();
         let whole = counts.holds - counts.in_part;
         let verb = if whole == 1 { "holds" } else { "hold" };
+
         if counts.gaps() == 0 {
             let all = if counts.holds == 1 {
                 "the one guarantee".into()
@@ -199,230 +210,249 @@ impl Verdict {
             return Ending::new(Exit::Conformant, format!("{all} {verb}"));
         }
         if strict {
-            return Ending::new(
-                Exit::Undecided,
-                format!("not tested: {}; --strict requires all", self.gaps()),
-            );
+            let reason = format!("not tested: {}; --strict requires all", self.gaps());
+            return Ending::new(Exit::Undecided, reason);
         }
+
         let mut parts = vec![match whole {
             0 => "nothing is violated".to_owned(),
             _ => format!("{whole} of {} guarantees {verb}", counts.guarantees),
         }];
-        parts.extend(
-            (counts.in_part > 0)
-                .then(|| format!("tested in part: {}", self.named(Standing::HoldsInPart))),
-        );
-        parts.extend(
-            (counts.not_proven > 0)
-                .then(|| format!("not tested: {}", self.named(Standing::NotProven))),
-        );
+        if counts.in_part > 0 {
+            parts.push(format!("tested in part: {}", self.ids_with(Standing::HoldsInPart)));
+        }
+        if counts.not_proven > 0 {
+            parts.push(format!("not tested: {}", self.ids_with(Standing::NotProven)));
+        }
         Ending::new(Exit::Conformant, parts.join("; "))
     }
 
-    /// What is violated and what is blocked, in one sentence; `None` if the run found no fault.
-    fn faults(&self) -> Option<String> {
-        let (counts, blocked, named) =
-            (self.counts(), self.blocked(), self.named(Standing::Violated));
-        let violated = match (counts.violated - blocked, counts.guarantees) {
-            (0, _) => None,
-            (1, 1) => Some(format!("{named} is violated")),
-            (1, all) => Some(format!("1 of {all} guarantees is violated: {named}")),
-            (violated, all) => {
-                Some(format!("{violated} of {all} guarantees are violated: {named}"))
-            }
-        };
+    /// Describes all violations, blocked guarantees and errors in one sentence; `None` if the run
+    /// found none.
+    fn describe_faults(&self) -> Option<String> {
+        let counts = self.counts();
+        let blocked = self.blocked();
+        let violated = counts.violated - blocked;
+        let mut parts = Vec::new();
+
+        if !self.build_errors().is_empty() {
+            parts.push("the manifests do not deploy, so a repaired copy was tested".to_owned());
+        }
+
+        if violated > 0 {
+            let named = self.ids_with(Standing::Violated);
+            parts.push(match (violated, counts.guarantees) {
+                (1, 1) => format!("{named} is violated"),
+                (1, all) => format!("1 of {all} guarantees is violated: {named}"),
+                (_, all) => format!("{violated} of {all} guarantees are violated: {named}"),
+            });
+        }
+
         let verb = if blocked == 1 { "is" } else { "are" };
-        let blocked = (blocked > 0).then(|| match violated {
-            Some(_) => format!("{blocked} {verb} blocked"),
-            None => {
-                let named = ids(self.guarantees().into_iter().filter(Guarantee::is_blocked));
-                format!("{} {verb} blocked by another fault: {named}", plural(blocked, "guarantee"))
-            }
-        });
-        let bypassed = self.bypassed_fault().map(|(_, cause)| cause.text.clone());
-        let repaired = (!self.build_errors().is_empty())
-            .then(|| "the manifests do not deploy, so a repaired copy was tested".to_owned());
-        let others: BTreeSet<&str> =
+        if blocked > 0 && violated > 0 {
+            parts.push(format!("{blocked} {verb} blocked"));
+        } else if blocked > 0 {
+            let named = ids(self.guarantees().into_iter().filter(Guarantee::is_blocked));
+            parts.push(format!(
+                "{} {verb} blocked by another fault: {named}",
+                plural(blocked, "guarantee")
+            ));
+        }
+
+        if let Some((_, cause)) = self.bypassed_fault() {
+            parts.push(cause.text.clone());
+        }
+
+        let error_ids: BTreeSet<&str> =
             self.other_errors().map(|reported| reported.finding.id.as_str()).collect();
-        let others = (!others.is_empty())
-            .then(|| format!("the manifests have errors: {}", Vec::from_iter(others).join(", ")));
-        [repaired, violated, blocked, bypassed, others]
-            .into_iter()
-            .flatten()
-            .reduce(|first, next| format!("{first}; {next}"))
+        if !error_ids.is_empty() {
+            parts.push(format!(
+                "the manifests have errors: {}",
+                Vec::from_iter(error_ids).join(", ")
+            ));
+        }
+
+        if parts.is_empty() { None } else { Some(parts.join("; ")) }
     }
 
-    /// What the first `untested` finding is about. The finding itself says why.
-    fn untested(&self) -> Option<String> {
+    /// Returns the subject of the first `untested` finding. The finding itself gives the reason.
+    fn first_untested_subject(&self) -> Option<String> {
         let first = self
             .findings()
             .into_iter()
             .find(|reported| reported.finding.severity == Severity::Untested)?;
-        Some(
-            first
-                .finding
-                .text
-                .split(": ")
-                .next()?
-                .chars()
-                .take_while(|letter| !letter.is_control())
-                .collect(),
-        )
+        let subject = first.finding.text.split(": ").next()?;
+        Some(subject.chars().take_while(|letter| !letter.is_control()).collect())
     }
 
-    /// `words` followed by the names of the matching events; `None` if there are none.
-    fn naming(&self, words: &str, wanted: impl Fn(Standing, &Survival) -> bool) -> Option<String> {
+    /// Returns `words` followed by the names of the matching events; `None` if there are none.
+    fn list_events(
+        &self,
+        words: &str,
+        wanted: impl Fn(Standing, &Survival) -> bool,
+    ) -> Option<String> {
         let matching = self
             .rows()
             .filter(|(scenario, survival)| wanted(scenario.outcome.standing(), survival));
         let events: BTreeSet<_> = matching.map(|(_, survival)| survival.event).collect();
-        (!events.is_empty()).then(|| {
-            format!(
-                "{words} {}",
-                events.iter().map(|event| event.name()).collect::<Vec<_>>().join(", ")
-            )
-        })
+        if events.is_empty() {
+            return None;
+        }
+
+        let names: Vec<_> = events.iter().map(|event| event.name()).collect();
+        Some(format!("{words} {}", names.join(", ")))
     }
 
-    /// The first doubt, with the events that have it.
-    fn unproven(&self) -> Option<String> {
+    /// Describes the first doubt, with the events that have it.
+    fn describe_doubt(&self) -> Option<String> {
         let doubt = self.events().find_map(|(_, survival)| survival.doubt())?;
-        let kept = self
-            .naming("this run kept the writes at", |_, survival| survival.doubt() == Some(doubt))?;
+        let kept = self.list_events("this run kept the writes at", |_, survival| {
+            survival.doubt() == Some(doubt)
+        })?;
         Some(format!("{kept}, but {doubt}"))
     }
 
-    /// The exit code where every scenario is about an event.
-    fn exit_of_survival(&self, strict: bool) -> Ending {
-        use survival::Fate;
-        let every = |fate| {
-            self.events().next().is_some()
-                && self.events().all(|(_, survival)| survival.fate == fate)
-        };
-        let errors: Vec<_> = self
-            .findings()
-            .into_iter()
-            .filter(|reported| reported.finding.severity == Severity::Error)
-            .collect();
-        if !errors.is_empty() {
-            if every(Fate::NeverStarts)
-                && self.events().all(|(_, survival)| survival.acknowledged == 0)
-            {
-                return Ending::new(Exit::Violated, "Redis does not start");
-            }
-            let ids: BTreeSet<&str> =
-                errors.iter().map(|reported| reported.finding.id.as_str()).collect();
-            let at = self.naming(" at", |standing, survival| {
-                standing == Standing::Violated && survival.fate != Fate::NotTried
-            });
-            let reason = format!(
-                "{} ({}){}",
-                plural(errors.len(), "error"),
-                Vec::from_iter(ids).join(", "),
-                at.unwrap_or_default()
-            );
-            return Ending::new(Exit::Violated, reason);
-        }
-        if let Some(reason) = self
-            .naming("no verdict: the test itself failed for", |standing, _| {
-                standing == Standing::Broken
-            })
-        {
-            return Ending::new(Exit::Unusable, reason);
-        }
-        if let Some(reason) = self.untested() {
-            return Ending::new(
-                Exit::Undecided,
-                if every(Fate::NotTried) { format!("no event ran; {reason}") } else { reason },
-            );
-        }
-        if let Some(reason) = self.naming("not tested: --strict requires", |standing, _| {
-            strict && standing == Standing::NotProven
-        }) {
-            return Ending::new(Exit::Undecided, reason);
-        }
-        let unproven = self.unproven();
-        if let Some(unproven) = unproven.as_ref().filter(|_| strict) {
-            return Ending::new(Exit::Undecided, format!("--strict: {unproven}"));
-        }
-        let down = self.naming("Redis does not recover from", |_, survival| survival.stays_down());
-        let losing = self
-            .events()
-            .map(|(_, survival)| survival)
-            .filter(|survival| survival.loses_earlier_writes());
-        let lost = match losing.clone().map(|survival| survival.event).min() {
-            Some(_) if losing.clone().all(|survival| survival.details.for_development) => Some(
-                "writes are lost, which passes because Redis is for development or tests"
-                    .to_owned(),
-            ),
-            Some(_)
-                if losing.clone().all(|survival| {
-                    survival.details.may_lose_data && survival.details.purpose.is_some()
-                }) =>
-            {
-                Some("writes are lost, which passes because Redis is used as a cache".to_owned())
-            }
-            Some(event) => Some(format!(
-                "writes are lost, which passes because the manifests do not promise to keep them \
-                 at these events (to fail on it, add --require {event})"
-            )),
-            None => self
-                .naming("the last writes are lost at", |_, survival| {
-                    survival.lost_in_flight().is_some()
-                })
-                .map(|lost| {
-                    format!(
-                        "{lost}, which passes because the settings allow it (--max-loss sets a \
-                         limit)"
-                    )
-                }),
-        };
-        let is_clean = [&lost, &down, &unproven].iter().all(|reason| reason.is_none());
-        let kept = (is_clean && self.events().next().is_some())
-            .then(|| "no acknowledged write is lost".to_owned());
-        let untried = self.naming("not tested:", |_, survival| survival.is_untested());
-        let workers = self
-            .rows()
-            .flat_map(|(_, row)| &row.details.workers)
-            .filter_map(|result| result.listens.verdict())
-            .min();
-        let workers = workers.map(|all| {
-            if all {
-                "the tested workers listen again"
-            } else {
-                "a worker depends on the data of Redis"
-            }
-            .to_owned()
-        });
-        Ending::new(
-            Exit::Conformant,
-            [kept, lost, unproven, down, workers, untried]
-                .into_iter()
-                .flatten()
-                .collect::<Vec<_>>()
-                .join("; "),
-        )
+    /// Whether there are events, and all of them ended with this fate.
+    fn all_events_ended_as(&self, fate: survival::Fate) -> bool {
+        self.events().next().is_some() && self.events().all(|(_, survival)| survival.fate == fate)
     }
 
-    /// The exit code that these events ask for: a loss fails, and so does an event that was not
-    /// tried.
+    /// Returns the exit code of a run in which every scenario is about an event.
+    fn exit_of_survival(&self, strict: bool) -> Ending {
+        if let Some(reason) = self.describe_event_errors() {
+            return Ending::new(Exit::Violated, reason);
+        }
+
+        let broken = self.list_events("no verdict: the test itself failed for", |standing, _| {
+            standing == Standing::Broken
+        });
+        if let Some(reason) = broken {
+            return Ending::new(Exit::Unusable, reason);
+        }
+
+        if let Some(reason) = self.first_untested_subject() {
+            if self.all_events_ended_as(survival::Fate::NotTried) {
+                return Ending::new(Exit::Undecided, format!("no event ran; {reason}"));
+            }
+            return Ending::new(Exit::Undecided, reason);
+        }
+
+        if strict {
+            let not_proven = self.list_events("not tested: --strict requires", |standing, _| {
+                standing == Standing::NotProven
+            });
+            if let Some(reason) = not_proven {
+                return Ending::new(Exit::Undecided, reason);
+            }
+            if let Some(unproven) = self.describe_doubt() {
+                return Ending::new(Exit::Undecided, format!("--strict: {unproven}"));
+            }
+        }
+
+        Ending::new(Exit::Conformant, self.describe_passed_events())
+    }
+
+    /// Describes the errors of a run of events; `None` if there are none.
+    fn describe_event_errors(&self) -> Option<String> {
+        let mut errors = self.findings();
+        errors.retain(|reported| reported.finding.severity == Severity::Error);
+        if errors.is_empty() {
+            return None;
+        }
+
+        if self.all_events_ended_as(survival::Fate::NeverStarts)
+            && self.events().all(|(_, survival)| survival.acknowledged == 0)
+        {
+            return Some("Redis does not start".to_owned());
+        }
+
+        let ids: BTreeSet<&str> =
+            errors.iter().map(|reported| reported.finding.id.as_str()).collect();
+        let at_events = self.list_events(" at", |standing, survival| {
+            standing == Standing::Violated && survival.fate != survival::Fate::NotTried
+        });
+        Some(format!(
+            "{} ({}){}",
+            plural(errors.len(), "error"),
+            Vec::from_iter(ids).join(", "),
+            at_events.unwrap_or_default()
+        ))
+    }
+
+    /// Summarizes a run of events that passes, with all its reservations.
+    fn describe_passed_events(&self) -> String {
+        let lost = self.describe_accepted_loss();
+        let doubt = self.describe_doubt();
+        let down =
+            self.list_events("Redis does not recover from", |_, survival| survival.stays_down());
+        let workers = self.describe_workers().map(str::to_owned);
+        let untested = self.list_events("not tested:", |_, survival| survival.is_untested());
+
+        let mut parts: Vec<String> = [lost, doubt, down].into_iter().flatten().collect();
+        if parts.is_empty() && self.events().next().is_some() {
+            parts.push("no acknowledged write is lost".to_owned());
+        }
+        parts.extend(workers);
+        parts.extend(untested);
+        parts.join("; ")
+    }
+
+    /// Explains why lost writes do not fail the run; `None` if no write was lost.
+    fn describe_accepted_loss(&self) -> Option<String> {
+        let losing: Vec<&Survival> = self
+            .events()
+            .map(|(_, survival)| survival)
+            .filter(|survival| survival.loses_earlier_writes())
+            .collect();
+
+        let Some(event) = losing.iter().map(|survival| survival.event).min() else {
+            let lost = self.list_events("the last writes are lost at", |_, survival| {
+                survival.lost_in_flight().is_some()
+            })?;
+            return Some(format!(
+                "{lost}, which passes because the settings allow it (--max-loss sets a limit)"
+            ));
+        };
+
+        let is_for_development = losing.iter().all(|survival| survival.details.for_development);
+        let is_cache = losing
+            .iter()
+            .all(|survival| survival.details.may_lose_data && survival.details.purpose.is_some());
+        let reason = if is_for_development {
+            "writes are lost, which passes because Redis is for development or tests".to_owned()
+        } else if is_cache {
+            "writes are lost, which passes because Redis is used as a cache".to_owned()
+        } else {
+            format!(
+                "writes are lost, which passes because the manifests do not promise to keep them \
+                 at these events (to fail on it, add --require {event})"
+            )
+        };
+        Some(reason)
+    }
+
+    /// Says whether the workers listen again after the events; `None` if none has a verdict.
+    fn describe_workers(&self) -> Option<&'static str> {
+        let workers = self.rows().flat_map(|(_, row)| &row.details.workers);
+        // `false` is less than `true`, so one worker that does not listen decides.
+        let all_listen = workers.filter_map(|worker| worker.listens.verdict()).min()?;
+        if all_listen {
+            Some("the tested workers listen again")
+        } else {
+            Some("a worker depends on the data of Redis")
+        }
+    }
+
+    /// Like [`Self::exit`], with the events of `--require`: a loss at one of them fails the run,
+    /// and so does one that was not tried.
     #[must_use]
     pub(crate) fn exit_with(&self, strict: bool, required: &[survival::Event]) -> Ending {
         use survival::Fate;
         let ending = self.exit(strict);
-        let all = self.required(required);
-        let described = |(event, _, redis): &(survival::Event, Fate, String)| match redis.as_str() {
-            "" => event.to_string(),
-            redis => format!("{event} ({redis})"),
-        };
-        let of = |wanted: &[Fate]| {
-            all.iter()
-                .filter(|(_, fate, _)| wanted.contains(fate))
-                .map(described)
-                .collect::<Vec<_>>()
-                .join(", ")
-        };
-        let (lost, open) = (of(&[Fate::Loses, Fate::NeverStarts]), of(&[Fate::NotTried]));
+        let results = self.required(required);
+        let lost = list_required(&results, &[Fate::Loses, Fate::NeverStarts]);
+        let open = list_required(&results, &[Fate::NotTried]);
+
         match ending.exit {
             Exit::Conformant | Exit::Undecided | Exit::Violated | Exit::Unusable
                 if !lost.is_empty() =>
@@ -433,15 +463,18 @@ impl Verdict {
                 )
             }
             Exit::Conformant if !open.is_empty() => {
-                let why =
-                    self.unproven().map(|unproven| format!("; {unproven}")).unwrap_or_default();
+                let why = self
+                    .describe_doubt()
+                    .map(|unproven| format!("; {unproven}"))
+                    .unwrap_or_default();
                 Ending::new(Exit::Undecided, format!("--require: not tested: {open}{why}"))
             }
             _ => ending,
         }
     }
 
-    fn named(&self, standing: Standing) -> String {
+    /// Lists the ids of the guarantees with this standing, except for blocked ones.
+    fn ids_with(&self, standing: Standing) -> String {
         ids(self
             .guarantees()
             .into_iter()
@@ -459,6 +492,32 @@ impl Verdict {
         });
         gaps.collect::<Vec<_>>().join(", ")
     }
+}
+
+/// Lists the required events that ended with one of the `wanted` fates, each with its Redis.
+fn list_required(
+    results: &[(survival::Event, survival::Fate, String)],
+    wanted: &[survival::Fate],
+) -> String {
+    let mut names = Vec::new();
+    for (event, fate, redis) in results {
+        if wanted.contains(fate) {
+            names.push(if redis.is_empty() {
+                event.to_string()
+            } else {
+                format!("{event} ({redis})")
+            });
+        }
+    }
+    names.join(", ")
+}
+
+/// Whether the target cannot run the scenario's pods as the users that they need.
+fn needs_another_user(scenario: &super::ScenarioResult) -> bool {
+    matches!(
+        scenario.outcome,
+        Outcome::Unsupported { capability: crate::targets::Capability::RunAsUser, .. }
+    )
 }
 
 /// Unlike a fault that the target cannot inject, this leaves the deployment itself untested.
@@ -498,26 +557,22 @@ impl Mutation {
         if self.mutants.is_empty() {
             return Ending::new(Exit::Undecided, "no mutant was selected, so nothing ran");
         }
-        let named = |wanted: fn(&Fate) -> bool| -> Vec<String> {
-            self.mutants
-                .iter()
-                .filter(|mutant| wanted(&mutant.fate))
-                .map(|mutant| format!("{} ({})", mutant.mutant, mutant.guarantee))
-                .collect()
-        };
-        let broken = named(|fate| matches!(fate, Fate::Broken { .. }));
+
+        let broken = self.mutants_with(|fate| matches!(fate, Fate::Broken { .. }));
         if !broken.is_empty() {
             return Ending::new(
                 Exit::Unusable,
                 format!("no verdict: the test itself failed for {}", broken.join(", ")),
             );
         }
-        let undecided = named(|fate| matches!(fate, Fate::Undecided { .. }));
-        let survivors =
-            named(|fate| matches!(fate, Fate::Survived { .. } | Fate::Stillborn { .. }));
+
+        let undecided = self.mutants_with(|fate| matches!(fate, Fate::Undecided { .. }));
+        let survivors = self
+            .mutants_with(|fate| matches!(fate, Fate::Survived { .. } | Fate::Stillborn { .. }));
         if !survivors.is_empty() {
             return Ending::new(Exit::Survived, format!("survived: {}", survivors.join(", ")));
         }
+
         let killed = self.mutants.len() - undecided.len();
         if killed == 0 {
             return Ending::new(Exit::Undecided, format!("not tested: {}", undecided.join(", ")));
@@ -529,9 +584,18 @@ impl Mutation {
         };
         Ending::new(Exit::Conformant, format!("{} killed{others}", plural(killed, "mutant")))
     }
+
+    /// Returns the mutants with a wanted fate, each as `name (guarantee)`.
+    fn mutants_with(&self, wanted: fn(&Fate) -> bool) -> Vec<String> {
+        self.mutants
+            .iter()
+            .filter(|mutant| wanted(&mutant.fate))
+            .map(|mutant| format!("{} ({})", mutant.mutant, mutant.guarantee))
+            .collect()
+    }
 }
 
-/// `HA-2, HA-3`.
+/// Lists the sorted ids of the guarantees, such as `HA-2, HA-3`.
 fn ids<'v>(guarantees: impl IntoIterator<Item = Guarantee<'v>>) -> String {
     let guarantees = Vec::from_iter(guarantees);
     sorted_ids(&Vec::from_iter(&guarantees)).join(", ")

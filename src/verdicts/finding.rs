@@ -21,17 +21,17 @@ pub struct Finding {
     pub severity: Severity,
     /// Whether a run proved it.
     pub basis: Basis,
-    /// The title of its rule, or that which its step states. [`Finding::title`] has one for every
+    /// The title of its rule, or the one that its step states. [`Finding::title`] has one for every
     /// finding.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) title: Option<String>,
-    /// What happened and why.
+    /// A description of the problem and its cause.
     pub text: String,
     /// The line to edit; `None` if no line is responsible.
     #[serde(flatten)]
     pub place: Option<Place>,
-    /// What it is about, without anything that changes between runs: `StatefulSet shop/redis`. With
-    /// the id, it identifies the finding.
+    /// The affected object, without anything that changes between runs: `StatefulSet shop/redis`.
+    /// Together with the id, it identifies the finding.
     #[serde(default)]
     pub subject: String,
     /// The events that showed it; empty if it does not depend on one.
@@ -40,7 +40,7 @@ pub struct Finding {
     /// Log lines, replies and roles that prove it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub evidence: Vec<String>,
-    /// What to change.
+    /// The suggested fix, if there is one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fix: Option<Fix>,
     /// The first Helm value that its fix changes: `master.persistence.enabled`.
@@ -59,7 +59,7 @@ pub struct Finding {
     /// In `gate`, it blocks guarantees. In JSON, such an entry also holds the gap of a scenario.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) gap: Option<Gap>,
-    /// Where the document makes the promise, if the finding is a guarantee's.
+    /// Where the document states the guarantee, if the finding is a guarantee's.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) citation: Option<Box<crate::plan::spec::Citation>>,
     /// It is a build error, and all other results are from a copy with its fix.
@@ -72,7 +72,7 @@ pub struct Finding {
     /// `accept` may name their files too.
     #[serde(skip)]
     pub(crate) related: Vec<Place>,
-    /// The records that it rests on. Reports list them with those of its scenario.
+    /// The assumptions that it rests on. Reports list them with those of its scenario.
     #[serde(skip)]
     pub(crate) assumed: Vec<Assumption>,
 }
@@ -115,13 +115,13 @@ pub struct Fix {
     /// The YAML to merge into the values of a chart. It holds no secret.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) values: Option<String>,
-    /// What its rollout needs, in order.
+    /// The steps that its rollout needs, in order.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) steps: Vec<String>,
-    /// Its edit, if a step asks for it. That of a rule is the rule's `repair`.
+    /// The edits, if a step asks for the fix. A rule makes its edit in its `repair`.
     #[serde(skip)]
     pub(crate) corrections: Vec<Correction>,
-    /// The workload of the Redis that these are for.
+    /// The workload of the Redis that the corrections are for.
     #[serde(skip)]
     pub(crate) corrected_redis: Option<String>,
 }
@@ -129,9 +129,9 @@ pub struct Fix {
 /// A value that a step expected and did not find.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Correction {
-    /// Of Redis or its Sentinels, as a config file would have it.
+    /// A setting of Redis or its Sentinels, as a config file would have it.
     Setting { name: String, value: String },
-    /// Without a value, the field must be absent.
+    /// A field of a manifest. Without a value, the field must be absent.
     Field { object: ObjectKey, pointer: String, value: Option<serde_json::Value> },
 }
 

@@ -1,4 +1,5 @@
-//! The findings of a whole run: each cause once, errors first.
+//! Collects the findings of a whole run. Findings with the same cause are merged, and errors come
+//! first.
 
 use super::{
     Outcome, ScenarioResult, Standing, Verdict,
@@ -53,7 +54,7 @@ impl Reported {
         }
     }
 
-    /// Its subject in the words of its input.
+    /// Returns the subject, with Compose's names and terms if the input is a Compose file.
     pub(crate) fn subject(&self) -> String {
         if self.of_compose {
             in_compose_words(&self.names.restore(&self.finding.subject))
@@ -62,7 +63,7 @@ impl Reported {
         }
     }
 
-    /// One of its texts for people. For Compose it names services in place of pods.
+    /// Prepares a text of the finding for display. For Compose, it names services in place of pods.
     pub(crate) fn for_people(&self, text: &str) -> String {
         if self.of_compose {
             self.names.without_pods(text, &self.scaled_services)
@@ -71,6 +72,7 @@ impl Reported {
         }
     }
 
+    /// Whether `other` has the same system, id, subject and location.
     pub(super) fn is(&self, system: &str, other: &Finding) -> bool {
         let own = &self.finding;
         self.system == system
@@ -105,7 +107,7 @@ impl Finding {
         }
     }
 
-    /// The finding for what may be a Redis and has no result.
+    /// The finding for a possible Redis that has no result.
     pub(crate) fn not_tested(subject: String, text: String, place: Option<Place>) -> Self {
         Self { severity: Severity::Untested, ..Self::warning("not-tested", subject, text, place) }
     }
@@ -116,16 +118,17 @@ impl Finding {
         (&self.id, &self.subject) == (&other.id, &other.subject)
     }
 
-    /// Whether it is the cause, seen at another event, of the symptom that ends the evidence of
-    /// `unknown`. Times and pods may differ.
+    /// Whether this finding, from another event, explains `unknown`: its evidence contains the last
+    /// line of the evidence of `unknown`. Digits are ignored, because times and pods may differ.
     fn explains(&self, unknown: &Self) -> bool {
-        let shape = |line: &String| line.replace(char::is_numeric, "");
-        let symptom = unknown.evidence.last().map(shape);
+        let without_digits = |line: &String| line.replace(char::is_numeric, "");
+        let symptom = unknown.evidence.last().map(without_digits);
         self.id != CAUSE_UNKNOWN
             && self.basis == Basis::Observed
-            && self.evidence.iter().any(|line| Some(shape(line)) == symptom)
+            && self.evidence.iter().any(|line| Some(without_digits(line)) == symptom)
     }
 
+    /// Keeps the more serious of two findings, with the events of both.
     pub(super) fn merge(&mut self, mut other: Self) {
         // Severity, basis and text stay together: an observed warning does not prove a predicted
         // error.
@@ -139,7 +142,7 @@ impl Finding {
         self.events.dedup();
     }
 
-    /// `error[sentinel-quorum-unreachable]`.
+    /// Returns the severity and the id, such as `error[sentinel-quorum-unreachable]`.
     pub(crate) fn label(&self) -> String {
         let severity = match self.severity {
             _ if self.is_hint => "hint",
@@ -169,30 +172,37 @@ impl Finding {
 
     /// The evidence and the fix, each with its name.
     pub(crate) fn notes(&self) -> impl Iterator<Item = (&'static str, &str)> {
-        let fix = self.fix.iter().map(|fix| ("fix", fix.text.as_str()));
-        let caution = self.fix.iter().filter_map(|fix| Some(("caution", fix.general_caution()?)));
-        self.evidence
-            .iter()
-            .map(|line| ("evidence", line.as_str()))
-            .chain(fix)
-            .chain(caution)
-            .chain(
-                self.fix.iter().flat_map(|fix| &fix.steps).map(|step| ("caution", step.as_str())),
-            )
-            .chain(
-                self.fix
-                    .iter()
-                    .filter_map(|fix| Some(("values", fix.values.as_deref()?.trim_end()))),
-            )
-            .chain(self.accepted.iter().map(|reason| ("accepted", reason.as_str())))
+        let mut notes: Vec<(&'static str, &str)> = Vec::new();
+        for line in &self.evidence {
+            notes.push(("evidence", line.as_str()));
+        }
+
+        if let Some(fix) = &self.fix {
+            notes.push(("fix", fix.text.as_str()));
+            if let Some(caution) = fix.general_caution() {
+                notes.push(("caution", caution));
+            }
+            for step in &fix.steps {
+                notes.push(("caution", step.as_str()));
+            }
+            if let Some(values) = &fix.values {
+                notes.push(("values", values.trim_end()));
+            }
+        }
+
+        if let Some(reason) = &self.accepted {
+            notes.push(("accepted", reason.as_str()));
+        }
+        notes.into_iter()
     }
 }
 
 impl Fix {
-    /// For a change that is unsafe, unless its text or its steps say what to do about that.
+    /// Returns a warning if the fix can lose data, unless its text or its steps already deal with
+    /// that.
     pub(crate) fn general_caution(&self) -> Option<&'static str> {
-        let is_said = !self.steps.is_empty() || self.text.contains("Copy the data first");
-        (!self.safe_for_existing_data && !is_said)
+        let has_own_caution = !self.steps.is_empty() || self.text.contains("Copy the data first");
+        (!self.safe_for_existing_data && !has_own_caution)
             .then_some("Rolling this out can lose existing data. Back it up first.")
     }
 }
@@ -201,9 +211,16 @@ impl Fix {
 impl fmt::Display for Finding {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}: {}", self.label(), self.text)?;
-        self.place.iter().try_for_each(|place| write!(f, " ({place})"))?;
-        self.citation.iter().try_for_each(|citation| write!(f, "\ndocument: {citation}"))?;
-        self.notes().try_for_each(|(name, text)| write!(f, "\n{name}: {text}"))
+        if let Some(place) = &self.place {
+            write!(f, " ({place})")?;
+        }
+        if let Some(citation) = &self.citation {
+            write!(f, "\ndocument: {citation}")?;
+        }
+        for (name, text) in self.notes() {
+            write!(f, "\n{name}: {text}")?;
+        }
+        Ok(())
     }
 }
 
@@ -219,146 +236,117 @@ impl Survival {
 }
 
 impl ScenarioResult {
-    /// Why it failed.
+    /// Returns the findings that explain why the scenario failed.
     pub(crate) fn errors(&self) -> impl Iterator<Item = &Finding> {
         self.findings
             .iter()
             .filter(|finding| finding.severity == Severity::Error && !finding.repaired_in_copy)
     }
 
-    /// Its findings. Without any, its causes stand in. A failed event always has an error.
+    /// Returns the findings of the scenario. If an event has none, they are derived from its
+    /// causes. A failed event always has an error.
     pub(crate) fn findings(&self) -> Vec<Finding> {
         let Some(survival) = &self.survival else { return self.findings.clone() };
         let failed = self.outcome.standing() == Standing::Violated;
+        let loses_needed_data = survival.loses() && !survival.details.may_lose_data;
         let severity = if failed { Severity::Error } else { Severity::Warning };
-        let derived = |text: &str, place| Finding {
-            place,
-            ..survival.finding(SURVIVAL, severity, text.into())
-        };
-        let mut all = survival.details.findings.clone();
+
+        let mut findings = survival.details.findings.clone();
         if self.outcome.standing() == Standing::Broken {
-            all.retain(|finding| finding.severity == Severity::Warning);
-        } else if all.is_empty() && (failed || survival.loses() && !survival.details.may_lose_data)
-        {
-            all.extend(
-                survival.causes.iter().map(|cause| derived(&cause.text, cause.place.clone())),
-            );
+            findings.retain(|finding| finding.severity == Severity::Warning);
+        } else if findings.is_empty() && (failed || loses_needed_data) {
+            for cause in &survival.causes {
+                let finding = survival.finding(SURVIVAL, severity, cause.text.clone());
+                findings.push(Finding { place: cause.place.clone(), ..finding });
+            }
         }
-        if failed && all.iter().all(|finding| finding.severity != Severity::Error) {
-            all.push(derived(step_and_message(&self.outcome).1, self.manifests.first().cloned()));
+
+        if failed && findings.iter().all(|finding| finding.severity != Severity::Error) {
+            let (_, message) = step_and_message(&self.outcome);
+            let finding = survival.finding(SURVIVAL, severity, message.into());
+            findings.push(Finding { place: self.manifests.first().cloned(), ..finding });
         }
-        all
+        findings
     }
 }
 
 impl Verdict {
-    /// What is wrong with each Redis: one finding per cause, errors first.
+    /// Returns the problems of each Redis: one finding per cause, errors first.
     #[must_use]
     pub fn findings(&self) -> Vec<Reported> {
         self.findings_and_hints().into_iter().filter(|reported| !reported.finding.is_hint).collect()
     }
 
-    /// What is true of most Redis, or does not matter for the use of these.
+    /// Returns the hints: findings that apply to most Redis deployments, or do not matter for the
+    /// way these are used.
     pub(crate) fn hints(&self) -> Vec<Reported> {
         self.findings_and_hints().into_iter().filter(|reported| reported.finding.is_hint).collect()
     }
 
-    /// Each finding as it was made, with the name of its system.
+    /// Returns every finding before merging, with the name of its system.
     pub(crate) fn findings_mut(&mut self) -> Vec<(&str, &mut Finding)> {
-        let mut all: Vec<_> = self
-            .other_findings
-            .iter_mut()
-            .map(|reported| (reported.system.as_str(), &mut reported.finding))
-            .collect();
-        for ScenarioResult { system, findings, survival, .. } in &mut self.scenarios {
-            let (system, of_event) = (
-                system.as_str(),
-                survival.iter_mut().flat_map(|survival| &mut survival.details.findings),
-            );
-            all.extend(findings.iter_mut().chain(of_event).map(|finding| (system, finding)));
+        let mut pairs = Vec::new();
+        for reported in &mut self.other_findings {
+            pairs.push((reported.system.as_str(), &mut reported.finding));
         }
-        all
+
+        for ScenarioResult { system, findings, survival, .. } in &mut self.scenarios {
+            let system = system.as_str();
+            for finding in findings {
+                pairs.push((system, finding));
+            }
+            if let Some(survival) = survival {
+                for finding in &mut survival.details.findings {
+                    pairs.push((system, finding));
+                }
+            }
+        }
+        pairs
     }
 
     fn findings_and_hints(&self) -> Vec<Reported> {
-        let mut all: Vec<Reported> = Vec::new();
+        let mut merged: Vec<Reported> = Vec::new();
         for (scenario, survival) in self.rows() {
             for finding in self.findings_of(scenario) {
-                if let Some(known) =
-                    all.iter_mut().find(|known| known.is(&scenario.system, &finding))
-                {
-                    known.finding.merge(finding);
-                    continue;
-                }
-                let excerpt = finding
-                    .place
-                    .as_ref()
-                    .and_then(|place| survival.details.excerpts.get(&place.to_string()))
-                    .cloned();
-                all.push(Reported {
-                    finding,
-                    system: scenario.system.clone(),
-                    excerpt,
-                    of_compose: survival.details.of_compose,
-                    names: survival.details.compose_names.clone(),
-                    scaled_services: survival.details.scaled_services.clone(),
-                });
+                add_event_finding(&mut merged, finding, &scenario.system, survival);
             }
         }
+
         for scenario in &self.scenarios {
             for finding in &scenario.findings {
-                // The warnings about a guarantee have the same id and subject. A rule finds one
-                // cause in many scenarios.
-                let is_about_guarantee =
-                    finding.id == scenario.guarantee || finding.subject == scenario.guarantee;
-                let is_same = |known: &Reported| match finding.severity {
-                    Severity::Warning if is_about_guarantee => {
-                        let own = &known.finding;
-                        known.system == scenario.system
-                            && (&own.id, &own.text, &own.place)
-                                == (&finding.id, &finding.text, &finding.place)
-                    }
-                    _ => known.is(&scenario.system, finding),
-                };
-                match all.iter_mut().find(|known| is_same(known)) {
-                    Some(known) => known.finding.merge(finding.clone()),
-                    None => all.push(Reported::new(
-                        finding.clone(),
-                        &scenario.system,
-                        finding.excerpt.clone(),
-                    )),
-                }
+                add_scenario_finding(&mut merged, finding, scenario);
             }
         }
+
         for other in &self.other_findings {
-            all.retain(|known| {
-                !(known.is(&other.system, &other.finding)
-                    && known.finding.severity < other.finding.severity)
+            merged.retain(|known| {
+                let is_same = known.is(&other.system, &other.finding);
+                !is_same || known.finding.severity >= other.finding.severity
             });
-            all.push(other.clone());
+            merged.push(other.clone());
         }
-        all.sort_by_key(|reported| Reverse(reported.finding.severity));
-        all
+
+        merged.sort_by_key(|reported| Reverse(reported.finding.severity));
+        merged
     }
 
-    /// Makes warnings of the findings that `reason` accepts by their id. An event with no other
-    /// fault passes.
+    /// Turns accepted findings into warnings. `reason` looks up the user's reason for an id. An
+    /// event that has only warnings left passes.
     pub(crate) fn accept(&mut self, reason: impl Fn(&str) -> Option<String>) {
-        for scenario in self
-            .scenarios
-            .iter_mut()
-            .filter(|scenario| scenario.outcome.standing() != Standing::Broken)
-        {
-            let Some(findings) =
-                scenario.survival.as_mut().map(|survival| &mut survival.details.findings)
-            else {
+        for scenario in &mut self.scenarios {
+            if scenario.outcome.standing() == Standing::Broken {
                 continue;
-            };
+            }
+            let Some(survival) = &mut scenario.survival else { continue };
+
+            let findings = &mut survival.details.findings;
             for finding in findings.iter_mut() {
                 finding.accepted = reason(&finding.id);
-                finding.severity =
-                    if finding.accepted.is_some() { Severity::Warning } else { finding.severity };
+                if finding.accepted.is_some() {
+                    finding.severity = Severity::Warning;
+                }
             }
+
             if findings.iter().any(|finding| finding.accepted.is_some())
                 && findings.iter().all(|finding| finding.severity == Severity::Warning)
             {
@@ -367,60 +355,130 @@ impl Verdict {
         }
     }
 
-    /// The findings of a scenario, and `not-tested` if it was skipped or nothing could be tried on
-    /// its Redis.
+    /// Returns the findings of a scenario, revised by the other events of its Redis. Adds
+    /// `not-tested` if the scenario was skipped or no event could be tried on its Redis.
     pub(crate) fn findings_of(&self, scenario: &ScenarioResult) -> Vec<Finding> {
-        let mut all = scenario.findings();
-        let Some(survival) = scenario.survival.as_ref().filter(|_| !self.interrupted) else {
-            return all;
-        };
-        let mut events = self
+        let mut findings = scenario.findings();
+        if self.interrupted {
+            return findings;
+        }
+        let Some(survival) = scenario.survival.as_deref() else { return findings };
+
+        let events: Vec<(&ScenarioResult, &Survival)> = self
             .events()
-            .filter(|(other, its)| other.system == scenario.system && its.redis == survival.redis);
-        for unknown in
-            all.iter_mut().filter(|finding| finding.id == CAUSE_UNKNOWN && survival.lost == 0)
-        {
-            let mut others = events.clone().flat_map(|(_, its)| &its.details.findings);
-            if let Some(known) = others.find(|known| known.explains(unknown)) {
-                *unknown = Finding {
-                    severity: unknown.severity,
-                    is_hint: unknown.is_hint,
-                    events: unknown.events.clone(),
-                    ..known.clone()
-                };
-            }
+            .filter(|(other, row)| other.system == scenario.system && row.redis == survival.redis)
+            .collect();
+        if survival.lost == 0 {
+            explain_unknown_causes(&mut findings, &events);
         }
-        // An event that has run replaces what was predicted for it.
-        let has_run = |event| {
-            event != survival.event
-                && events.clone().any(|(_, its)| its.event == event && its.fate != Fate::NotTried)
-        };
-        all.retain(|finding| !matches!(finding.events[..], [event] if event.is_on_request() && finding.basis == Basis::Predicted && has_run(event)));
-        let untested = matches!(scenario.outcome, Outcome::Skipped { .. })
-            || !survival.details.only_workers
-                && events.all(|(other, its)| {
-                    its.fate == Fate::NotTried && other.outcome.standing() < Standing::Broken
-                });
-        if untested
-            && all
-                .iter()
-                .all(|finding| finding.severity == Severity::Warning && finding.accepted.is_none())
-        {
-            let reason =
-                survival.reason.as_deref().unwrap_or(step_and_message(&scenario.outcome).1);
-            let with = if survival.details.only_workers { " with its applications" } else { "" };
-            let text = format!("{} was not tested{with}: {reason}", survival.name());
-            let text = if survival.details.of_compose {
-                in_compose_words(&survival.details.compose_names.restore(&text))
-            } else {
-                text
+        findings.retain(|finding| !is_superseded_prediction(finding, survival, &events));
+
+        let is_skipped = matches!(scenario.outcome, Outcome::Skipped { .. });
+        let no_event_ran = events.iter().all(|(other, row)| {
+            row.fate == Fate::NotTried && other.outcome.standing() < Standing::Broken
+        });
+        let is_untested = is_skipped || (no_event_ran && !survival.details.only_workers);
+        let has_only_warnings = findings
+            .iter()
+            .all(|finding| finding.severity == Severity::Warning && finding.accepted.is_none());
+        if is_untested && has_only_warnings {
+            findings.push(not_tested_finding(scenario, survival));
+        }
+        findings
+    }
+}
+
+/// Adds the finding of an event, or merges it into an equal one.
+fn add_event_finding(
+    merged: &mut Vec<Reported>,
+    finding: Finding,
+    system: &str,
+    survival: &Survival,
+) {
+    if let Some(known) = merged.iter_mut().find(|known| known.is(system, &finding)) {
+        known.finding.merge(finding);
+        return;
+    }
+
+    let details = &survival.details;
+    let excerpt =
+        finding.place.as_ref().and_then(|place| details.excerpts.get(&place.to_string())).cloned();
+    merged.push(Reported {
+        finding,
+        system: system.to_owned(),
+        excerpt,
+        of_compose: details.of_compose,
+        names: details.compose_names.clone(),
+        scaled_services: details.scaled_services.clone(),
+    });
+}
+
+/// Adds the finding of a guarantee's scenario, or merges it into an equal one.
+fn add_scenario_finding(merged: &mut Vec<Reported>, finding: &Finding, scenario: &ScenarioResult) {
+    match merged.iter_mut().find(|known| is_duplicate(known, finding, scenario)) {
+        Some(known) => known.finding.merge(finding.clone()),
+        None => {
+            merged.push(Reported::new(finding.clone(), &scenario.system, finding.excerpt.clone()));
+        }
+    }
+}
+
+/// Whether `known` already reports this finding of a scenario. A rule finds one cause in many
+/// scenarios.
+fn is_duplicate(known: &Reported, finding: &Finding, scenario: &ScenarioResult) -> bool {
+    let is_about_guarantee =
+        finding.id == scenario.guarantee || finding.subject == scenario.guarantee;
+    if finding.severity == Severity::Warning && is_about_guarantee {
+        // The warnings about a guarantee have the same id and subject, so their texts are compared.
+        let other = &known.finding;
+        return known.system == scenario.system
+            && (&other.id, &other.text, &other.place)
+                == (&finding.id, &finding.text, &finding.place);
+    }
+    known.is(&scenario.system, finding)
+}
+
+/// Replaces each finding without a known cause by the finding of one of `events` that explains it.
+fn explain_unknown_causes(findings: &mut [Finding], events: &[(&ScenarioResult, &Survival)]) {
+    for unknown in findings.iter_mut().filter(|finding| finding.id == CAUSE_UNKNOWN) {
+        let mut candidates = events.iter().flat_map(|(_, row)| &row.details.findings);
+        if let Some(known) = candidates.find(|known| known.explains(unknown)) {
+            *unknown = Finding {
+                severity: unknown.severity,
+                is_hint: unknown.is_hint,
+                events: unknown.events.clone(),
+                ..known.clone()
             };
-            all.push(Finding {
-                place: scenario.manifests.first().cloned(),
-                ..survival.finding("not-tested", Severity::Untested, text)
-            });
         }
-        all
+    }
+}
+
+/// Whether the finding is a prediction for another event that runs on request and has run. The
+/// result of that event replaces the prediction.
+fn is_superseded_prediction(
+    finding: &Finding,
+    survival: &Survival,
+    events: &[(&ScenarioResult, &Survival)],
+) -> bool {
+    let [event] = finding.events[..] else { return false };
+    if finding.basis != Basis::Predicted || !event.is_on_request() || event == survival.event {
+        return false;
+    }
+    events.iter().any(|(_, row)| row.event == event && row.fate != Fate::NotTried)
+}
+
+fn not_tested_finding(scenario: &ScenarioResult, survival: &Survival) -> Finding {
+    let (_, message) = step_and_message(&scenario.outcome);
+    let reason = survival.reason.as_deref().unwrap_or(message);
+    let with = if survival.details.only_workers { " with its applications" } else { "" };
+    let mut text = format!("{} was not tested{with}: {reason}", survival.name());
+    if survival.details.of_compose {
+        text = in_compose_words(&survival.details.compose_names.restore(&text));
+    }
+
+    Finding {
+        place: scenario.manifests.first().cloned(),
+        ..survival.finding("not-tested", Severity::Untested, text)
     }
 }
 

@@ -1,9 +1,9 @@
-//! What became of a guarantee: its scenarios taken together, the worst first.
+//! Groups the results of scenarios by guarantee. The worst scenario decides the guarantee's status.
 
 use super::{Outcome, ScenarioResult, Verdict, finding::Gap};
 use serde::Serialize;
 
-/// How a guarantee stands after a run, from best to worst.
+/// The status of a guarantee after a run, from best to worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Standing {
@@ -16,7 +16,7 @@ pub enum Standing {
     NotProven,
     /// Something was left out on purpose.
     Undecided,
-    /// We gave no result.
+    /// The test itself failed, so there is no result.
     Broken,
     /// A scenario failed.
     Violated,
@@ -33,16 +33,16 @@ pub struct Guarantee<'a> {
     pub id: String,
     /// The guarantee in one sentence.
     pub promise: &'a str,
-    /// All scenarios together.
+    /// The combined status of its scenarios.
     pub standing: Standing,
     /// Each scenario.
     pub scenarios: Vec<&'a ScenarioResult>,
 }
 
-/// How many guarantees stand how, and how many scenarios ran.
+/// The number of guarantees with each status, and the number of scenarios that ran.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Counts {
-    /// All of them.
+    /// The total number of guarantees.
     pub guarantees: usize,
     /// Held by at least one scenario and contradicted by none.
     pub holds: usize,
@@ -50,11 +50,11 @@ pub struct Counts {
     pub in_part: usize,
     /// The target could run no scenario.
     pub not_proven: usize,
-    /// Left out.
+    /// Left out on purpose.
     pub undecided: usize,
-    /// No verdict could be had.
+    /// Without a result, because the test itself failed.
     pub broken: usize,
-    /// Contradicted.
+    /// With a scenario that failed.
     pub violated: usize,
     /// Scenarios, each repetition counted.
     pub scenarios: usize,
@@ -71,7 +71,8 @@ impl Guarantee<'_> {
             && self.scenarios.iter().any(|scenario| !scenario.findings.is_empty())
     }
 
-    /// Whether all that was not tried of it is about something that the manifests do not contain.
+    /// Whether the guarantee is undecided only because its skipped scenarios are about something
+    /// that the manifests do not contain.
     #[must_use]
     pub fn is_absent(&self) -> bool {
         let mut skipped = self
@@ -91,7 +92,7 @@ pub(crate) fn id_order(id: &str) -> Vec<(Option<u64>, Vec<u8>)> {
     parts.map(|part| (String::from_utf8_lossy(part).parse().ok(), part.to_vec())).collect()
 }
 
-/// The ids of these guarantees, as every list shows them.
+/// Returns the ids of these guarantees in the order that all reports use.
 pub(crate) fn sorted_ids<'g>(guarantees: &[&'g Guarantee<'_>]) -> Vec<&'g str> {
     let mut ids: Vec<&str> = guarantees.iter().map(|&guarantee| guarantee.id.as_str()).collect();
     ids.sort_by_cached_key(|id| id_order(id));
@@ -99,7 +100,7 @@ pub(crate) fn sorted_ids<'g>(guarantees: &[&'g Guarantee<'_>]) -> Vec<&'g str> {
 }
 
 impl Counts {
-    /// Guarantees of which something is not proven here.
+    /// Returns the number of guarantees that are wholly or partly unproven.
     #[must_use]
     pub fn gaps(&self) -> usize {
         self.in_part + self.not_proven
@@ -107,7 +108,7 @@ impl Counts {
 }
 
 impl Outcome {
-    /// How a guarantee with this one scenario stands.
+    /// Returns the status of a guarantee that has only this scenario.
     #[must_use]
     pub fn standing(&self) -> Standing {
         match self {
@@ -120,17 +121,30 @@ impl Outcome {
     }
 }
 
+/// Returns the status of a guarantee with these scenarios.
+fn combined_standing(scenarios: &[&ScenarioResult]) -> Standing {
+    let has_gap = |gap: Gap| scenarios.iter().any(|scenario| scenario.gap == Some(gap));
+    let any_passed = scenarios.iter().any(|scenario| scenario.outcome == Outcome::Passed);
+    let worst = scenarios.iter().map(|scenario| scenario.outcome.standing()).max();
+
+    match worst.unwrap_or(Standing::Undecided) {
+        Standing::Holds if has_gap(Gap::InPart) => Standing::HoldsInPart,
+        Standing::NotProven if any_passed && !has_gap(Gap::OnlySideChecks) => Standing::HoldsInPart,
+        standing => standing,
+    }
+}
+
 impl Verdict {
     /// The guarantees in the order in which they first appear, each with all its scenarios.
     #[must_use]
     pub fn guarantees(&self) -> Vec<Guarantee<'_>> {
         let mut guarantees: Vec<Guarantee<'_>> = Vec::new();
         for result in &self.scenarios {
-            match guarantees
+            let existing = guarantees
                 .iter_mut()
                 .rev()
-                .find(|known| known.is_about(&result.system, &result.feature, &result.guarantee))
-            {
+                .find(|known| known.is_about(&result.system, &result.feature, &result.guarantee));
+            match existing {
                 Some(known) => known.scenarios.push(result),
                 None => guarantees.push(Guarantee {
                     system: &result.system,
@@ -142,28 +156,14 @@ impl Verdict {
                 }),
             }
         }
+
         for guarantee in &mut guarantees {
-            let standings =
-                || guarantee.scenarios.iter().map(|scenario| scenario.outcome.standing());
-            let worst = standings().max().unwrap_or(Standing::Undecided);
-            let some_held = standings().any(|standing| standing == Standing::Holds)
-                && !guarantee
-                    .scenarios
-                    .iter()
-                    .any(|scenario| scenario.gap == Some(Gap::OnlySideChecks));
-            let is_in_part = match worst {
-                Standing::Holds => {
-                    guarantee.scenarios.iter().any(|scenario| scenario.gap == Some(Gap::InPart))
-                }
-                Standing::NotProven => some_held,
-                _ => false,
-            };
-            guarantee.standing = if is_in_part { Standing::HoldsInPart } else { worst };
+            guarantee.standing = combined_standing(&guarantee.scenarios);
         }
         guarantees
     }
 
-    /// How many guarantees stand how.
+    /// Counts the guarantees by status.
     #[must_use]
     pub fn counts(&self) -> Counts {
         let mut counts = Counts { scenarios: self.scenarios.len(), ..Counts::default() };

@@ -1,30 +1,33 @@
-//! What was seen over time of a scenario in which something was broken: bounded however long it
-//! took, so that a result can carry it. It judges nothing.
+//! The timeline of a scenario that injected a fault.
+//!
+//! Its size is bounded however long the scenario took, so that a result can carry it. It holds only
+//! observations, and no verdict.
 
 use super::milliseconds;
 use crate::manifest::Place;
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeSet, time::Duration};
 
-/// From some time before the first fault until nothing changed any more. All times count from the
-/// beginning of the run, as those of the evidence's timeline do.
+/// The observations from some time before the first fault until nothing changed any more. All times
+/// count from the start of the run, as in the timeline of the evidence.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct History {
-    /// All of it.
+    /// The period that the history covers.
     #[serde(flatten)]
     pub span: Span,
-    /// What happened, in order: at least the first fault.
+    /// The events in order. There is at least the first fault.
     pub events: Vec<Event>,
-    /// What became of clients' writes; `None` where nobody wrote.
+    /// The results of the clients' writes. `None` if no client wrote.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub writes: Option<Writes>,
-    /// How each server stood.
+    /// The states of each server over time.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub servers: Vec<Server>,
-    /// When clients were without Redis: its length is the RTO.
+    /// The period in which clients were without Redis. Its length is the RTO.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub outage: Option<Outage>,
-    /// Acknowledged writes that were lost: from the first of them until the outage is the RPO.
+    /// Acknowledged writes that were lost. The time from the first of them to the outage is the
+    /// RPO.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub loss: Option<Loss>,
     /// The longest time in which two servers took writes at once.
@@ -33,7 +36,7 @@ pub struct History {
     /// How long recovery may take.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub limit: Option<Limit>,
-    /// What applications had before the faults, and after them.
+    /// The data that applications had before and after the faults.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub contents: Vec<Contents>,
 }
@@ -41,18 +44,18 @@ pub struct History {
 /// The items of one application that steps have asked for after a fault.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Contents {
-    /// `the postgres server`.
+    /// The application that holds the items: `the postgres server`.
     pub holder: String,
-    /// What one item is: `tenant`.
+    /// The kind of item: `tenant`.
     pub item: String,
-    /// The names of those that it had.
+    /// The names of the items before the faults.
     pub before: BTreeSet<String>,
-    /// Those that it still had when it was last asked.
+    /// The names of the items that were left at the last check.
     pub after: BTreeSet<String>,
 }
 
 impl History {
-    /// When the first fault happened, from which times count.
+    /// Returns the time of the first fault, or the start of the history if there is none.
     #[must_use]
     pub fn fault(&self) -> Duration {
         self.events
@@ -80,7 +83,7 @@ impl Span {
         self.until.saturating_sub(self.from)
     }
 
-    /// What of it is within another one.
+    /// Returns the overlap with another span, or `None` if there is none.
     #[must_use]
     pub fn within(&self, other: Self) -> Option<Self> {
         let part = Self { from: self.from.max(other.from), until: self.until.min(other.until) };
@@ -91,26 +94,26 @@ impl Span {
 /// Something that happened at one moment.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Event {
-    /// When.
+    /// The time since the start of the run.
     #[serde(rename = "at_ms", with = "milliseconds")]
     pub at: Duration,
-    /// Of what kind.
+    /// The kind of event.
     pub kind: EventKind,
-    /// What happened to whom.
+    /// A description that names the affected object.
     pub what: String,
 }
 
-/// What an event is.
+/// The kind of an [`Event`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum EventKind {
-    /// We broke something.
+    /// The test injected a fault.
     Fault,
-    /// We repaired it.
+    /// The test removed the fault.
     Healed,
     /// A Sentinel counts the master as down: `+sdown`.
     SubjectivelyDown,
-    /// So many do that it is down for all: `+odown`.
+    /// A quorum of Sentinels counts the master as down: `+odown`.
     ObjectivelyDown,
     /// A Sentinel names another master: `+switch-master`.
     SwitchMaster,
@@ -120,8 +123,8 @@ pub enum EventKind {
     Ready,
 }
 
-/// Writes by time: one number for each bin of equal width, from the history's beginning on. A fate
-/// that none had has no numbers.
+/// Histograms of the writes: one count for each bin of equal width, from the start of the history.
+/// The list for a result that no write had is empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Writes {
     /// The width of a bin.
@@ -133,7 +136,7 @@ pub struct Writes {
     /// Refused, by the time of the answer.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub refused: Vec<u32>,
-    /// Of unknown fate, by the time at which the client gave up.
+    /// Without an answer, by the time at which the client gave up.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unknown: Vec<u32>,
     /// Acknowledged and then not there, or changed; by the time of the answer.
@@ -143,32 +146,32 @@ pub struct Writes {
     pub acknowledged_before: u32,
     /// How many of those were lost.
     pub lost_before: u32,
-    /// When clients wrote: at other times no number means nothing.
+    /// The periods in which clients wrote. Outside them, a count of zero has no meaning.
     pub went_on: Vec<Span>,
     /// The data was read back; without that, losses are unknown.
     pub compared: bool,
 }
 
-/// One server, and how it stood.
+/// One server and its states over time.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Server {
     /// Its name.
     pub name: String,
-    /// In order, without overlaps.
+    /// Its states in order, without overlaps.
     pub stood: Vec<Stood>,
 }
 
-/// A time in which a server stood alike.
+/// A period in which a server stayed in one state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Stood {
-    /// When.
+    /// The period.
     #[serde(flatten)]
     pub span: Span,
-    /// How.
+    /// The state during that period.
     pub state: State,
 }
 
-/// How a server stands.
+/// The state of a Redis server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum State {
@@ -190,17 +193,17 @@ pub struct Outage {
     /// From the first failure until writes were acknowledged again for good.
     #[serde(flatten)]
     pub span: Span,
-    /// They were; else it ends with what was seen.
+    /// Whether writes were acknowledged again. If not, the span ends with the observation.
     pub recovered: bool,
 }
 
 /// Acknowledged writes that were lost.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Loss {
-    /// From the first of them until the outage, or until the fault where nobody met one.
+    /// From the first of them until the outage, or until the fault if there was no outage.
     #[serde(flatten)]
     pub span: Span,
-    /// How many.
+    /// The number of lost writes.
     pub writes: usize,
     /// Nothing is left of what was acknowledged before the fault. The span is then only the age of
     /// the test's data, and no RPO.
@@ -211,7 +214,7 @@ pub struct Loss {
 /// Two servers that took writes at once.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TwoMasters {
-    /// When.
+    /// The period in which both took writes.
     #[serde(flatten)]
     pub span: Span,
     /// Their names.
@@ -221,12 +224,12 @@ pub struct TwoMasters {
 /// The time that recovery may take.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Limit {
-    /// From the fault on.
+    /// The allowed period, which starts at the fault.
     #[serde(flatten)]
     pub span: Span,
-    /// Who gives it: `the Sentinels' settings`.
+    /// The source of the limit: `the Sentinels' settings`.
     pub by: String,
-    /// Where it stands, if it stands in a manifest.
+    /// The location of the limit, if a manifest sets it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub place: Option<Place>,
 }

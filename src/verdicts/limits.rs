@@ -7,7 +7,7 @@ use super::{
 };
 use std::{collections::BTreeMap, time::Duration};
 
-/// What the user needs of one Redis.
+/// The user's requirements for one Redis.
 #[derive(Debug, Default)]
 pub(crate) struct Limits {
     pub(crate) require: Vec<Event>,
@@ -16,8 +16,8 @@ pub(crate) struct Limits {
 }
 
 impl Limits {
-    /// What was measured, if the outage ended too late and the loss is within its limit. The load
-    /// of the run may be the cause.
+    /// Describes the outage if it was too long and the loss is within its limit. The load of the
+    /// run may be the cause of such an outage.
     pub(crate) fn long_outage(&self, survival: &Survival) -> Option<String> {
         let loses_too_much = matches!(
             self.max_loss.map(|limit| loss(survival, limit)),
@@ -32,20 +32,24 @@ impl Limits {
 
 /// How one event compares with a limit.
 enum Measured {
+    /// Nothing was measured.
     Nothing,
     Within,
-    /// By a time, which a stalled machine makes longer.
+    /// A measured time is over the limit. A stalled machine can cause this.
     TooLong(String),
-    /// Whatever the limit is.
+    /// The limit is exceeded in a way that timing cannot explain.
     Exceeded(String),
 }
 
 fn outage(survival: &Survival, limit: Duration) -> Measured {
+    if survival.stays_down() {
+        return Measured::Exceeded("Redis did not recover".into());
+    }
+    if survival.fate == Fate::Waits {
+        return Measured::Exceeded("Redis is down until its node or master returns".into());
+    }
+
     match survival.down_ms.map(Duration::from_millis) {
-        _ if survival.stays_down() => Measured::Exceeded("Redis did not recover".into()),
-        _ if survival.fate == Fate::Waits => {
-            Measured::Exceeded("Redis is down until its node or master returns".into())
-        }
         Some(down) if down > limit => {
             Measured::TooLong(format!("clients could not write for {down:?}"))
         }
@@ -55,26 +59,24 @@ fn outage(survival: &Survival, limit: Duration) -> Measured {
 }
 
 fn loss(survival: &Survival, limit: Duration) -> Measured {
-    match survival
-        .details
-        .in_flight
-        .as_ref()
-        .map(|writes| (writes.lost, Duration::from_millis(writes.lost_ms)))
-    {
-        _ if survival.loses_earlier_writes() => {
-            Measured::Exceeded("writes made before the event are lost".into())
-        }
-        Some((1.., _)) if limit.is_zero() => {
-            Measured::Exceeded("writes made during the event are lost".into())
-        }
-        Some((1.., time)) if time > limit => {
-            Measured::TooLong(format!("{time:?} of writes are lost"))
-        }
-        Some(_) => Measured::Within,
-        None => Measured::Nothing,
+    if survival.loses_earlier_writes() {
+        return Measured::Exceeded("writes made before the event are lost".into());
+    }
+    let Some(writes) = &survival.details.in_flight else { return Measured::Nothing };
+
+    let time = Duration::from_millis(writes.lost_ms);
+    if writes.lost == 0 {
+        Measured::Within
+    } else if limit.is_zero() {
+        Measured::Exceeded("writes made during the event are lost".into())
+    } else if time > limit {
+        Measured::TooLong(format!("{time:?} of writes are lost"))
+    } else {
+        Measured::Within
     }
 }
 
+/// Returns a finding if the writes survived, but that proves nothing.
 fn unproven(survival: &Survival) -> Option<Finding> {
     let doubt = survival.doubt()?;
     let text = format!(
@@ -98,89 +100,97 @@ impl Verdict {
                     .push(scenario);
             }
         }
+
         for ((system, redis), rows) in by_redis {
-            let Limits { mut require, max_outage, max_loss } = limits(&system, &redis);
-            require.retain(|event| {
-                !rows
-                    .iter()
-                    .flat_map(|row| &row.survival)
-                    .any(|survival| survival.leaves_to_its_set(*event))
-            });
-            let (mut tried, mut others): (Vec<_>, Vec<_>) =
-                rows.into_iter().partition(|scenario| {
-                    scenario.outcome.standing() != Standing::Broken
-                        && scenario.survival.as_ref().is_some_and(|row| row.fate != Fate::NotTried)
-                });
+            let mut limits = limits(&system, &redis);
+            limits.require.retain(|event| !is_left_to_set(&rows, *event));
+
+            let (mut tried, mut untried): (Vec<_>, Vec<_>) =
+                rows.into_iter().partition(|scenario| was_tried(scenario));
             for scenario in &mut tried {
-                if let Some(limit) = max_outage {
-                    scenario.check(
-                        "outage-too-long",
-                        &format!("max-outage {limit:?}"),
-                        |survival| outage(survival, limit),
-                    );
-                }
-                if let Some(limit) = max_loss {
-                    scenario.check("loss-too-large", &format!("max-loss {limit:?}"), |survival| {
-                        loss(survival, limit)
-                    });
-                }
-                if scenario
-                    .survival
-                    .as_ref()
-                    .is_some_and(|survival| require.contains(&survival.event) && survival.loses())
-                {
-                    scenario.check("required-event-failed", "require", |_| {
-                        Measured::Exceeded("acknowledged writes do not survive".into())
-                    });
-                }
-                if let Some(survival) = &mut scenario.survival {
-                    let needs_data = require.contains(&survival.event)
-                        || max_loss.is_some()
-                        || survival.must_keep_data();
-                    let unproven = unproven(survival).filter(|_| needs_data);
-                    survival.details.findings.extend(unproven);
-                }
+                scenario.check_limits(&limits);
             }
-            let was_tried = |event: Event| {
-                tried
-                    .iter()
-                    .flat_map(|scenario| &scenario.survival)
-                    .any(|survival| survival.event == event)
-            };
-            let is_elsewhere = |event: Event| {
-                self.shard.as_ref().is_some_and(|shard| shard.leaves_out(&system, &redis, event))
-            };
-            let events: Vec<Event> = require
-                .into_iter()
-                .filter(|event| !was_tried(*event) && !is_elsewhere(*event))
-                .collect();
+
+            let shard = self.shard.as_ref();
+            let mut missing = limits.require;
+            missing.retain(|event| !has_event(&tried, *event));
+            if let Some(shard) = shard {
+                missing.retain(|event| !shard.leaves_out(&system, &redis, *event));
+            }
+
             // Other shards may have all the events that can happen here.
-            let row = tried.first_mut().or(others.first_mut().filter(|_| self.shard.is_some()));
-            if let Some(survival) =
-                row.and_then(|scenario| scenario.survival.as_mut()).filter(|_| !events.is_empty())
+            let row = if tried.is_empty() && shard.is_some() {
+                untried.first_mut()
+            } else {
+                tried.first_mut()
+            };
+            if let Some(scenario) = row
+                && let Some(survival) = &mut scenario.survival
+                && !missing.is_empty()
             {
-                let names: Vec<&str> = events.iter().map(|event| event.name()).collect();
-                let text = format!(
-                    "Required of {}, but not tested: {}.",
-                    survival.name(),
-                    names.join(", ")
-                );
-                let finding = Finding {
-                    events,
-                    ..survival.finding("required-event-not-tried", Severity::Untested, text)
-                };
-                survival.details.findings.push(finding);
+                report_untried_events(survival, missing);
             }
         }
     }
 }
 
+/// Whether another Redis of the same set has the result of this event.
+fn is_left_to_set(rows: &[&mut ScenarioResult], event: Event) -> bool {
+    rows.iter().flat_map(|row| &row.survival).any(|survival| survival.leaves_to_its_set(event))
+}
+
+fn has_event(rows: &[&mut ScenarioResult], event: Event) -> bool {
+    rows.iter().flat_map(|row| &row.survival).any(|survival| survival.event == event)
+}
+
+fn was_tried(scenario: &ScenarioResult) -> bool {
+    scenario.outcome.standing() != Standing::Broken
+        && scenario.survival.as_ref().is_some_and(|survival| survival.fate != Fate::NotTried)
+}
+
+/// Adds the finding that these required events were not tested.
+fn report_untried_events(survival: &mut Survival, events: Vec<Event>) {
+    let names: Vec<&str> = events.iter().map(|event| event.name()).collect();
+    let text = format!("Required of {}, but not tested: {}.", survival.name(), names.join(", "));
+    let finding = survival.finding("required-event-not-tried", Severity::Untested, text);
+    survival.details.findings.push(Finding { events, ..finding });
+}
+
 impl ScenarioResult {
+    /// Checks the event of this scenario against each of the limits.
+    fn check_limits(&mut self, limits: &Limits) {
+        if let Some(limit) = limits.max_outage {
+            let setting = format!("max-outage {limit:?}");
+            self.check("outage-too-long", &setting, |survival| outage(survival, limit));
+        }
+        if let Some(limit) = limits.max_loss {
+            let setting = format!("max-loss {limit:?}");
+            self.check("loss-too-large", &setting, |survival| loss(survival, limit));
+        }
+
+        let Some(survival) = &self.survival else { return };
+        let is_required = limits.require.contains(&survival.event);
+        if is_required && survival.loses() {
+            self.check("required-event-failed", "require", |_| {
+                Measured::Exceeded("acknowledged writes do not survive".into())
+            });
+        }
+
+        let Some(survival) = &mut self.survival else { return };
+        let needs_data = is_required || limits.max_loss.is_some() || survival.must_keep_data();
+        if needs_data && let Some(finding) = unproven(survival) {
+            survival.details.findings.push(finding);
+        }
+    }
+
+    /// Checks one limit, and updates the outcome and the findings. `id` is the id of the finding if
+    /// the limit is exceeded, and `limit` names the limit in messages.
     fn check(&mut self, id: &str, limit: &str, measure: impl Fn(&Survival) -> Measured) {
-        let (mut findings, failed) =
-            (self.findings(), self.outcome.standing() == Standing::Violated);
+        let mut findings = self.findings();
+        let failed = self.outcome.standing() == Standing::Violated;
         let Some(survival) = &mut self.survival else { return };
         let event = survival.event;
+
         match (measure(survival), &survival.details.stalled) {
             (Measured::Within, _) => return,
             (Measured::Nothing, _) | (Measured::TooLong(_), Some(_)) if failed => return,

@@ -1,11 +1,14 @@
-//! What the general mistakes show about a system's guarantees: what turns each one red, and which
-//! mistakes none notices.
+//! The results of `mutate` for a team's own guarantees.
+//!
+//! `mutate` puts general mistakes into the manifests, one at a time. The results show which
+//! mistakes make each guarantee fail ("turn red"), and which mistakes no guarantee notices.
 
 use super::{Ending, Exit, MutantResult, Mutation, finding::Finding};
 use serde::Serialize;
 use std::collections::BTreeMap;
 
-/// How a guarantee ends under one mistake. Of its scenarios, the one that comes first here decides.
+/// The result of a guarantee under one mistake. If its scenarios differ, the variant that is
+/// declared first decides.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(tag = "outcome", rename_all = "kebab-case")]
 pub(crate) enum Reaction {
@@ -55,8 +58,8 @@ pub(crate) struct Challenged {
     pub(crate) id: String,
     pub(crate) promise: String,
     pub(crate) mistakes: Vec<Attempt>,
-    /// A mistake has changed what it checks, or it checks nothing. Only then is it a fault that it
-    /// holds under all.
+    /// A mistake changed something that the guarantee checks, or it checks nothing. Only then is it
+    /// a fault if the guarantee holds under every mistake.
     #[serde(skip)]
     pub(crate) is_touched: bool,
     /// It reads back the writes, and no general mistake makes that fail. Its checks of settings and
@@ -67,22 +70,25 @@ pub(crate) struct Challenged {
 
 impl Challenged {
     pub(crate) fn proof(&self) -> Proof {
-        let any = |wanted: fn(&Reaction) -> bool| {
-            self.mistakes.iter().any(|attempt| wanted(&attempt.reaction))
-        };
-        if !self.misses_lost_data && any(|reaction| matches!(reaction, Reaction::Violated { .. })) {
+        let is_violated =
+            self.has_reaction(|reaction| matches!(reaction, Reaction::Violated { .. }));
+        if is_violated && !self.misses_lost_data {
             Proof::TurnsRed
-        } else if any(|reaction| matches!(reaction, Reaction::Broken { .. })) {
+        } else if self.has_reaction(|reaction| matches!(reaction, Reaction::Broken { .. })) {
             Proof::Broken
-        } else if any(|reaction| *reaction == Reaction::Holds) {
+        } else if self.has_reaction(|reaction| *reaction == Reaction::Holds) {
             if self.is_touched { Proof::NeverRed } else { Proof::NotTried }
         } else {
             Proof::NotTested
         }
     }
+
+    fn has_reaction(&self, wanted: fn(&Reaction) -> bool) -> bool {
+        self.mistakes.iter().any(|attempt| wanted(&attempt.reaction))
+    }
 }
 
-/// What became of a general mistake.
+/// The result of one general mistake.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(tag = "fate", rename_all = "kebab-case")]
 pub(crate) enum MistakeFate {
@@ -120,8 +126,8 @@ pub(crate) struct MistakeResult {
     pub(crate) fate: MistakeFate,
 }
 
-/// What a run can judge. A few mistakes need not turn every guarantee red, and a few guarantees
-/// need not notice every mistake.
+/// Whether a run can judge the guarantees, the mistakes or both. A selection of mistakes need not
+/// turn every guarantee red, and a selection of guarantees need not notice every mistake.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Scope {
     #[default]
@@ -135,19 +141,19 @@ pub(crate) enum Scope {
 /// The general mistakes in the systems of the config file.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Mistakes {
-    /// The systems that were to get them, also if their baseline stopped that.
+    /// The systems that were selected for mistakes, including those whose baseline prevented it.
     pub(crate) systems: Vec<String>,
     pub(crate) guarantees: Vec<Challenged>,
     pub(crate) results: Vec<MistakeResult>,
     pub(crate) scope: Scope,
 }
 
-/// All that `mutate` has found: the baseline, the mutants of built-in systems, and the general
-/// mistakes in a team's.
+/// All results of `mutate`: the baseline, the mutants of built-in systems, and the general mistakes
+/// in a team's own systems.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct MutationRun {
     pub(crate) mutation: Mutation,
-    /// What `verify` reports for a killed mutant, by the mutant's index.
+    /// The finding that `verify` reports for a killed mutant, by the mutant's index.
     pub(crate) findings: BTreeMap<usize, Finding>,
     pub(crate) mistakes: Mistakes,
 }
@@ -160,26 +166,31 @@ impl From<&Mutation> for MutationRun {
 
 impl MutationRun {
     pub(crate) fn add_mutant(&mut self, result: MutantResult, finding: Option<Finding>) {
-        self.findings.extend(finding.map(|finding| (self.mutation.mutants.len(), finding)));
+        if let Some(finding) = finding {
+            self.findings.insert(self.mutation.mutants.len(), finding);
+        }
         self.mutation.mutants.push(result);
     }
 
+    /// Combines the exit codes and reasons of the mutants and of the general mistakes.
     pub(crate) fn exit(&self) -> Ending {
         let Self { mutation, mistakes, .. } = self;
-        let others = mutation.exit();
+        let of_mutants = mutation.exit();
         if mistakes.results.is_empty() || mutation.interrupted || !mutation.has_green_baseline() {
-            return others;
+            return of_mutants;
         }
-        let own = mistakes.exit();
+
+        let of_mistakes = mistakes.exit();
         if mutation.mutants.is_empty() {
-            return own;
+            return of_mistakes;
         }
+
         let worst = [Exit::Unusable, Exit::Survived, Exit::Undecided]
             .into_iter()
-            .find(|exit| [own.exit, others.exit].contains(exit));
+            .find(|exit| [of_mistakes.exit, of_mutants.exit].contains(exit));
         Ending {
             exit: worst.unwrap_or(Exit::Conformant),
-            reason: format!("{}; {}", others.reason, own.reason),
+            reason: format!("{}; {}", of_mutants.reason, of_mistakes.reason),
         }
     }
 }
@@ -201,8 +212,8 @@ impl Mistakes {
             self.mistakes_with(|fate| matches!(fate, MistakeFate::Broken { .. })),
         ]
         .concat();
-        let (never_red, untested) =
-            (self.guarantees_with(Proof::NeverRed), self.guarantees_with(Proof::NotTested));
+        let never_red = self.guarantees_with(Proof::NeverRed);
+        let untested = self.guarantees_with(Proof::NotTested);
         let untried = self.guarantees_with(Proof::NotTried);
         let survivors = self.mistakes_with(|fate| *fate == MistakeFate::Survived);
         let undecided = self.mistakes_with(|fate| matches!(fate, MistakeFate::Undecided { .. }));
@@ -211,6 +222,7 @@ impl Mistakes {
             .iter()
             .filter(|result| matches!(result.fate, MistakeFate::Killed { .. }))
             .count();
+
         let exit = if !broken.is_empty() {
             Exit::Unusable
         } else if !never_red.is_empty() || !survivors.is_empty() {
@@ -220,7 +232,8 @@ impl Mistakes {
         } else {
             Exit::Conformant
         };
-        let success = match (exit, self.scope) {
+
+        let summary = match (exit, self.scope) {
             (Exit::Conformant, Scope::Both) if !undecided.is_empty() => {
                 Some("every guarantee turns red, and no tested mistake goes unnoticed")
             }
@@ -234,48 +247,53 @@ impl Mistakes {
             (Exit::Undecided, _) if killed == 0 => Some("no mistake proves anything here"),
             _ => None,
         };
-        let named = |before: &str, names: &[&str], after: &str| {
-            (!names.is_empty()).then(|| format!("{before} {}{after}", names.join(", ")))
+
+        let (no_mistake_turns, no_guarantee_notices) = match self.scope {
+            Scope::Selected => ("no selected mistake turns", "no selected guarantee notices"),
+            _ => ("nothing turns", "no guarantee notices"),
         };
         let parts = [
-            success.map(str::to_owned),
-            named("the test itself failed for", &broken, ""),
-            named(
-                if self.scope == Scope::Selected {
-                    "no selected mistake turns"
-                } else {
-                    "nothing turns"
-                },
-                &never_red,
-                " red",
-            ),
-            named(
-                if self.scope == Scope::Selected {
-                    "no selected guarantee notices"
-                } else {
-                    "no guarantee notices"
-                },
-                &survivors,
-                "",
-            ),
-            named("not tried:", &untried, ""),
-            named("not tested:", &[untested, undecided].concat(), ""),
+            summary.map(str::to_owned),
+            list_between("the test itself failed for", &broken, ""),
+            list_between(no_mistake_turns, &never_red, " red"),
+            list_between(no_guarantee_notices, &survivors, ""),
+            list_between("not tried:", &untried, ""),
+            list_between("not tested:", &[untested, undecided].concat(), ""),
         ];
         Ending { exit, reason: parts.into_iter().flatten().collect::<Vec<_>>().join("; ") }
     }
 
+    /// Returns the ids of the guarantees with this proof, or none if the run cannot judge them.
     fn guarantees_with(&self, proof: Proof) -> Vec<&str> {
-        let judged = self.guarantees.iter().filter(|_| self.scope != Scope::Mistakes);
-        judged
+        if self.scope == Scope::Mistakes {
+            return Vec::new();
+        }
+        self.guarantees
+            .iter()
             .filter(|guarantee| guarantee.proof() == proof)
             .map(|guarantee| guarantee.id.as_str())
             .collect()
     }
 
+    /// Returns the names of the mistakes with a wanted fate, or none if the run cannot judge them.
     fn mistakes_with(&self, wanted: fn(&MistakeFate) -> bool) -> Vec<&str> {
-        let judged = self.results.iter().filter(|_| self.scope != Scope::Guarantees);
-        judged.filter(|result| wanted(&result.fate)).map(|result| result.mutant).collect()
+        if self.scope == Scope::Guarantees {
+            return Vec::new();
+        }
+        self.results
+            .iter()
+            .filter(|result| wanted(&result.fate))
+            .map(|result| result.mutant)
+            .collect()
     }
+}
+
+/// Lists the names between two pieces of text. `None` if there are no names.
+fn list_between(before: &str, names: &[&str], after: &str) -> Option<String> {
+    if names.is_empty() {
+        return None;
+    }
+    Some(format!("{before} {}{after}", names.join(", ")))
 }
 
 #[cfg(test)]

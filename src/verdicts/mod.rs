@@ -1,5 +1,6 @@
-//! What became of a scenario, a guarantee and a run, and which exit code that makes; it renders
-//! nothing.
+//! The results of scenarios, guarantees and runs, and the exit code that follows from them.
+//!
+//! This module holds the data and the decisions. It does not render reports.
 
 mod answer;
 mod blocked;
@@ -51,13 +52,13 @@ pub(crate) const REFUTED: &str = "refuted as written: ";
 /// The prefix of a note on how the example of a built-in system departs from its document.
 pub(crate) const DEPARTS: &str = "our example departs from the document: ";
 
-/// What became of one scenario.
+/// The result of one scenario.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "outcome", rename_all = "kebab-case")]
 pub enum Outcome {
     /// Every step held.
     Passed,
-    /// The system under test broke the guarantee: the step that saw it, and what it saw.
+    /// The system under test violated the guarantee.
     Failed {
         /// The step's text, with its keyword.
         step: String,
@@ -66,19 +67,19 @@ pub enum Outcome {
     },
     /// The target cannot do what the scenario needs.
     Unsupported {
-        /// What is missing.
+        /// The capability that the target lacks.
         capability: Capability,
         /// Why it is missing here, and how to get it.
         reason: String,
     },
     /// Left out on purpose.
     Skipped {
-        /// Who left it out, and why.
+        /// Why the scenario was left out.
         reason: String,
     },
-    /// We gave no result; never counted as passed.
+    /// The test itself failed, so there is no result. It never counts as passed.
     Broken {
-        /// The step at which we lost sight, with its keyword; empty outside steps.
+        /// The step at which the test failed, with its keyword; empty outside steps.
         step: String,
         /// The whole chain of causes.
         message: String,
@@ -104,20 +105,20 @@ pub struct ScenarioResult {
     pub place: Place,
     /// Which repetition this was, from 1.
     pub repetition: usize,
-    /// What became of it.
+    /// How the scenario ended.
     #[serde(flatten)]
     pub outcome: Outcome,
-    /// Why, where that is known as data.
+    /// The cause of the outcome, if it is known in structured form.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cause: Option<Cause>,
-    /// What its step expected and saw, in one sentence. [`ScenarioResult::title`] has one for every
+    /// One sentence on what its step expected and saw. [`ScenarioResult::title`] has one for every
     /// result.
     #[serde(default, rename = "title", skip_serializing_if = "Option::is_none")]
     pub(crate) stated_title: Option<String>,
     /// Why it did not try its guarantee. JSON has it among the findings.
     #[serde(skip)]
     pub(crate) gap: Option<Gap>,
-    /// What limits its tick, if it passed.
+    /// Its caveats, if it passed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) qualifiers: Vec<Qualifier>,
     /// How its run differed from production.
@@ -125,23 +126,23 @@ pub struct ScenarioResult {
     pub(crate) assumed: Vec<Assumption>,
     /// Each step that was begun, in order and as the scenario has it.
     pub steps: Vec<StepResult>,
-    /// What each check that passed has seen.
+    /// The value that each passing check saw.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) checks: Vec<PassedCheck>,
-    /// The index of the last one among the scenario's expanded steps.
+    /// The index of the last step that began, among the scenario's expanded steps.
     #[serde(skip)]
     pub(crate) last_step: Option<usize>,
     /// The line of the step that did not hold, then that of each definition down to the inner step.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) step_lines: Vec<Line>,
-    /// What was measured or found on the way: `RTO 412 ms`, `lost 200 of 200`; one sentence each.
+    /// Measurements and observations: `RTO 412 ms`, `lost 200 of 200`; one sentence each.
     #[serde(default)]
     pub notes: Vec<String>,
     /// The causes of a violation, as errors, and the recommendations that the manifests do not
     /// follow, as warnings.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub findings: Vec<finding::Finding>,
-    /// Where in the manifests the fields stand that the outcome speaks of.
+    /// The locations of the manifest fields that the outcome refers to.
     #[serde(default)]
     pub manifests: Vec<Place>,
     /// Fixture programs that helped to reach the verdict.
@@ -153,12 +154,12 @@ pub struct ScenarioResult {
     /// Wall time of the scenario.
     #[serde(rename = "took_ms", with = "milliseconds")]
     pub took: Duration,
-    /// Where its evidence lies.
+    /// The path of its evidence.
     pub evidence: Option<PathBuf>,
-    /// What was seen over time, where something was broken.
+    /// The timeline of the scenario, if it injected a fault.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub history: Option<Box<History>>,
-    /// What became of acknowledged writes, where that was the question.
+    /// Whether acknowledged writes survived, if the scenario tested that.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub survival: Option<Box<survival::Survival>>,
     /// Why the first attempt gave no verdict, if the scenario ran twice.
@@ -184,20 +185,20 @@ pub struct StepResult {
     pub took: Duration,
 }
 
-/// What a run came to.
+/// The result of a whole run.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Verdict {
     /// Every selected scenario, in the order of the features.
     #[serde(deserialize_with = "stored::scenarios")]
     pub scenarios: Vec<ScenarioResult>,
-    /// What the reader must know of the run as a whole: the Redis version used, containers without
+    /// Notes on the run as a whole: the Redis version used, containers without
     /// a program; one sentence each.
     #[serde(default)]
     pub remarks: Vec<String>,
     /// The run was interrupted before everything selected had been tried.
     #[serde(default)]
     pub interrupted: bool,
-    /// What no scenario reports: the findings of `check`, and crashes behind another fault.
+    /// The findings that belong to no scenario: those of `check`, and crashes behind another fault.
     #[serde(skip)]
     pub(crate) other_findings: Vec<Reported>,
     /// The guarantees that the config file left out.
@@ -217,32 +218,39 @@ impl Verdict {
     /// Whether every selected scenario and every fault of its event ran. Only then is a heading
     /// green.
     pub(crate) fn is_fully_tested(&self) -> bool {
-        self.scenarios.iter().all(|scenario| {
+        let all_scenarios_ran = self.scenarios.iter().all(|scenario| {
             matches!(scenario.outcome, Outcome::Passed | Outcome::Failed { .. })
                 && scenario.gap.is_none()
-        }) && self.events().all(|(_, event)| {
+        });
+        let all_faults_ran = self.events().all(|(_, event)| {
             event.fate != survival::Fate::NotTried && event.details.faults_left_out.is_none()
-        })
+        });
+        all_scenarios_ran && all_faults_ran
     }
 
-    /// The most scenarios that went on beside one while its outage was measured, whose load is part
-    /// of that time.
+    /// Returns the largest number of other scenarios that ran while an outage was measured. Their
+    /// load is part of the measured time.
     #[must_use]
     pub fn beside_outages(&self) -> usize {
-        let outages = self.scenarios.iter().filter_map(|scenario| {
-            Some((scenario, scenario.history.as_ref()?.outage.as_ref()?.span))
-        });
-        let beside = |(measured, outage): (&ScenarioResult, Span)| {
-            let others = self.scenarios.iter().filter(|other| !std::ptr::eq(*other, measured));
-            others
-                .filter(|other| {
-                    Span { from: other.started, until: other.started + other.took }
-                        .within(outage)
-                        .is_some()
-                })
-                .count()
-        };
-        outages.map(beside).max().unwrap_or(0)
+        let mut most = 0;
+        for scenario in &self.scenarios {
+            if let Some(history) = &scenario.history
+                && let Some(outage) = &history.outage
+            {
+                most = most.max(self.count_others_during(outage.span, scenario));
+            }
+        }
+        most
+    }
+
+    /// Counts the scenarios other than `measured` that ran at some time in `span`.
+    fn count_others_during(&self, span: Span, measured: &ScenarioResult) -> usize {
+        self.scenarios
+            .iter()
+            .filter(|other| !std::ptr::eq(*other, measured))
+            .map(|other| Span { from: other.started, until: other.started + other.took })
+            .filter(|running| running.within(span).is_some())
+            .count()
     }
 }
 

@@ -1,38 +1,41 @@
-//! What became of mutants: each must be killed by the guarantee that it breaks.
+//! The results of mutation testing.
+//!
+//! A mutant is a deliberate fault in the manifests. The guarantee that it breaks must fail, which
+//! "kills" the mutant.
 
 use super::{Verdict, milliseconds};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-/// What became of one mutant.
+/// The result of one mutant.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "fate", rename_all = "kebab-case")]
 pub enum Fate {
-    /// The guarantee's scenario failed at the step and with the message that were foreseen.
+    /// The guarantee's scenario failed at the step and with the message that were expected.
     Killed {
         /// The scenario that noticed.
         scenario: String,
         /// The step that noticed.
         step: String,
-        /// What it said.
+        /// The step's error message.
         message: String,
     },
-    /// No scenario noticed, or one failed for another reason than the foreseen one.
+    /// No scenario noticed, or one failed for another reason than the expected one.
     Survived {
-        /// What happened instead.
+        /// A description of what happened instead.
         reason: String,
     },
     /// The mutated manifests do not get as far as the guarantee; counts as survived.
     Stillborn {
-        /// Where they ended.
+        /// Where the run stopped.
         reason: String,
     },
     /// The target cannot do what the guarantee's scenarios need.
     Undecided {
-        /// What is missing.
+        /// The capability that the target lacks.
         reason: String,
     },
-    /// We gave no result.
+    /// The test itself failed, so there is no result.
     Broken {
         /// The whole chain of causes.
         message: String,
@@ -50,7 +53,7 @@ pub struct MutantResult {
     pub guarantee: String,
     /// The change in one sentence.
     pub change: String,
-    /// What became of it.
+    /// Whether the guarantee noticed it.
     #[serde(flatten)]
     pub fate: Fate,
     /// Wall time.

@@ -1,8 +1,8 @@
-//! What the manifests alone say that one Redis keeps, and who reaches it.
+//! Predicts from the manifests alone which writes a Redis keeps, and lists its clients.
 
 use serde::Serialize;
 
-/// What is left of the acknowledged writes after an event.
+/// The acknowledged writes that are left after an event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Kept {
@@ -13,6 +13,7 @@ pub(crate) enum Kept {
     Unknown,
 }
 
+/// The prediction for one Redis.
 #[derive(Debug, PartialEq, Eq, Serialize)]
 pub(crate) struct Outlook {
     /// `Deployment shop/redis`, or `service redis`.
@@ -25,6 +26,6 @@ pub(crate) struct Outlook {
     pub(crate) rollout: Kept,
     /// The workloads with an address that leads to it.
     pub(crate) clients: Vec<String>,
-    /// All this in one line, with the reasons.
+    /// The whole prediction in one line, with the reasons.
     pub(crate) text: String,
 }

@@ -1,13 +1,16 @@
-//! How reports show the records that limit the tick of a scenario.
+//! The caveats of a scenario that passed, and their wording in reports.
+//!
+//! A run records each way in which it differed from production as an [`Assumption`]. A
+//! [`Qualifier`] is the form of such a record that is shown beside the guarantee's check mark.
 
 use super::{Guarantee, Outcome, ScenarioResult, finding::Gap};
 use crate::base::assumption::{Assumption, Effect, Kind};
 use serde::{Deserialize, Serialize};
 
 /// A line names at most so many members or containers.
-const NAMED: usize = 3;
+const MAX_NAMES: usize = 3;
 
-/// One limit of a scenario that passed.
+/// One caveat of a scenario that passed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "kebab-case")]
 pub(crate) enum Qualifier {
@@ -25,7 +28,8 @@ pub(crate) enum Qualifier {
     /// A long bound on lost writes was judged by this, such as `the save rules`, and by a run that
     /// did not wait for it.
     Shortened { by: String },
-    /// Any other help. `phrase` is for the line of the guarantee, and `reason` is a whole sentence.
+    /// Any other assumption. `phrase` is for the line of the guarantee, and `reason` is a whole
+    /// sentence.
     Assumed { phrase: String, reason: String },
 }
 
@@ -33,10 +37,11 @@ impl Qualifier {
     pub(crate) fn of(record: &Assumption) -> Self {
         let subject = record.subject.clone();
         let reason = record.text.clone();
+        if record.effect == Effect::Narrows {
+            return Self::NotAsked { member: subject, reason };
+        }
+
         let phrase = match record.kind {
-            _ if record.effect == Effect::Narrows => {
-                return Self::NotAsked { member: subject, reason };
-            }
             Kind::Added => return Self::Added { what: subject },
             Kind::Caveat => subject,
             Kind::WithoutContainer => return Self::WithoutContainer { container: subject },
@@ -60,14 +65,14 @@ impl Qualifier {
         Self::Assumed { phrase, reason }
     }
 
-    /// Such as `without the container stats`.
+    /// Returns a short description, such as `without the container stats`.
     pub(crate) fn summary(&self) -> String {
         phrases([self]).concat()
     }
 }
 
 impl ScenarioResult {
-    /// Limits its tick.
+    /// Adds caveats, each once. If a member was not asked, the guarantee holds only in part.
     pub(crate) fn qualify(&mut self, qualifiers: Vec<Qualifier>) {
         for qualifier in qualifiers {
             if !self.qualifiers.contains(&qualifier) {
@@ -87,7 +92,7 @@ impl ScenarioResult {
         })
     }
 
-    /// One sentence for each help that its phrase does not explain.
+    /// One sentence for each assumption that its short description does not explain.
     pub(crate) fn helps(&self) -> impl Iterator<Item = &str> {
         self.qualifiers.iter().filter_map(|qualifier| match qualifier {
             Qualifier::Assumed { reason, .. } => Some(reason.as_str()),
@@ -103,7 +108,7 @@ impl ScenarioResult {
 
 impl Guarantee<'_> {
     /// Short phrases for the line of the guarantee, such as `without the container stats`. Empty
-    /// for a plain tick.
+    /// if there are no caveats.
     pub(crate) fn qualifiers(&self) -> Vec<String> {
         let passed = self.scenarios.iter().filter(|scenario| scenario.outcome == Outcome::Passed);
         phrases(passed.flat_map(|scenario| &scenario.qualifiers))
@@ -112,31 +117,28 @@ impl Guarantee<'_> {
 
 /// One phrase for each kind of qualifier.
 fn phrases<'q>(qualifiers: impl IntoIterator<Item = &'q Qualifier>) -> Vec<String> {
-    let (mut added, mut containers, mut members, mut is_repaired) =
-        (Vec::new(), Vec::new(), Vec::new(), false);
+    let mut added = Vec::new();
+    let mut containers = Vec::new();
+    let mut members = Vec::new();
     let mut settings = Vec::new();
     let mut others = Vec::new();
+    let mut is_repaired = false;
     let mut verb = "added";
     for qualifier in qualifiers {
-        let (names, name) = match qualifier {
-            Qualifier::Added { what } => (&mut added, what),
+        match qualifier {
+            Qualifier::Added { what } => push_unique(&mut added, what),
             Qualifier::Changed { what } => {
                 verb = "changed";
-                (&mut added, what)
+                push_unique(&mut added, what);
             }
-            Qualifier::WithoutContainer { container } => (&mut containers, container),
-            Qualifier::NotAsked { member, .. } => (&mut members, member),
-            Qualifier::Shortened { by } => (&mut settings, by),
-            Qualifier::Assumed { phrase, .. } => (&mut others, phrase),
-            Qualifier::RepairedCopy => {
-                is_repaired = true;
-                continue;
-            }
-        };
-        if !names.contains(&name.as_str()) {
-            names.push(name.as_str());
+            Qualifier::WithoutContainer { container } => push_unique(&mut containers, container),
+            Qualifier::NotAsked { member, .. } => push_unique(&mut members, member),
+            Qualifier::Shortened { by } => push_unique(&mut settings, by),
+            Qualifier::Assumed { phrase, .. } => push_unique(&mut others, phrase),
+            Qualifier::RepairedCopy => is_repaired = true,
         }
     }
+
     let plural = if containers.len() > 1 { "s" } else { "" };
     let phrases = [
         is_repaired.then(|| "on a repaired copy".to_owned()),
@@ -149,10 +151,20 @@ fn phrases<'q>(qualifiers: impl IntoIterator<Item = &'q Qualifier>) -> Vec<Strin
     phrases.into_iter().flatten().collect()
 }
 
-/// `a, b and c`, or `a, b, c and 2 more`.
+fn push_unique<'q>(names: &mut Vec<&'q str>, name: &'q str) {
+    if !names.contains(&name) {
+        names.push(name);
+    }
+}
+
+/// Joins names as `a, b and c` or `a, b, c and 2 more`. `None` if there are none.
 fn listed(names: &[&str]) -> Option<String> {
-    if names.len() > NAMED + 1 {
-        return Some(format!("{} and {} more", names[..NAMED].join(", "), names.len() - NAMED));
+    if names.len() > MAX_NAMES + 1 {
+        return Some(format!(
+            "{} and {} more",
+            names[..MAX_NAMES].join(", "),
+            names.len() - MAX_NAMES
+        ));
     }
     let (last, others) = names.split_last()?;
     Some(if others.is_empty() {

@@ -1,11 +1,12 @@
-//! What the verdict of one shard must know of the others.
+//! Records the events that other shards of a run test, so that this shard does not report them as
+//! missing.
 
 use super::survival::Event;
 use std::collections::BTreeSet;
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ShardScope {
-    /// `2/3`.
+    /// The number of this shard and the total, such as `2/3`.
     pub(crate) name: String,
     /// There are more shards than tests, and this one got none.
     pub(crate) is_empty: bool,

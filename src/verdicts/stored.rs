@@ -1,4 +1,7 @@
-//! A scenario's result in schema 1 of the JSON, which lists its gap among its findings.
+//! Reads and writes a scenario's result in version 1 of the JSON schema.
+//!
+//! That schema has no field for the gap (the reason why a guarantee was not tried), so the gap is
+//! stored as an extra finding.
 
 use super::{
     BLOCKED, Outcome, ScenarioResult,
@@ -9,15 +12,15 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 impl ScenarioResult {
     /// Moves the gap into the findings.
     pub(crate) fn into_stored(mut self) -> Self {
-        if let gap @ Some(_) = self.gap.take() {
-            let text = if gap == Some(Gap::InPart) {
+        if let Some(gap) = self.gap.take() {
+            let text = if gap == Gap::InPart {
                 Vec::from_iter(self.not_asked()).join("; ")
             } else {
                 self.first_line().to_owned()
             };
             let finding =
                 Finding::not_tested(self.guarantee.clone(), text, self.manifests.first().cloned());
-            self.findings.push(Finding { gap, ..finding });
+            self.findings.push(Finding { gap: Some(gap), ..finding });
         }
         self
     }
@@ -52,7 +55,8 @@ pub(super) fn scenarios<'de, D: Deserializer<'de>>(
 ) -> Result<Vec<ScenarioResult>, D::Error> {
     let mut scenarios = Vec::<ScenarioResult>::deserialize(stored)?;
     for scenario in &mut scenarios {
-        if matches!(&scenario.outcome, Outcome::Failed { message, .. } if message.starts_with(BLOCKED))
+        if let Outcome::Failed { message, .. } = &scenario.outcome
+            && message.starts_with(BLOCKED)
         {
             scenario.gap = Some(Gap::Blocked);
         }

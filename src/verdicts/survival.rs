@@ -1,4 +1,7 @@
-//! What becomes of a Redis' acknowledged writes at each event, and why.
+//! Records whether the acknowledged writes of a Redis survive each event, and why not.
+//!
+//! Each scenario of an event yields one [`Survival`]. For reports, these are grouped by Redis into
+//! [`Survivals`], where the worst repetition stands for its event.
 
 use super::{
     Reported, ScenarioResult, Standing, Verdict,
@@ -40,14 +43,14 @@ impl fmt::Display for Cause {
     }
 }
 
-/// What one event did to one Redis.
+/// The effect of one event on one Redis.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Survival {
     /// `StatefulSet shop/redis`; empty where the manifests have none.
     pub redis: String,
     /// The container's name.
     pub container: String,
-    /// What happened.
+    /// The event that was tested.
     pub event: Event,
     /// Redis is a service of a Compose file, and users of Docker Compose know the event by this
     /// name.
@@ -65,11 +68,11 @@ pub struct Survival {
     /// How long clients could not write, in milliseconds. Of several faults, the longest outage.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub down_ms: Option<u64>,
-    /// Why writes are gone or Redis is.
+    /// Why writes were lost or Redis is down.
     pub causes: Vec<Cause>,
     /// The fate of each pod that was tried.
     pub pods: BTreeMap<String, Fate>,
-    /// What else was measured and found.
+    /// Further measurements, and the findings.
     #[serde(flatten)]
     pub details: Details,
 }
@@ -102,7 +105,7 @@ pub struct Details {
     /// Each time that a master was replaced, or should have been.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub failovers: Vec<Failover>,
-    /// The faults of the event that were not injected, because an earlier one had no good end.
+    /// The faults of the event that were not injected, because an earlier one ended badly.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) faults_left_out: Option<String>,
     /// Whether the deployment ended with one writable master per shard and all replicas in sync.
@@ -114,22 +117,22 @@ pub struct Details {
     /// The workloads that an upgrade had to restart, because the change itself does not.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub restarted: Vec<String>,
-    /// What an event at a limit measured.
+    /// The measurements of an event that drives Redis to a limit.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub capacity: Option<Capacity>,
     /// How clients connected: `Service redis`, `the Sentinels`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub clients: Option<String>,
-    /// The tries of the applications' connections.
+    /// The attempts to connect as the applications do.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) connections: Vec<Attempt>,
-    /// What became of each application that ran.
+    /// The result of each application that ran.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) workers: Vec<WorkerResult>,
     /// The scenario tested the applications, and says nothing about the data.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) only_workers: bool,
-    /// What the Redis is used for, if that is known.
+    /// The purpose of the Redis, if it is known.
     #[serde(rename = "use", skip_serializing_if = "Option::is_none")]
     pub(crate) purpose: Option<Purpose>,
     /// Lost data is no finding for that use.
@@ -143,7 +146,7 @@ pub struct Details {
     /// Evidence that the machine stalled, so that the times are too long.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub stalled: Option<String>,
-    /// What is wrong, and why.
+    /// The problems that the event showed.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub findings: Vec<Finding>,
     /// The source lines of the findings by location, without secrets. Redacting a result fills them
@@ -184,9 +187,9 @@ impl Survival {
     /// Whether writes made before the event are lost. At an event on request, `lost` counts the
     /// others too.
     pub(crate) fn loses_earlier_writes(&self) -> bool {
-        self.fate == Fate::Loses
-            && !(self.event.is_on_request()
-                && self.lost_in_flight().is_some_and(|writes| writes.lost == self.lost))
+        let lost_only_in_flight = self.event.is_on_request()
+            && self.lost_in_flight().is_some_and(|writes| writes.lost == self.lost);
+        self.fate == Fate::Loses && !lost_only_in_flight
     }
 
     /// Whether it fails `--require`: earlier writes are gone, or more later ones than the settings
@@ -198,7 +201,8 @@ impl Survival {
 
     /// Why it does not prove that writes survive, although they did.
     pub(crate) fn doubt(&self) -> Option<Doubt> {
-        self.details.doubt.filter(|_| self.fate <= Fate::Waits && !self.loses())
+        let kept_writes = self.fate <= Fate::Waits && !self.loses();
+        if kept_writes { self.details.doubt } else { None }
     }
 
     /// Whether the config file states a use that needs its data at this event.
@@ -226,7 +230,7 @@ impl Survival {
     }
 }
 
-/// One Redis of a run with all its events; causes that several events share stand once.
+/// The results of all events on one Redis. A cause that several events share is listed once.
 #[derive(Debug, Serialize)]
 pub struct Survivals<'v> {
     /// The manifests as the user named them.
@@ -235,13 +239,13 @@ pub struct Survivals<'v> {
     pub redis: &'v str,
     /// The container's name.
     pub container: &'v str,
-    /// By event.
+    /// The result of each event.
     pub results: BTreeMap<Event, Outcome<'v>>,
-    /// What results refer to by number.
+    /// The causes of all results, which refer to them by index.
     pub causes: Vec<&'v Cause>,
 }
 
-/// What one event did, with its causes by number.
+/// The result of one event over all its repetitions.
 #[derive(Debug, Serialize)]
 pub struct Outcome<'v> {
     /// How users of Docker Compose know the event, if Redis is a service of a Compose file.
@@ -259,11 +263,11 @@ pub struct Outcome<'v> {
     /// How long clients could not write, in milliseconds. Of several faults, the longest outage.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub down_ms: Option<u64>,
-    /// Numbers in the list of causes.
+    /// Indices into [`Survivals::causes`].
     pub causes: Vec<usize>,
     /// The fate of each pod that was tried.
     pub pods: &'v BTreeMap<String, Fate>,
-    /// What else was measured, without findings and excerpts.
+    /// Further measurements, without findings and excerpts.
     #[serde(flatten)]
     pub details: Details,
     /// Indices into [`Verdict::findings`], of all repetitions.
@@ -277,15 +281,35 @@ pub struct Outcome<'v> {
 }
 
 impl Outcome<'_> {
-    /// Its findings without the warnings that have nothing to do with the event.
-    pub(crate) fn explained_by(&self, all: &[Reported]) -> Vec<usize> {
-        let explains = |finding: &Finding| {
-            finding.events.contains(&self.worst.event)
-                || finding.events.is_empty()
-                    && (finding.severity > Severity::Warning || self.worst.loses())
-                || finding.severity == Severity::Error
-        };
-        self.findings.iter().copied().filter(|&index| explains(&all[index].finding)).collect()
+    /// Returns the indices of its findings, without the warnings that have nothing to do with the
+    /// event. `reported` holds all findings of the verdict.
+    pub(crate) fn explained_by(&self, reported: &[Reported]) -> Vec<usize> {
+        let indices = self.findings.iter().copied();
+        indices.filter(|&index| self.is_relevant(&reported[index].finding)).collect()
+    }
+
+    fn is_relevant(&self, finding: &Finding) -> bool {
+        if finding.severity == Severity::Error {
+            return true;
+        }
+        if finding.events.is_empty() {
+            return finding.severity > Severity::Warning || self.worst.loses();
+        }
+        finding.events.contains(&self.worst.event)
+    }
+
+    /// Returns the fate that counts for `--require`. A broken or doubtful result counts as not
+    /// tried.
+    fn proven_fate(&self) -> Fate {
+        if self.standing == Standing::Broken {
+            Fate::NotTried
+        } else if self.worst.loses() {
+            Fate::Loses
+        } else if self.worst.doubt().is_some() {
+            Fate::NotTried
+        } else {
+            self.fate
+        }
     }
 }
 
@@ -295,7 +319,7 @@ impl Verdict {
         self.rows().filter(|(_, row)| !row.details.only_workers)
     }
 
-    /// The same with the scenarios about applications.
+    /// Like `events`, but includes the scenarios about applications.
     pub(crate) fn rows(&self) -> impl Iterator<Item = (&ScenarioResult, &Survival)> + Clone {
         self.scenarios.iter().filter_map(|scenario| Some((scenario, scenario.survival.as_deref()?)))
     }
@@ -308,7 +332,7 @@ impl Verdict {
         )
     }
 
-    /// The same, borrowing the system and the record of each scenario from `records`.
+    /// Like `survivals`, but borrows the system and the record of each scenario from `records`.
     pub(crate) fn survivals_in<'v>(
         &self,
         records: impl Iterator<Item = (&'v String, Option<&'v Survival>)>,
@@ -320,130 +344,165 @@ impl Verdict {
             .filter_map(|(scenario, (system, survival))| Some((scenario, system, survival?)));
         let (of_workers, of_events): (Vec<_>, Vec<_>) =
             rows.partition(|(_, _, survival)| survival.details.only_workers);
-        let mut all: Vec<Survivals<'v>> = Vec::new();
-        let findings = self.findings();
+
+        let mut groups: Vec<Survivals<'v>> = Vec::new();
+        let reported = self.findings();
         for (scenario, system, survival) in of_events.into_iter().chain(of_workers) {
-            let same = |known: &Survivals<'_>| {
-                (known.system, known.redis, known.container)
-                    == (system.as_str(), survival.redis.as_str(), survival.container.as_str())
-            };
-            let at = all.iter().position(same).unwrap_or_else(|| {
-                let (redis, container) = (&survival.redis, &survival.container);
-                all.push(Survivals {
-                    system,
-                    redis,
-                    container,
-                    results: BTreeMap::new(),
-                    causes: Vec::new(),
-                });
-                all.len() - 1
-            });
-            let own = self.findings_of(scenario);
-            let indices = own
-                .iter()
-                .filter_map(|finding| findings.iter().position(|known| known.is(system, finding)));
-            all[at].take(survival, scenario.outcome.standing(), indices.collect());
+            let mut indices = Vec::new();
+            for finding in self.findings_of(scenario) {
+                if let Some(index) = reported.iter().position(|known| known.is(system, &finding)) {
+                    indices.push(index);
+                }
+            }
+
+            let group = find_or_add_group(&mut groups, system, survival);
+            group.add_result(survival, scenario.outcome.standing(), indices);
         }
-        all
+        groups
     }
 
-    /// The worst fate of each of these events, with the Redis that met it; an event without a
-    /// result, or with a doubt, was not tried. What another shard tries is left to it.
+    /// Returns the worst fate of each of these events, with the name of the Redis that has it. An
+    /// event without a result, or with a doubt, counts as not tried. Results that belong to another
+    /// shard are left out.
     pub(super) fn required(&self, events: &[Event]) -> Vec<(Event, Fate, String)> {
-        let all = self.survivals();
-        let fate = |result: &Outcome<'_>| match result.fate {
-            _ if result.standing == Standing::Broken => Fate::NotTried,
-            _ if result.worst.loses() => Fate::Loses,
-            _ if result.worst.doubt().is_some() => Fate::NotTried,
-            fate => fate,
-        };
-        let worst = |&event: &Event| {
+        let groups = self.survivals();
+        let mut worst_fates = Vec::new();
+        for &event in events {
             let shard = self.shard.as_ref().filter(|shard| shard.leaves_out_any(event));
-            let own = all.iter().filter(|redis| {
-                !shard.is_some_and(|shard| shard.leaves_out(redis.system, redis.redis, event))
-            });
-            let own = own.filter(|redis| {
-                !redis.results.values().any(|result| result.worst.leaves_to_its_set(event))
-            });
-            let fates = own
-                .map(|redis| (redis.results.get(&event).map_or(Fate::NotTried, fate), redis.redis));
-            let (fate, redis) = fates
-                .max_by_key(|(fate, _)| *fate)
-                .or(shard.is_none().then_some((Fate::NotTried, "")))?;
-            Some((event, fate, redis.to_owned()))
-        };
-        events.iter().filter_map(worst).collect()
+
+            let mut fates = Vec::new();
+            for group in &groups {
+                let is_in_other_shard =
+                    shard.is_some_and(|shard| shard.leaves_out(group.system, group.redis, event));
+                let is_left_to_set =
+                    group.results.values().any(|result| result.worst.leaves_to_its_set(event));
+                if !is_in_other_shard && !is_left_to_set {
+                    let fate =
+                        group.results.get(&event).map_or(Fate::NotTried, Outcome::proven_fate);
+                    fates.push((fate, group.redis));
+                }
+            }
+
+            match fates.into_iter().max_by_key(|(fate, _)| *fate) {
+                Some((fate, redis)) => worst_fates.push((event, fate, redis.to_owned())),
+                None if shard.is_none() => worst_fates.push((event, Fate::NotTried, String::new())),
+                None => {}
+            }
+        }
+        worst_fates
+    }
+}
+
+/// Returns the group of the Redis that `survival` is about, and adds it if it is new.
+fn find_or_add_group<'g, 'v>(
+    groups: &'g mut Vec<Survivals<'v>>,
+    system: &'v str,
+    survival: &'v Survival,
+) -> &'g mut Survivals<'v> {
+    let redis = survival.redis.as_str();
+    let container = survival.container.as_str();
+    let existing = groups.iter().position(|group| {
+        group.system == system && group.redis == redis && group.container == container
+    });
+
+    let index = existing.unwrap_or(groups.len());
+    if existing.is_none() {
+        let results = BTreeMap::new();
+        groups.push(Survivals { system, redis, container, results, causes: Vec::new() });
+    }
+    &mut groups[index]
+}
+
+/// Orders the repetitions of an event from good to bad. Earlier fields weigh more.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct OutcomeRank {
+    loses: bool,
+    fate: Fate,
+    standing: Standing,
+    stays_down: bool,
+    has_doubt: bool,
+    has_faults_left_out: bool,
+    lost_in_flight: Option<usize>,
+    down_ms: Option<u64>,
+}
+
+impl OutcomeRank {
+    fn new(survival: &Survival, standing: Standing) -> Self {
+        Self {
+            loses: survival.loses(),
+            fate: survival.fate,
+            standing,
+            stays_down: survival.stays_down(),
+            has_doubt: survival.doubt().is_some(),
+            has_faults_left_out: survival.details.faults_left_out.is_some(),
+            lost_in_flight: survival.lost_in_flight().map(|writes| writes.lost),
+            down_ms: survival.down_ms,
+        }
     }
 }
 
 impl<'v> Survivals<'v> {
-    /// Of several parts or repetitions the worst one counts, with the longest outage and the
-    /// failovers of all.
-    fn take(&mut self, survival: &'v Survival, standing: Standing, mut findings: Vec<usize>) {
-        let rank = |one: &Survival, standing: Standing| {
-            (
-                one.loses(),
-                one.fate,
-                standing,
-                one.stays_down(),
-                one.doubt().is_some(),
-                one.details.faults_left_out.is_some(),
-                one.lost_in_flight().map(|writes| writes.lost),
-                one.down_ms,
-            )
-        };
-        let mut known = self.results.get_mut(&survival.event);
-        findings.extend(known.iter().flat_map(|known| &known.findings));
+    /// Adds the result of one scenario. Of several parts or repetitions of an event, the worst one
+    /// counts. It gets the longest outage, and the failovers and findings of all.
+    fn add_result(&mut self, survival: &'v Survival, standing: Standing, mut findings: Vec<usize>) {
+        let known = self.results.get_mut(&survival.event);
+        if let Some(known) = &known {
+            findings.extend(&known.findings);
+        }
         findings.sort_unstable();
         findings.dedup();
-        if let Some(known) = known.as_mut().filter(|_| survival.details.only_workers) {
-            known.findings = findings;
-            return known.details.add_workers(&survival.details.workers);
+
+        let mut failovers = survival.details.failovers.clone();
+        let mut longest_outage = survival.down_ms;
+        if let Some(known) = known {
+            if survival.details.only_workers {
+                known.findings = findings;
+                known.details.add_workers(&survival.details.workers);
+                return;
+            }
+
+            failovers = [known.details.failovers.clone(), failovers].concat();
+            longest_outage = longest_outage.max(known.down_ms);
+            if OutcomeRank::new(known.worst, known.standing) >= OutcomeRank::new(survival, standing)
+            {
+                known.findings = findings;
+                known.down_ms = known.down_ms.and(longest_outage);
+                known.details.failovers = failovers;
+                return;
+            }
         }
-        let mut failovers =
-            known.as_ref().map(|known| known.details.failovers.clone()).unwrap_or_default();
-        failovers.extend(survival.details.failovers.iter().cloned());
-        let outages = known.as_ref().and_then(|known| known.down_ms).max(survival.down_ms);
-        if let Some(known) =
-            known.filter(|known| rank(known.worst, known.standing) >= rank(survival, standing))
-        {
-            (known.findings, known.down_ms, known.details.failovers) =
-                (findings, known.down_ms.and(outages), failovers);
-            return;
-        }
-        let numbers = survival.causes.iter().map(|cause| {
-            self.causes.iter().position(|known| *known == cause).unwrap_or_else(|| {
-                self.causes.push(cause);
-                self.causes.len() - 1
-            })
-        });
-        let causes = numbers.collect();
-        let Survival { fate, acknowledged, lost, ref pods, .. } = *survival;
-        let down_ms = survival.down_ms.and(outages);
-        let (compose, reason) = (survival.compose.as_deref(), survival.reason.as_deref());
+
+        let causes = survival.causes.iter().map(|cause| self.add_cause(cause)).collect();
         let details = Details {
             findings: Vec::new(),
             excerpts: BTreeMap::new(),
             failovers,
             ..survival.details.clone()
         };
-        self.results.insert(
-            survival.event,
-            Outcome {
-                compose,
-                fate,
-                reason,
-                acknowledged,
-                lost,
-                down_ms,
-                causes,
-                pods,
-                details,
-                findings,
-                worst: survival,
-                standing,
-            },
-        );
+        let outcome = Outcome {
+            compose: survival.compose.as_deref(),
+            fate: survival.fate,
+            reason: survival.reason.as_deref(),
+            acknowledged: survival.acknowledged,
+            lost: survival.lost,
+            down_ms: survival.down_ms.and(longest_outage),
+            causes,
+            pods: &survival.pods,
+            details,
+            findings,
+            worst: survival,
+            standing,
+        };
+        self.results.insert(survival.event, outcome);
+    }
+
+    /// Adds a cause unless it is listed already. Returns its index.
+    fn add_cause(&mut self, cause: &'v Cause) -> usize {
+        if let Some(index) = self.causes.iter().position(|known| *known == cause) {
+            return index;
+        }
+        self.causes.push(cause);
+        self.causes.len() - 1
     }
 }
 
@@ -512,7 +571,7 @@ impl Survival {
 }
 
 impl Details {
-    /// Of several repetitions the worst counts.
+    /// Merges in the results of workers. For each workload, the worst repetition counts.
     pub(super) fn add_workers(&mut self, results: &[WorkerResult]) {
         for result in results {
             match self.workers.iter_mut().find(|known| known.workload == result.workload) {

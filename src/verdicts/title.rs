@@ -19,7 +19,7 @@ const FEWEST_WORDS: usize = 3;
 const FILE_TYPES: [&str; 9] = ["conf", "env", "feature", "json", "md", "sh", "tpl", "yaml", "yml"];
 
 /// A sentence may begin with a name, such as `redis-0` or `maxmemory`, which must keep its case.
-/// These words are no names.
+/// These words are never names, so they can be capitalized.
 const OPENERS: &str = "a acknowledged after all an another at both clients container database \
                        each every interrupted it its no none not nothing one only pod pods port \
                        some the there these this three timed two up waited when with without \
@@ -31,7 +31,8 @@ impl Finding {
         self.title.is_some() && self.has_id_of_words()
     }
 
-    /// Such as `section-not-found`. Any other id is a guarantee's.
+    /// Whether the id consists of words, such as `section-not-found`. Any other id is a
+    /// guarantee's.
     fn has_id_of_words(&self) -> bool {
         self.id.starts_with(|first: char| first.is_ascii_lowercase())
     }
@@ -62,7 +63,7 @@ impl Finding {
 }
 
 impl ScenarioResult {
-    /// Why it did not pass.
+    /// Returns a title that says why the scenario did not pass.
     pub(crate) fn title(&self) -> String {
         if let Some(cause) = self.causes().next() {
             return cause.title();
@@ -71,8 +72,8 @@ impl ScenarioResult {
             return title;
         }
 
-        let step = step_and_message(&self.outcome).0;
-        let (title, without_names) = match self.outcome {
+        let (step, _) = step_and_message(&self.outcome);
+        let (title, fallback) = match self.outcome {
             Outcome::Failed { .. } => return not_met(step, &self.promise, &self.guarantee),
             Outcome::Passed => return "A container does not start".into(),
             Outcome::Broken { .. } => (
@@ -84,24 +85,27 @@ impl ScenarioResult {
             }
         };
         let lacks_step = step.is_empty() && matches!(self.outcome, Outcome::Broken { .. });
-        if is_title(&title) && !lacks_step { title } else { without_names.into() }
+        if is_title(&title) && !lacks_step { title } else { fallback.into() }
     }
 }
 
 /// The fallback for a violation. It names the step if that fits, or else the guarantee.
 pub(crate) fn not_met(step: &str, promise: &str, guarantee: &str) -> String {
-    let expectations =
-        [without_keyword(step), promise].into_iter().filter(|expected| !expected.is_empty());
-    let title =
-        expectations.map(|expected| format!("Not met: {expected}")).find(|title| is_title(title));
-    title.unwrap_or_else(|| format!("Not met: a step of {guarantee}"))
+    for expected in [without_keyword(step), promise] {
+        let title = format!("Not met: {expected}");
+        if !expected.is_empty() && is_title(&title) {
+            return title;
+        }
+    }
+    format!("Not met: a step of {guarantee}")
 }
 
 fn without_keyword(step: &str) -> &str {
     step.split_once(' ').map_or(step, |(_keyword, text)| text)
 }
 
-/// A stated title is checked again, because it grows when a secret is taken out.
+/// Returns the first text that can serve as a title. A stated title is checked again, because
+/// redacting a secret can make it longer.
 fn first_title(texts: [Option<&str>; 2]) -> Option<String> {
     let text = texts.into_iter().flatten().find(|text| is_title(text))?;
     Some(capitalized(text.trim_end_matches(['.', ':'])))
@@ -117,6 +121,7 @@ pub(crate) fn is_title(text: &str) -> bool {
     fits && has_whole_quotes && is_prose
 }
 
+/// Whether the text seems to contain a reply or a line of a log.
 fn has_log(text: &str) -> bool {
     let has_long_quote =
         text.split('"').skip(1).step_by(2).any(|quote| quote.chars().count() > LONGEST_QUOTE);
@@ -125,7 +130,7 @@ fn has_log(text: &str) -> bool {
         || text.contains(|letter: char| letter.is_control() || matches!(letter, '{' | '…'))
 }
 
-/// `shop/redis` is the name of an object, and a URL that of a request.
+/// Whether the word is a file path. Object names such as `shop/redis` and URLs do not count.
 fn is_path(word: &str) -> bool {
     if word.starts_with("http://") {
         return false;

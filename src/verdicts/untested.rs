@@ -1,4 +1,4 @@
-//! Gives each Redis that cannot run its rows in the report.
+//! Adds "not tried" rows to the report for each Redis that cannot run.
 
 use super::{
     Outcome, ScenarioResult, Verdict,
@@ -8,56 +8,73 @@ use crate::{manifest::Untested, survival::events::Needs};
 use std::collections::BTreeMap;
 
 impl Verdict {
-    /// Adds a row that was not tried for each event of the system. Rows that only say that it has
-    /// no Redis go.
+    /// Adds a "not tried" row for each untested Redis and each event of the system. Removes the
+    /// rows which only say that the system has no Redis.
     pub(crate) fn add_untested(&mut self, system: &str, untested: &[Untested]) {
-        let events = self.events().filter(|(scenario, _)| scenario.system == system);
-        let mut samples: BTreeMap<_, _> = events
-            .map(|(scenario, survival)| (survival.event, (scenario.clone(), survival.clone())))
-            .collect();
-        if samples.keys().any(|event| event.spec().needs == Needs::Any) {
-            samples.retain(|event, _| event.spec().needs == Needs::Any);
+        // One existing row of each event serves as the template for the new rows.
+        let mut templates = BTreeMap::new();
+        for (scenario, survival) in self.events().filter(|(scenario, _)| scenario.system == system)
+        {
+            templates.insert(survival.event, (scenario.clone(), survival.clone()));
         }
-        for Untested { subject, place, reason, .. } in untested {
-            if samples.is_empty() {
+        if templates.keys().any(|event| event.spec().needs == Needs::Any) {
+            templates.retain(|event, _| event.spec().needs == Needs::Any);
+        }
+
+        for redis in untested {
+            if templates.is_empty() {
+                let Untested { subject, place, reason, .. } = redis;
                 self.remarks.push(format!("{place}: {subject} was not tested: {reason}"));
             }
-            let is_without_redis = |scenario: &ScenarioResult| {
-                scenario.survival.as_ref().is_some_and(|survival| survival.redis.is_empty())
-            };
-            self.scenarios.retain(|scenario| {
-                scenario.system != system
-                    || !is_without_redis(scenario)
-                    || !matches!(scenario.outcome, Outcome::Skipped { .. })
-            });
-            self.scenarios.extend(samples.values().map(|(scenario, survival)| ScenarioResult {
-                scenario: format!("{} — {subject}", survival.event.words()),
-                outcome: Outcome::Skipped { reason: reason.clone() },
-                manifests: vec![place.clone()],
-                survival: Some(Box::new(Survival {
-                    redis: subject.clone(),
-                    container: String::new(),
-                    fate: Fate::NotTried,
-                    reason: Some(reason.clone()),
-                    acknowledged: 0,
-                    lost: 0,
-                    down_ms: None,
-                    causes: Vec::new(),
-                    pods: BTreeMap::new(),
-                    details: Details::default(),
-                    ..survival.clone()
-                })),
-                cause: None,
-                steps: Vec::new(),
-                notes: Vec::new(),
-                fixtures: Vec::new(),
-                took: std::time::Duration::ZERO,
-                evidence: None,
-                history: None,
-                retried: None,
-                stated_title: None,
-                ..scenario.clone()
-            }));
+
+            self.scenarios.retain(|row| row.system != system || !is_skipped_without_redis(row));
+            for (scenario, survival) in templates.values() {
+                self.scenarios.push(not_tried_row(redis, scenario, survival));
+            }
         }
+    }
+}
+
+fn is_skipped_without_redis(scenario: &ScenarioResult) -> bool {
+    matches!(scenario.outcome, Outcome::Skipped { .. })
+        && scenario.survival.as_ref().is_some_and(|survival| survival.redis.is_empty())
+}
+
+/// Copies the row of an event for an untested Redis, without its measurements.
+fn not_tried_row(
+    redis: &Untested,
+    scenario: &ScenarioResult,
+    survival: &Survival,
+) -> ScenarioResult {
+    let Untested { subject, place, reason, .. } = redis;
+    let not_tried = Survival {
+        redis: subject.clone(),
+        container: String::new(),
+        fate: Fate::NotTried,
+        reason: Some(reason.clone()),
+        acknowledged: 0,
+        lost: 0,
+        down_ms: None,
+        causes: Vec::new(),
+        pods: BTreeMap::new(),
+        details: Details::default(),
+        ..survival.clone()
+    };
+
+    ScenarioResult {
+        scenario: format!("{} — {subject}", survival.event.words()),
+        outcome: Outcome::Skipped { reason: reason.clone() },
+        manifests: vec![place.clone()],
+        survival: Some(Box::new(not_tried)),
+        cause: None,
+        steps: Vec::new(),
+        notes: Vec::new(),
+        fixtures: Vec::new(),
+        took: std::time::Duration::ZERO,
+        evidence: None,
+        history: None,
+        retried: None,
+        stated_title: None,
+        ..scenario.clone()
     }
 }

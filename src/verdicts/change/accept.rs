@@ -1,10 +1,10 @@
-//! The entries of `accept:` that let a change pass. One function names them, for the report and for
-//! the decision.
+//! Applies the `accept:` entries of the config file to a comparison, and suggests the entries that
+//! would let a change pass. Both get their ids from one function, so that they agree.
 
 use super::{Change, Changes, Found, Turn};
 use crate::{
-    survival::Event,
-    verdicts::finding::{Basis, Finding, Severity},
+    survival::{Event, Fate},
+    verdicts::finding::{Basis, Severity},
 };
 use std::{collections::BTreeSet, path::Path};
 
@@ -14,14 +14,17 @@ const REMOVED: &str = "redis-removed";
 impl Changes {
     /// The ids that accept a result: those of its causes, or else of its guarantee or event.
     fn ids<'c>(&'c self, change: &'c Change) -> Vec<&'c str> {
-        let is_cause = |finding: &&Finding| {
-            finding.basis == Basis::Observed
+        let mut causes: Vec<&str> = Vec::new();
+        for index in &change.findings {
+            let finding = &self.findings[*index].finding;
+            let is_cause = finding.basis == Basis::Observed
                 || finding.severity > Severity::Warning
-                || finding.accepted.is_some()
-        };
-        let causes =
-            change.findings.iter().map(|index| &self.findings[*index].finding).filter(is_cause);
-        let causes: Vec<&str> = causes.map(|finding| finding.id.as_str()).collect();
+                || finding.accepted.is_some();
+            if is_cause {
+                causes.push(&finding.id);
+            }
+        }
+
         match (change.turn, change.after.or(change.before)) {
             (_, Some(Found::Standing(_))) => vec![&change.subject],
             (Turn::Gone, _) => vec![REMOVED],
@@ -33,76 +36,97 @@ impl Changes {
         }
     }
 
-    /// The entries that would let the change pass: an id, and the manifests that it is for.
+    /// Returns the entries that would let the change pass. Each is an id and the path of the
+    /// manifests that it applies to; `None` stands for all manifests.
     pub(crate) fn to_accept(&self, strict: bool) -> BTreeSet<(&str, Option<&str>)> {
         if self.error.is_some() {
             return BTreeSet::new();
         }
-        let everywhere = self.undecided.first().map(|_| NOT_TESTED);
-        let mut entries: BTreeSet<_> = everywhere.iter().map(|id| (*id, None)).collect();
-        for change in
-            self.changes.iter().filter(|change| change.turn.fails(strict) || change.turn.is_open())
-        {
-            let path = Some(change.system.as_str()).filter(|path| *path != ".");
-            entries.extend(
-                self.ids(change)
-                    .into_iter()
-                    .filter(|id| everywhere != Some(*id))
-                    .map(|id| (id, path)),
-            );
+
+        let mut entries = BTreeSet::new();
+        let has_untested_files = !self.undecided.is_empty();
+        if has_untested_files {
+            entries.insert((NOT_TESTED, None));
         }
 
-        // An entry also covers the overlays below its path.
-        let is_covered = |id: &str, path: &str| {
-            let mut above = Path::new(path).ancestors().skip(1);
-            above.any(|folder| {
-                entries.contains(&(id, folder.to_str().filter(|folder| !folder.is_empty())))
-            })
-        };
-        entries
-            .iter()
-            .copied()
-            .filter(|(id, path)| !path.is_some_and(|path| is_covered(id, path)))
-            .collect()
+        for change in &self.changes {
+            if !change.turn.fails(strict) && !change.turn.is_open() {
+                continue;
+            }
+            let path = if change.system == "." { None } else { Some(change.system.as_str()) };
+            for id in self.ids(change) {
+                let is_accepted_everywhere = has_untested_files && id == NOT_TESTED;
+                if !is_accepted_everywhere {
+                    entries.insert((id, path));
+                }
+            }
+        }
+
+        entries.iter().copied().filter(|&(id, path)| !is_covered(&entries, id, path)).collect()
     }
 
-    /// Lets everything pass whose ids all have a `reason`.
+    /// Accepts every failing or undecided result whose ids all have a reason. `reason` looks up the
+    /// user's reason for an id and a path.
     pub(crate) fn accept(&mut self, reason: impl Fn(&str, Option<&str>) -> Option<String>) {
         for index in 0..self.changes.len() {
             let change = &self.changes[index];
-            let remark = |id| {
-                Some(format!(
-                    "{id} is accepted for {}: {}",
-                    change.system,
-                    reason(id, Some(&change.system))?
-                ))
-            };
-            let remarks: Option<Vec<String>> = self.ids(change).into_iter().map(remark).collect();
-            if let Some(remarks) =
-                remarks.filter(|_| change.turn.fails(true) || change.turn.is_open())
-            {
+            let Some(remarks) = self.acceptance_remarks(change, &reason) else { continue };
+            if change.turn.fails(true) || change.turn.is_open() {
                 self.remarks.extend(remarks);
                 self.changes[index].turn = Turn::Accepted;
             }
         }
-        let Some(reason) = reason(NOT_TESTED, None) else { return };
-        let why: Vec<String> = std::mem::take(&mut self.undecided);
-        if !why.is_empty() {
-            self.remarks.push(format!("{NOT_TESTED} is accepted: {reason}"));
-            let [system, subject, what] =
-                ["the change", "untested files", "every event"].map(str::to_owned);
-            let after = Some(Found::Fate(crate::survival::Fate::NotTried));
-            self.changes.push(Change {
-                system,
-                subject,
-                what,
-                before: None,
-                after,
-                turn: Turn::Accepted,
-                why,
-                place: None,
-                findings: Vec::new(),
-            });
+
+        if let Some(reason) = reason(NOT_TESTED, None) {
+            self.accept_untested_files(&reason);
         }
     }
+
+    /// Returns a remark for each id of the result, or `None` if any of them is not accepted.
+    fn acceptance_remarks(
+        &self,
+        change: &Change,
+        reason: &impl Fn(&str, Option<&str>) -> Option<String>,
+    ) -> Option<Vec<String>> {
+        let mut remarks = Vec::new();
+        for id in self.ids(change) {
+            let reason = reason(id, Some(&change.system))?;
+            remarks.push(format!("{id} is accepted for {}: {reason}", change.system));
+        }
+        Some(remarks)
+    }
+
+    /// Turns the manifests that could not be tested into one accepted result.
+    fn accept_untested_files(&mut self, reason: &str) {
+        let why = std::mem::take(&mut self.undecided);
+        if why.is_empty() {
+            return;
+        }
+
+        self.remarks.push(format!("{NOT_TESTED} is accepted: {reason}"));
+        self.changes.push(Change {
+            system: "the change".to_owned(),
+            subject: "untested files".to_owned(),
+            what: "every event".to_owned(),
+            before: None,
+            after: Some(Found::Fate(Fate::NotTried)),
+            turn: Turn::Accepted,
+            why,
+            place: None,
+            findings: Vec::new(),
+        });
+    }
+}
+
+/// Whether a parent folder of `path` has an entry for `id`. An entry also covers the overlays below
+/// its path.
+fn is_covered(entries: &BTreeSet<(&str, Option<&str>)>, id: &str, path: Option<&str>) -> bool {
+    let Some(path) = path else { return false };
+    for parent in Path::new(path).ancestors().skip(1) {
+        let parent = parent.to_str().filter(|parent| !parent.is_empty());
+        if entries.contains(&(id, parent)) {
+            return true;
+        }
+    }
+    false
 }

@@ -1,21 +1,23 @@
-//! What a comparison did not run, could not run, or ran once for several deployments.
+//! Records the tests that a comparison did not run, could not run, or ran once for several
+//! deployments.
 
 use super::{Changes, Found, Turn};
 use crate::verdicts::ScenarioResult;
 use serde::Serialize;
 
-/// What was left of a system or a deployment when the gate ended early.
+/// The tests of a system or deployment that had not run when the gate ended early.
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct NotRun {
     pub(crate) system: String,
-    /// Those with at least one scenario that did not run.
+    /// The guarantees with at least one scenario that did not run.
     pub(crate) guarantees: Vec<String>,
-    /// As `--event` takes them.
+    /// The events that did not run, named as for `--event`.
     pub(crate) events: Vec<String>,
 }
 
 impl Changes {
-    /// A guarantee that has not run whole is neither as good as before nor better.
+    /// Records tests that did not run, and drops the good results of their guarantees: a partial
+    /// run does not show that a guarantee is as good as before.
     pub(crate) fn add_not_run(&mut self, not_run: NotRun) {
         self.changes.retain(|change| {
             let is_unfinished =
@@ -25,8 +27,8 @@ impl Changes {
         self.not_run.push(not_run);
     }
 
-    /// Leaves a guarantee undecided: this scenario of it cannot run, and the change edits what it
-    /// checks.
+    /// Marks a guarantee as undecided, because the change edits something that this scenario
+    /// checks, and the scenario cannot run.
     pub(crate) fn add_unguarded(&mut self, system: &str, result: &ScenarioResult) {
         let of_guarantee = self
             .changes
@@ -46,6 +48,7 @@ impl Changes {
         }
     }
 
+    /// Records that the deployment `follower` uses the results of `leader`.
     pub(crate) fn share_run(&mut self, leader: &str, follower: &str) {
         self.shared.entry(leader.to_owned()).or_default().push(follower.to_owned());
     }

@@ -1,4 +1,4 @@
-//! What a change does to the text of a team's Rules.
+//! Records how a change edits a team's guarantees (the Gherkin Rules) and their exemptions.
 
 use super::{Change, Changes, Found, Turn};
 use crate::{
@@ -7,15 +7,16 @@ use crate::{
 };
 use serde::Serialize;
 
+/// The difference in one Rule between the base and the change.
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct RuleEdit {
     pub(crate) system: String,
     pub(crate) id: String,
     pub(crate) promise: String,
     pub(crate) edit: EditKind,
-    /// What only the base has of it, line by line.
+    /// The lines that only the base has.
     pub(crate) before: Vec<String>,
-    /// What only the change has.
+    /// The lines that only the change has.
     pub(crate) after: Vec<String>,
 }
 
@@ -55,29 +56,30 @@ impl Change {
 impl Changes {
     /// A removed Rule leaves the change undecided, even if none of its scenarios has run.
     pub(crate) fn add_removed_rules(&mut self) {
-        for RuleEdit { system, id, promise, .. } in
-            self.rules.iter().filter(|rule| rule.edit == EditKind::Removed)
-        {
-            if !self.changes.iter().any(|change| change.system == *system && change.subject == *id)
-            {
+        for rule in self.rules.iter().filter(|rule| rule.edit == EditKind::Removed) {
+            let RuleEdit { system, id, promise, .. } = rule;
+            let has_result =
+                self.changes.iter().any(|change| change.system == *system && change.subject == *id);
+            if !has_result {
                 self.changes.push(Change::of_removed_rule(system, id, promise));
             }
         }
     }
 
-    /// Names each exemption. A new one counts as a removed Rule, and none excuses a result that got
-    /// worse.
+    /// Adds a remark for each exemption. A new exemption counts as a removed Rule. No exemption
+    /// excuses a result that got worse.
     pub(crate) fn add_exemptions(&mut self, old: &Systems, new: &Systems) {
         for exemption in &new.exemptions {
             let Exemption { system, guarantee, .. } = exemption;
-            let is_its = |change: &Change| change.system == *system && change.subject == *guarantee;
+            let is_exempted =
+                |change: &Change| change.system == *system && change.subject == *guarantee;
             self.remarks.push(exemption.to_string());
             if old.exemption(system, guarantee).is_some() {
-                self.changes.retain(|change| !is_its(change) || change.turn != Turn::AsBad);
+                self.changes.retain(|change| !is_exempted(change) || change.turn != Turn::AsBad);
                 continue;
             }
             // A worse result stays beside it, because a repetition may withdraw that.
-            self.changes.retain(|change| !is_its(change) || change.turn == Turn::Worse);
+            self.changes.retain(|change| !is_exempted(change) || change.turn == Turn::Worse);
             let removed = Change::of_removed_rule(system, guarantee, "a new exemption");
             self.changes.push(Change {
                 why: vec![exemption.to_string()],

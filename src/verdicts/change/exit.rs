@@ -4,24 +4,28 @@ use super::{Change, Changes, Found, Turn};
 use crate::verdicts::{Ending, Exit, finding::Severity, survival::Fate};
 
 impl Changes {
-    /// Those that turned out in one of these ways.
+    /// Returns the results that have one of these turns.
     pub fn turned<'c>(&'c self, turns: &'c [Turn]) -> impl Iterator<Item = &'c Change> {
         self.changes.iter().filter(|change| turns.contains(&change.turn))
     }
 
-    /// The Redis and the guarantees that turned out so, each once. An untested Redis has its first
-    /// reason.
+    /// Lists the Redis workloads and guarantees that have one of these turns, each once. An
+    /// untested Redis is followed by its first reason.
     fn subjects(&self, turns: &[Turn]) -> String {
-        let (mut names, mut texts) = (Vec::<String>::new(), Vec::<String>::new());
+        let mut names: Vec<String> = Vec::new();
+        let mut texts: Vec<String> = Vec::new();
         for change in self.turned(turns) {
             let name = self.worded(&change.system, &change.subject);
-            if !names.contains(&name) {
-                let reason = self
-                    .why_open(change)
-                    .map(|reason| format!(" ({})", self.worded(&change.system, reason)));
-                texts.push(format!("{name}{}", reason.unwrap_or_default()));
-                names.push(name);
+            if names.contains(&name) {
+                continue;
             }
+
+            let reason = match self.why_open(change) {
+                Some(reason) => format!(" ({})", self.worded(&change.system, reason)),
+                None => String::new(),
+            };
+            texts.push(format!("{name}{reason}"));
+            names.push(name);
         }
         texts.join(", ")
     }
@@ -47,50 +51,32 @@ impl Changes {
         Some(line.split_once(" was not tested: ").map_or(line, |(_, cause)| cause))
     }
 
-    /// The exit code that it makes, and why; `strict` lets nothing bad pass, whatever it was
-    /// before.
+    /// Returns the exit code and its reason. With `strict`, every bad result fails, even one that
+    /// the base has too.
     #[must_use]
     pub fn exit(&self, strict: bool) -> Ending {
         if let Some(error) = &self.error {
             return error.clone();
         }
-        let of = |turns: &[Turn]| self.subjects(turns);
-        let (worse, bad, unknown) = (of(&[Turn::Worse]), of(&Turn::BAD), of(&Turn::OPEN));
+
+        let worse = self.subjects(&[Turn::Worse]);
+        let bad = self.subjects(&Turn::BAD);
+        let mut untested = self.undecided.clone();
+        let unknown = self.subjects(&Turn::OPEN);
+        if !unknown.is_empty() {
+            untested.insert(0, unknown);
+        }
+
         let (exit, reason) = if !worse.is_empty() {
             (Exit::Violated, format!("worse than before: {worse}"))
         } else if strict && !bad.is_empty() {
             (Exit::Violated, format!("bad, and --strict lets nothing bad pass: {bad}"))
-        } else if !unknown.is_empty() || !self.undecided.is_empty() {
-            let others = self.undecided.iter().map(String::as_str);
-            let all: Vec<&str> = Some(unknown.as_str())
-                .filter(|unknown| !unknown.is_empty())
-                .into_iter()
-                .chain(others)
-                .collect();
-            (Exit::Undecided, format!("not tested: {}", all.join("; ")))
-        } else if self.changes.is_empty() && self.findings.is_empty() && !self.is_partial {
-            (Exit::Conformant, "nothing that Redis needs has changed".into())
-        } else if self.turned(&[Turn::Accepted]).next().is_some() {
-            (
-                Exit::Conformant,
-                format!("nothing got worse but what was accepted: {}", of(&[Turn::Accepted])),
-            )
-        } else if !bad.is_empty() {
-            let why = if of(&[Turn::AsBad]).is_empty() {
-                "it is new"
-            } else {
-                "the change did not cause it"
-            };
-            (
-                Exit::Conformant,
-                format!(
-                    "nothing got worse; {bad} loses writes or fails, which passes because {why} \
-                     (to fail on it, add --strict)"
-                ),
-            )
+        } else if !untested.is_empty() {
+            (Exit::Undecided, format!("not tested: {}", untested.join("; ")))
         } else {
-            (Exit::Conformant, "nothing got worse".into())
+            (Exit::Conformant, self.reason_for_passing(&bad))
         };
+
         let edited = self.edited_rules();
         if exit == Exit::Conformant && !edited.is_empty() {
             return Ending {
@@ -99,5 +85,29 @@ impl Changes {
             };
         }
         Ending { exit, reason }
+    }
+
+    /// Explains why the change passes. `bad` lists the bad results that did not get worse.
+    fn reason_for_passing(&self, bad: &str) -> String {
+        if self.changes.is_empty() && self.findings.is_empty() && !self.is_partial {
+            return "nothing that Redis needs has changed".into();
+        }
+        if self.turned(&[Turn::Accepted]).next().is_some() {
+            let accepted = self.subjects(&[Turn::Accepted]);
+            return format!("nothing got worse but what was accepted: {accepted}");
+        }
+        if bad.is_empty() {
+            return "nothing got worse".into();
+        }
+
+        let why = if self.subjects(&[Turn::AsBad]).is_empty() {
+            "it is new"
+        } else {
+            "the change did not cause it"
+        };
+        format!(
+            "nothing got worse; {bad} loses writes or fails, which passes because {why} \
+             (to fail on it, add --strict)"
+        )
     }
 }

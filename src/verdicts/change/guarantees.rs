@@ -24,12 +24,20 @@ struct Judged<'v> {
     is_replaced: bool,
 }
 
+impl Judged<'_> {
+    /// Sorts the worst scenario first. Within one turn, one that did not pass comes first, and then
+    /// one that was not blocked.
+    fn rank(&self) -> (Turn, bool, bool) {
+        (self.turn, self.result.outcome == Outcome::Passed, self.result.is_blocked())
+    }
+}
+
 impl Change {
     pub(crate) fn is_of_guarantee(&self) -> bool {
         matches!(self.after.or(self.before), Some(Found::Standing(_)))
     }
 
-    /// The id of its guarantee, or its event.
+    /// Returns the id of the guarantee, or the name of the event.
     pub(crate) fn short_name(&self) -> &str {
         if self.is_of_guarantee() { &self.subject } else { &self.what }
     }
@@ -55,37 +63,12 @@ impl Changes {
         let after = standing(runs.after, id).map(Found::Standing);
         let mut change =
             Change { before, after, ..Change::of_removed_rule(system, id, &first.promise) };
-        let worst = runs.judge(id).into_iter().min_by_key(|one| {
-            (one.turn, one.result.outcome == Outcome::Passed, one.result.is_blocked())
-        });
-        if let Some(Judged { turn, result, is_replaced }) =
-            worst.filter(|worst| after.is_some() || worst.turn == Turn::Worse)
+
+        let worst = runs.judge(id).into_iter().min_by_key(Judged::rank);
+        if let Some(worst) = worst
+            && (after.is_some() || worst.turn == Turn::Worse)
         {
-            change.turn = turn;
-            change.place = result.manifests.first().cloned();
-            if is_replaced {
-                change.after = Some(Found::Standing(result.outcome.standing()));
-            }
-            let is_blocked = result.is_blocked()
-                || runs
-                    .after
-                    .bypassed_fault()
-                    .is_some_and(|(other, _)| std::ptr::eq(other, result));
-            if is_blocked {
-                let blocker = Finding::blocker(result.first_line(), change.place.clone());
-                change.findings.push(self.take(Reported::new(blocker, system, None)));
-            }
-            if is_blocked || result.outcome != Outcome::Passed {
-                let whose = if is_replaced { "with the scenario of the base: " } else { "" };
-                let blocked = if is_blocked { BLOCKED } else { "" };
-                let place = change
-                    .place
-                    .as_ref()
-                    .map(ToString::to_string)
-                    .filter(|place| !result.first_line().contains(place.as_str()));
-                let place = place.map(|place| format!(" ({place})")).unwrap_or_default();
-                change.why.push(format!("{whose}{blocked}{}{place}", result.first_line()));
-            }
+            self.apply_worst_scenario(&mut change, &worst, runs.after);
         }
         self.changes.push(change);
 
@@ -97,11 +80,41 @@ impl Changes {
             ));
         }
     }
+
+    /// Gives `change` the turn, location and reason of the scenario that decides its guarantee.
+    fn apply_worst_scenario(&mut self, change: &mut Change, worst: &Judged<'_>, after: &Verdict) {
+        let result = worst.result;
+        change.turn = worst.turn;
+        change.place = result.manifests.first().cloned();
+        if worst.is_replaced {
+            change.after = Some(Found::Standing(result.outcome.standing()));
+        }
+
+        let is_blocked = result.is_blocked()
+            || after.bypassed_fault().is_some_and(|(other, _)| std::ptr::eq(other, result));
+        if is_blocked {
+            let blocker = Finding::blocker(result.first_line(), change.place.clone());
+            let index = self.take(Reported::new(blocker, &change.system, None));
+            change.findings.push(index);
+        }
+
+        if is_blocked || result.outcome != Outcome::Passed {
+            let whose = if worst.is_replaced { "with the scenario of the base: " } else { "" };
+            let blocked = if is_blocked { BLOCKED } else { "" };
+            let place = match change.place.as_ref().map(ToString::to_string) {
+                Some(place) if !result.first_line().contains(&place) => format!(" ({place})"),
+                _ => String::new(),
+            };
+            change.why.push(format!("{whose}{blocked}{}{place}", result.first_line()));
+        }
+    }
 }
 
 impl<'v> GuaranteeRuns<'v> {
+    /// Compares each scenario of the guarantee with its counterpart in the base.
     fn judge(&self, id: &str) -> Vec<Judged<'v>> {
-        let mut all = Vec::new();
+        let mut judged = Vec::new();
+
         let mut unmatched: Vec<&ScenarioResult> = scenarios(self.before, id);
         unmatched.retain(|old| counterpart(self.after, old).is_none());
         for result in scenarios(self.after, id) {
@@ -109,72 +122,74 @@ impl<'v> GuaranteeRuns<'v> {
                 Some(old) => turn_of_scenario(old, result),
                 None => self.turn_of_new(result, &mut unmatched),
             };
-            all.push(Judged { turn, result, is_replaced: false });
+            judged.push(Judged { turn, result, is_replaced: false });
         }
-        for result in scenarios(self.replaced, id)
-            .into_iter()
-            .filter(|result| result.outcome != Outcome::Passed)
-        {
-            let turn = match counterpart(self.before, result) {
-                None => Turn::Unknown,
-                Some(old) if old.outcome == Outcome::Passed || fails_earlier(old, result) => {
-                    turn_of_scenario(old, result)
-                }
-                // The manifests fail it in another way, which the edit may hide.
-                Some(old)
-                    if fails_alike(old, result) && old.first_line() != result.first_line() =>
-                {
-                    Turn::Unknown
-                }
-                // It did not hold in the base, which may be why it is replaced.
-                Some(_) => continue,
-            };
-            all.push(Judged { turn, result, is_replaced: true });
+
+        for result in scenarios(self.replaced, id) {
+            if let Some(turn) = self.turn_of_replaced(result) {
+                judged.push(Judged { turn, result, is_replaced: true });
+            }
         }
-        if let Some((result, _)) =
-            self.after.bypassed_fault().filter(|(result, _)| result.guarantee == id)
+
+        if let Some((result, _)) = self.after.bypassed_fault()
+            && result.guarantee == id
         {
             let was_bad = self.before.bypassed_fault().is_some()
                 || standing(self.before, id) == Some(Standing::Violated);
-            all.push(Judged {
-                turn: if was_bad { Turn::AsBad } else { self.turn_of_new_failure(id) },
-                result,
-                is_replaced: false,
-            });
+            let turn = if was_bad { Turn::AsBad } else { self.turn_of_new_failure(id) };
+            judged.push(Judged { turn, result, is_replaced: false });
         }
-        all
+        judged
     }
 
-    /// What limits the ticks of a guarantee only after the change, such as `nothing restarted`.
+    /// Judges a scenario that the change edits or removes. `None` if it does not count.
+    fn turn_of_replaced(&self, result: &ScenarioResult) -> Option<Turn> {
+        if result.outcome == Outcome::Passed {
+            return None;
+        }
+        let Some(old) = counterpart(self.before, result) else { return Some(Turn::Unknown) };
+
+        if old.outcome == Outcome::Passed || fails_earlier(old, result) {
+            Some(turn_of_scenario(old, result))
+        } else if fails_alike(old, result) && old.first_line() != result.first_line() {
+            // The manifests fail it in another way, which the edit may hide.
+            Some(Turn::Unknown)
+        } else {
+            // It did not hold in the base, which may be why it is replaced.
+            None
+        }
+    }
+
+    /// Returns the caveats that passing scenarios have only after the change, such as
+    /// `nothing restarted`.
     fn new_qualifiers(&self, id: &str) -> BTreeSet<String> {
-        let mut all = BTreeSet::new();
-        // The limits of a second attempt come from the machine.
-        for new in scenarios(self.after, id)
-            .into_iter()
-            .filter(|new| new.outcome == Outcome::Passed && new.retried.is_none())
-        {
-            let Some(old) =
-                counterpart(self.before, new).filter(|old| old.outcome == Outcome::Passed)
-            else {
+        let mut summaries = BTreeSet::new();
+        for new in scenarios(self.after, id) {
+            // The caveats of a second attempt come from the machine.
+            if new.outcome != Outcome::Passed || new.retried.is_some() {
                 continue;
-            };
+            }
+            let Some(old) = counterpart(self.before, new) else { continue };
+            if old.outcome != Outcome::Passed {
+                continue;
+            }
+
             let known: Vec<String> = old
                 .qualifiers
                 .iter()
                 .map(|qualifier| without_names(&qualifier.summary()))
                 .collect();
-            all.extend(
-                new.qualifiers
-                    .iter()
-                    .map(Qualifier::summary)
-                    .filter(|summary| !known.contains(&without_names(summary))),
-            );
+            for summary in new.qualifiers.iter().map(Qualifier::summary) {
+                if !known.contains(&without_names(&summary)) {
+                    summaries.insert(summary);
+                }
+            }
         }
-        all
+        summaries
     }
 
-    /// A scenario that the base does not have. It may be the edited form of one of the `unmatched`,
-    /// which ended in the same way.
+    /// Judges a scenario that the base does not have. If one of the `unmatched` scenarios of the
+    /// base ended in the same way, the new one counts as its edited form.
     fn turn_of_new(&self, new: &ScenarioResult, unmatched: &mut Vec<&ScenarioResult>) -> Turn {
         let id = &new.guarantee;
         let before = standing(self.before, id);
@@ -207,7 +222,7 @@ impl<'v> GuaranteeRuns<'v> {
     }
 }
 
-/// The same scenario on both versions of the manifests.
+/// Compares the results of one scenario on both versions of the manifests.
 fn turn_of_scenario(old: &ScenarioResult, new: &ScenarioResult) -> Turn {
     let was_hidden = old.is_blocked() && new.outcome.standing() == Standing::NotProven;
     if fails_earlier(old, new) {
@@ -255,14 +270,16 @@ fn scenarios<'v>(verdict: &'v Verdict, id: &str) -> Vec<&'v ScenarioResult> {
     verdict.scenarios.iter().filter(|result| result.guarantee == id).collect()
 }
 
-fn counterpart<'v>(verdict: &'v Verdict, of: &ScenarioResult) -> Option<&'v ScenarioResult> {
-    let is_it = |other: &&ScenarioResult| {
-        (&other.feature, &other.scenario, other.repetition)
-            == (&of.feature, &of.scenario, of.repetition)
-    };
-    scenarios(verdict, &of.guarantee).into_iter().find(is_it)
+/// Finds the same scenario and repetition in another verdict.
+fn counterpart<'v>(verdict: &'v Verdict, result: &ScenarioResult) -> Option<&'v ScenarioResult> {
+    scenarios(verdict, &result.guarantee).into_iter().find(|other| {
+        other.feature == result.feature
+            && other.scenario == result.scenario
+            && other.repetition == result.repetition
+    })
 }
 
+/// Returns the status of a guarantee, or `None` if the verdict does not have it.
 fn standing(verdict: &Verdict, id: &str) -> Option<Standing> {
     if verdict.bypassed_fault().is_some_and(|(result, _)| result.guarantee == id) {
         return Some(Standing::Violated);

@@ -8,33 +8,43 @@ use crate::{
 use std::collections::BTreeSet;
 
 impl Changes {
-    /// The worse results of a system that timing may have decided. `is_single` says whether a
-    /// subject has only one pod.
+    /// Returns the indices of a system's regressions that timing may have caused. `is_single` says
+    /// whether a subject has only one pod.
     pub(crate) fn possible_races(
         &self,
         system: &str,
         is_single: impl Fn(&str) -> bool,
     ) -> Vec<usize> {
-        let may_race = |change: &Change| {
-            let overlaps = change
-                .findings
-                .iter()
-                .any(|index| self.findings[*index].finding.id == rule_ids::PODS_OVERLAP);
-            let has_run = !matches!(change.after, None | Some(Found::Fate(Fate::NotTried)))
-                && !self.is_blocked(change);
-            // These events are too costly to repeat, and `Seen::turn` knows their races.
-            let is_at_a_limit = Event::from_words(&change.what).is_some_and(Event::is_on_request);
-            has_run && !is_at_a_limit && (overlaps || !is_single(&change.subject))
-        };
-        let worse = self
-            .changes
-            .iter()
-            .enumerate()
-            .filter(|(_, change)| change.system == system && change.turn == Turn::Worse);
-        worse.filter(|(_, change)| may_race(change)).map(|(index, _)| index).collect()
+        let mut indices = Vec::new();
+        for (index, change) in self.changes.iter().enumerate() {
+            let is_regression = change.system == system && change.turn == Turn::Worse;
+            if is_regression && self.may_be_race(change, &is_single) {
+                indices.push(index);
+            }
+        }
+        indices
     }
 
-    /// How the same guarantee or event turned out here; the worst if it ran several times.
+    fn may_be_race(&self, change: &Change, is_single: &impl Fn(&str) -> bool) -> bool {
+        let was_tried = !matches!(change.after, None | Some(Found::Fate(Fate::NotTried)));
+        if !was_tried || self.is_blocked(change) {
+            return false;
+        }
+
+        // These events are too costly to repeat, and the comparison allows for their races.
+        if Event::from_words(&change.what).is_some_and(Event::is_on_request) {
+            return false;
+        }
+
+        let pods_overlap = change
+            .findings
+            .iter()
+            .any(|index| self.findings[*index].finding.id == rule_ids::PODS_OVERLAP);
+        pods_overlap || !is_single(&change.subject)
+    }
+
+    /// Returns the turn of the same guarantee or event in this comparison, or the worst one if it
+    /// ran several times. `None` if it did not run.
     pub(crate) fn turn_of(&self, change: &Change) -> Option<Turn> {
         let same = self
             .changes

@@ -1,0 +1,234 @@
+//! Compares the base with the change, event by event, and judges the upgrade from one to the other.
+
+use super::{
+    Change, Changes, Found, Turn,
+    seen::{EventKey, Seen, found},
+};
+use crate::{
+    survival::{Fate, OLD_DO_NOT_RUN},
+    verdicts::{Reported, Verdict, finding::Finding, rule_ids},
+};
+use std::collections::BTreeMap;
+
+/// The Redis workloads that each version has results for.
+struct RedisNames {
+    before: Vec<String>,
+    after: Vec<String>,
+}
+
+impl RedisNames {
+    /// If each version has only one Redis, it is the same one. Gives the results of the base its
+    /// new name.
+    fn follow_rename(&self, old_results: &mut [Seen]) {
+        if let ([old_name], [new_name]) = (self.before.as_slice(), self.after.as_slice()) {
+            for old in old_results.iter_mut().filter(|old| old.key.redis == *old_name) {
+                old.key.redis.clone_from(new_name);
+            }
+        }
+    }
+
+    /// Whether `new` has an error that the same Redis has at no event of the base.
+    fn has_new_error(&self, new: &Seen, old_results: &[Seen]) -> bool {
+        let mut known_errors: Vec<&String> = Vec::new();
+        for old in old_results {
+            // An error of a Redis that is gone may have moved to one with a new name.
+            let may_be_renamed =
+                !self.after.contains(&old.key.redis) && !self.before.contains(&new.key.redis);
+            if old.key.redis == new.key.redis || may_be_renamed {
+                known_errors.extend(&old.errors);
+            }
+        }
+        new.errors.iter().any(|id| !known_errors.contains(&id))
+    }
+}
+
+fn redis_names(results: &[Seen]) -> Vec<String> {
+    let mut names: Vec<String> = results.iter().map(|result| result.key.redis.clone()).collect();
+    names.dedup();
+    names
+}
+
+impl Changes {
+    /// Compares the events and findings of two verdicts. Guarantees are left out.
+    pub(crate) fn add_events(&mut self, system: &str, before: &Verdict, after: &Verdict) {
+        let mut old_results = found(before);
+        let new_results = found(after);
+        let names =
+            RedisNames { before: redis_names(&old_results), after: redis_names(&new_results) };
+        names.follow_rename(&mut old_results);
+
+        let indices = self.take_findings(after);
+        self.note_old(&indices, before);
+        self.note_compose(system, [before, after]);
+
+        let mut unmatched: BTreeMap<&EventKey, &Seen> =
+            old_results.iter().filter(|old| !old.inapplicable).map(|old| (&old.key, old)).collect();
+        for new in new_results {
+            if !new.inapplicable {
+                let old = unmatched.remove(&new.key);
+                let turn = new.compare_with(old, names.has_new_error(&new, &old_results));
+                self.add_compared_event(system, old, new, turn, &indices);
+                continue;
+            }
+
+            // A failover that can no longer be tested stays unmatched, and counts as worse below.
+            let failed_over = unmatched.get(&new.key).is_some_and(|old| old.fails_over());
+            if !failed_over {
+                unmatched.remove(&new.key);
+                self.remarks.push(format!(
+                    "{} in {system}: {} was not tested: {}",
+                    new.key.redis,
+                    new.key.event,
+                    new.why.join("; ")
+                ));
+            }
+        }
+
+        for old in unmatched.into_values() {
+            self.add_missing_event(system, old, &names);
+        }
+    }
+
+    /// Records one compared event. `indices` maps the findings of the new verdict to those of
+    /// `self`.
+    fn add_compared_event(
+        &mut self,
+        system: &str,
+        old: Option<&Seen>,
+        new: Seen,
+        mut turn: Turn,
+        indices: &[usize],
+    ) {
+        let mut findings: Vec<usize> = new.findings.iter().map(|index| indices[*index]).collect();
+        if new.unstarted && Turn::BAD.contains(&turn) {
+            let not_tested = self.add_not_started_finding(system, &new, &findings);
+            findings.push(not_tested);
+            turn = Turn::Unknown;
+        }
+
+        let before = old.map(|old| old.found);
+        self.changes.push(new.into_change(system, before, turn, findings));
+    }
+
+    /// Records an event that only the base has a result for.
+    fn add_missing_event(&mut self, system: &str, old: &Seen, names: &RedisNames) {
+        let EventKey { redis, event, .. } = &old.key;
+        let no_longer_applies = old.optional && names.after.contains(redis);
+        if no_longer_applies && !old.fails_over() {
+            self.remarks
+                .push(format!("{redis} in {system}: the event \"{event}\" no longer applies"));
+            return;
+        }
+
+        self.changes.push(Change {
+            system: system.to_owned(),
+            subject: redis.clone(),
+            what: event.clone(),
+            before: Some(old.found),
+            after: None,
+            turn: if no_longer_applies { Turn::Worse } else { Turn::Gone },
+            why: Vec::new(),
+            place: None,
+            findings: Vec::new(),
+        });
+    }
+
+    /// Adds the results of rolling the change out. The upgrade is worse if it loses writes that a
+    /// restart of the base keeps, or has an error that the base does not have.
+    pub(crate) fn add_upgrade(&mut self, system: &str, before: &Verdict, upgrade: &Verdict) {
+        self.note_compose(system, [before, upgrade]);
+
+        let mut upgrade = upgrade.clone();
+        for scenario in upgrade.scenarios.extract_if(.., |scenario| scenario.has_no_data_to_keep())
+        {
+            if let Some(survival) = &scenario.survival {
+                let redis = &survival.redis;
+                self.remarks
+                    .push(format!("{redis} in {system} has no data to keep: {OLD_DO_NOT_RUN}"));
+            }
+        }
+
+        let old_results = found(before);
+        let indices = self.take_findings(&upgrade);
+        self.note_old(&indices, before);
+
+        let new_results = found(&upgrade);
+        let base_findings = before.findings();
+        for new in &new_results {
+            let has_new_error = upgrade_has_new_error(new, &new_results, &base_findings);
+            let turn = turn_of_upgrade(new, &old_results, has_new_error);
+
+            let has_failing_client = new.connections.values().any(|works| !works);
+            if turn == Turn::Same && old_results.is_empty() && has_failing_client {
+                self.leave_out(format!(
+                    "a client in {system} fails; run gate without --event to see whether it \
+                     worked before"
+                ));
+            }
+
+            let before = match turn {
+                Turn::Worse | Turn::Accepted => Found::Fate(Fate::Keeps),
+                _ => new.found,
+            };
+            let findings = new.findings.iter().map(|index| indices[*index]).collect();
+            self.changes.push(new.clone().into_change(system, Some(before), turn, findings));
+        }
+    }
+
+    /// Adds the finding that a Redis was not tested because it does not start, unless that finding
+    /// exists. Returns its index.
+    fn add_not_started_finding(&mut self, system: &str, result: &Seen, causes: &[usize]) -> usize {
+        let first_cause = causes.first().map(|index| &self.findings[*index]);
+        let system = first_cause.map_or(system, |cause| cause.system.as_str()).to_owned();
+        let of_compose = first_cause.is_some_and(|cause| cause.of_compose);
+
+        let text = "Redis does not start, so nothing shows what the change does to its data. \
+                    Correct the error that stops it"
+            .to_owned();
+        let finding = Finding::not_tested(result.key.redis.clone(), text, result.place.clone());
+        if let Some(index) = self.findings.iter().position(|known| known.is(&system, &finding)) {
+            return index;
+        }
+
+        self.findings.push(Reported { of_compose, ..Reported::new(finding, &system, None) });
+        self.findings.len() - 1
+    }
+}
+
+/// Whether the upgrade has an error that the base does not have, or one without a known cause.
+fn upgrade_has_new_error(new: &Seen, new_results: &[Seen], base_findings: &[Reported]) -> bool {
+    let mut known_ids: Vec<&String> = Vec::new();
+    for Reported { finding, .. } in base_findings {
+        // A finding of another Redis that is still there excuses nothing.
+        let is_about_other_redis = finding.subject != new.key.redis
+            && new_results.iter().any(|other| other.key.redis == finding.subject);
+        if !is_about_other_redis {
+            known_ids.push(&finding.id);
+        }
+    }
+    new.errors.iter().any(|id| !known_ids.contains(&id) || id == rule_ids::CAUSE_UNKNOWN)
+}
+
+/// Compares the upgrade of one Redis with a rollout of the same Redis in the base.
+fn turn_of_upgrade(new: &Seen, old_results: &[Seen], has_new_error: bool) -> Turn {
+    let old_rollouts: Vec<&Seen> = old_results
+        .iter()
+        .filter(|old| old.is_rollout() && old.key.redis == new.key.redis)
+        .collect();
+    let base_keeps_writes = old_rollouts.iter().any(|old| old.found == Found::Fate(Fate::Keeps));
+    let is_bad = new.for_use(new.found).is_bad();
+
+    if new.accepted {
+        Turn::Accepted
+    } else if has_new_error || (base_keeps_writes && is_bad) {
+        Turn::Worse
+    } else if new.found.rank().is_none() || new.untested {
+        Turn::Unknown
+    } else if is_bad || !new.errors.is_empty() {
+        Turn::AsBad
+    } else if new.has_new_doubt(old_rollouts.first().copied()) {
+        Turn::Unknown
+    } else {
+        Turn::Same
+    }
+}
