@@ -1,5 +1,5 @@
-//! What the engine may know of a built-in system. The command line passes it the list from
-//! `src/systems/`.
+//! Describes a built-in system to the engine. The command line passes the engine the list of these
+//! descriptions from `src/systems/`.
 
 use crate::{
     manifest::{ManifestSet, ObjectKey, Roles},
@@ -13,13 +13,13 @@ use std::fmt;
 /// A heading in the list of steps, and the steps, files or folders below it.
 pub(crate) type Topic = (&'static str, &'static [&'static str]);
 /// Chooses workloads of a manifest set.
-type Workloads = fn(&ManifestSet, &Roles) -> Vec<ObjectKey>;
+type WorkloadSelector = fn(&ManifestSet, &Roles) -> Vec<ObjectKey>;
 
 /// A system that comes with the program.
 pub(crate) struct BuiltIn {
     /// Its folder in `features/`, `k8s/` and `src/systems/`.
     pub(crate) name: &'static str,
-    /// What the ids of its guarantees begin with.
+    /// The prefix of the ids of its guarantees.
     pub(crate) id_prefix: &'static str,
     /// The kustomization that its document applies.
     pub(crate) entry: &'static str,
@@ -35,22 +35,23 @@ pub(crate) struct BuiltIn {
     pub(crate) generic_mutants: GenericMutants,
     /// The guarantees that `demo --tour` shows, each with a title.
     pub(crate) tour: &'static [(&'static str, &'static str)],
-    /// Workloads that belong to the system even if their manifests do not mention Redis.
-    pub(crate) related: Workloads,
-    /// Workloads that are applied without pods, until one of its steps starts them.
-    pub(crate) started_on_demand: Workloads,
+    /// WorkloadSelector that belong to the system even if their manifests do not mention Redis.
+    pub(crate) related: WorkloadSelector,
+    /// WorkloadSelector that are applied without pods, until one of its steps starts them.
+    pub(crate) started_on_demand: WorkloadSelector,
     /// The Service ports of applications that find Redis without being configured for it.
     pub(crate) client_ports: &'static [u64],
     pub(crate) client_metrics: Option<ClientMetrics>,
 }
 
+/// A selection of the mutants of the generic features.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum GenericMutants {
     None,
     All,
-    /// Leaves out those of the events that any Redis has.
+    /// Leaves out the mutants for the events that apply to any Redis.
     OfFailoverAndUses,
-    /// Only those of workers. This example server is the worker.
+    /// Only the mutants for workers. The example server with this name is the worker.
     OfWorker(&'static str),
 }
 
@@ -58,7 +59,7 @@ pub(crate) enum GenericMutants {
 pub(crate) struct ClientMetrics {
     /// The `job` label of its series.
     pub(crate) job: &'static str,
-    /// What all its metrics begin with.
+    /// The prefix of the names of all its metrics.
     pub(crate) prefix: &'static str,
     pub(crate) hit_rate: &'static str,
     pub(crate) hits: &'static str,
@@ -101,6 +102,7 @@ impl BuiltIn {
         }
     }
 
+    /// The name of the example server that generic mutants use as the worker, if there is one.
     pub(crate) fn worker(&self) -> Option<&'static str> {
         if let GenericMutants::OfWorker(name) = self.generic_mutants { Some(name) } else { None }
     }

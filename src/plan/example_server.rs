@@ -1,8 +1,8 @@
 //! Runs an example server: this program, started under another name in the place of an
 //! application's image.
 //!
-//! They are small and correct, so that everyone can try what a document promises of such servers.
-//! Their settings make them wrong on purpose.
+//! The servers are small and correct, so that the guarantees about such applications can be tested
+//! without their images. Their settings can introduce faults on purpose.
 
 use anyhow::Context as _;
 use futures::future::LocalBoxFuture;
@@ -20,7 +20,7 @@ pub(crate) struct ExampleServer {
     pub(crate) name: &'static str,
     /// This program becomes the server when it is started under this name.
     pub(crate) program: &'static str,
-    /// The image's repository. What a `*` matches is the server's argument.
+    /// The image's repository. The text that a `*` matches is the server's argument.
     pub(crate) repository: &'static str,
     /// Whether it replaces the image of any registry and tag. Otherwise only `REPOSITORY:1.0` is
     /// never pulled.
@@ -40,39 +40,40 @@ impl ExampleServer {
     }
 }
 
-/// Plays the server that the program was started as, if it was started as one.
+/// Runs the server under whose name this program was started, and returns its exit code. `None` if
+/// the program was not started as a server.
 pub(crate) fn played(
     mut servers: impl Iterator<Item = &'static ExampleServer>,
 ) -> Option<ExitCode> {
-    let called = env::args_os().next()?;
-    let name = Path::new(&called).file_name()?.to_str()?;
+    let program = env::args_os().next()?;
+    let name = Path::new(&program).file_name()?.to_str()?;
     let server = servers.find(|server| server.program == name)?;
-    let ended = play((server.serve)(
-        env::args_os().skip(1).map(|argument| argument.to_string_lossy().into_owned()).collect(),
-    ));
-    Some(ended.map_or_else(
-        |error| {
+
+    let arguments =
+        env::args_os().skip(1).map(|argument| argument.to_string_lossy().into_owned()).collect();
+    match run_until_terminated((server.serve)(arguments)) {
+        Ok(()) => Some(ExitCode::SUCCESS),
+        Err(error) => {
             eprintln!("{name}: {}", causes(&error));
-            ExitCode::FAILURE
-        },
-        |()| ExitCode::SUCCESS,
-    ))
+            Some(ExitCode::FAILURE)
+        }
+    }
 }
 
-/// Runs a server until it ends or is asked to.
-fn play(server: impl Future<Output = anyhow::Result<()>>) -> anyhow::Result<()> {
+/// Runs a server until it ends or the process gets SIGTERM.
+fn run_until_terminated(server: impl Future<Output = anyhow::Result<()>>) -> anyhow::Result<()> {
     Runtime::new()?.block_on(async {
-        // As the first process of a container it gets no default action for SIGTERM: it must ask
-        // for one.
+        // The first process of a container has no default action for SIGTERM, so it needs a
+        // handler.
         let mut terminate = signal(SignalKind::terminate())?;
         tokio::select! {
-            ended = server => ended,
+            result = server => result,
             _ = terminate.recv() => Ok(()),
         }
     })
 }
 
-/// Answers at a port of every address.
+/// Serves the routes over HTTP on this port of all IPv4 addresses.
 pub(crate) async fn answer(port: u16, routes: axum::Router) -> anyhow::Result<()> {
     let listener = TcpListener::bind((Ipv4Addr::UNSPECIFIED, port))
         .await
@@ -80,14 +81,14 @@ pub(crate) async fn answer(port: u16, routes: axum::Router) -> anyhow::Result<()
     axum::serve(listener, routes).await.context("the server ended")
 }
 
-/// Ticks this often, and after a late tick no sooner than usual.
-pub(crate) fn every(time: Duration) -> Interval {
-    let mut ticks = interval(time);
+/// Returns a timer that ticks once per `period`, and does not catch up after a late tick.
+pub(crate) fn every(period: Duration) -> Interval {
+    let mut ticks = interval(period);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     ticks
 }
 
-/// A variable of the environment.
+/// Returns an environment variable, or `default` if it is not set.
 pub(crate) fn variable(name: &str, default: &str) -> String {
     env::var(name).unwrap_or_else(|_| default.to_owned())
 }

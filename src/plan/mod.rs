@@ -1,5 +1,5 @@
-//! What is to be tested: features with their guarantees, mutants, and what a built-in system
-//! consists of. It runs no scenario.
+//! Describes the tests: features with their guarantees, mutants, and built-in systems. This module
+//! runs no scenario.
 
 pub(crate) mod built_in;
 pub(crate) mod example_server;

@@ -1,5 +1,6 @@
-//! Small typed changes to rendered objects, found by role; each says whether it found something to
-//! change.
+//! Small edits to rendered objects, from which mutants are built.
+//!
+//! An edit that returns a `bool` returns `false` if it found nothing to change.
 
 use crate::manifest::{
     ManifestSet, Roles, Workload, json, pointer,
@@ -10,9 +11,12 @@ use serde_json::{Value, json};
 /// Settings of Redis, each with its value.
 pub(crate) type Settings = &'static [(&'static str, &'static str)];
 
-/// What a master without replicas needs.
+/// Lets a master without replicas accept writes.
 pub(crate) const SINGLE: Settings = &[("min-replicas-to-write", "0")];
-/// A replica would otherwise keep the file of its first sync, and load it at its next start.
+/// Turns persistence off.
+///
+/// Without `rdb-del-sync-files`, a replica would keep the file of its first sync, and load it at
+/// its next start.
 pub(crate) const NO_PERSISTENCE: Settings =
     &[("save", ""), ("appendonly", "no"), ("rdb-del-sync-files", "yes")];
 
@@ -28,8 +32,9 @@ pub(crate) fn object<'set>(
         .find(|json| json["kind"] == kind && json["metadata"]["name"] == name)
 }
 
-/// Replaces a part of a file in the ConfigMap whose name begins so: kustomize adds a hash of the
-/// content. `false` where it is not in it.
+/// Replaces text in the file `name` of a ConfigMap; `false` if the file does not contain the text.
+///
+/// `config_map` is a prefix of the name, because kustomize appends a hash of the content.
 pub(crate) fn file(
     set: &mut ManifestSet,
     config_map: &str,
@@ -37,15 +42,17 @@ pub(crate) fn file(
     from: &str,
     to: &str,
 ) -> bool {
-    let named = |json: &&mut Value| {
-        json["kind"] == "ConfigMap"
-            && json["metadata"]["name"].as_str().is_some_and(|name| name.starts_with(config_map))
-    };
-    let found = set.objects.iter_mut().map(|object| &mut object.json).find(named);
-    text(found, &format!("/data/{name}"), from, to)
+    let mut objects = set.objects.iter_mut().map(|object| &mut object.json);
+    let object = objects.find(|json| is_config_map_with_prefix(json, config_map));
+    text(object, &format!("/data/{name}"), from, to)
 }
 
-/// Takes an object out.
+fn is_config_map_with_prefix(object: &Value, prefix: &str) -> bool {
+    object["kind"] == "ConfigMap"
+        && object["metadata"]["name"].as_str().is_some_and(|name| name.starts_with(prefix))
+}
+
+/// Removes the objects of this kind and name.
 pub(crate) fn without(set: &mut ManifestSet, kind: &str, name: &str) -> bool {
     let before = set.objects.len();
     set.objects
@@ -53,28 +60,26 @@ pub(crate) fn without(set: &mut ManifestSet, kind: &str, name: &str) -> bool {
     set.objects.len() < before
 }
 
-/// Adds an object where no file has one.
+/// Adds an object that is in no file.
 pub(crate) fn with(set: &mut ManifestSet, json: Value) -> bool {
     set.add(json);
     true
 }
 
-/// Sets a field, which may be new; `false` where its parent is missing or nothing would change.
+/// Sets a field, which may be new; `false` if its parent is missing or nothing would change.
 pub(crate) fn set(value: Option<&mut Value>, pointer: &str, to: Value) -> bool {
-    let has_parent = |value: &&mut Value| {
-        pointer::parent(pointer)
-            .and_then(|parent| value.pointer(parent))
-            .is_some_and(Value::is_object)
-    };
-    value.filter(has_parent).is_some_and(|value| pointer::set(value, pointer, to))
+    let Some(value) = value else { return false };
+    let parent = pointer::parent(pointer).and_then(|parent| value.pointer(parent));
+    parent.is_some_and(Value::is_object) && pointer::set(value, pointer, to)
 }
 
-/// Appends to a list; `false` where there is none.
+/// Appends to a list; `false` if there is none.
 pub(crate) fn push(value: Option<&mut Value>, pointer: &str, item: Value) -> bool {
-    value
-        .and_then(|value| value.pointer_mut(pointer)?.as_array_mut())
-        .map(|list| list.push(item))
-        .is_some()
+    let Some(Value::Array(list)) = value.and_then(|value| value.pointer_mut(pointer)) else {
+        return false;
+    };
+    list.push(item);
+    true
 }
 
 /// Gives the first container of a Deployment one more variable.
@@ -91,13 +96,15 @@ pub(crate) fn add_variable(
     )
 }
 
-/// Replaces a part of a field's text; `false` where it is not in it.
+/// Replaces a part of a field's text; `false` if that changes nothing.
 pub(crate) fn text(value: Option<&mut Value>, pointer: &str, from: &str, to: &str) -> bool {
     let Some(Value::String(text)) = value.and_then(|value| value.pointer_mut(pointer)) else {
         return false;
     };
-    let changed = text.replace(from, to);
-    std::mem::replace(text, changed) != *text
+    let replaced = text.replace(from, to);
+    let is_changed = replaced != *text;
+    *text = replaced;
+    is_changed
 }
 
 /// Removes a field.
@@ -107,22 +114,22 @@ pub(crate) fn remove(value: Option<&mut Value>, pointer: &str) -> bool {
 
 /// The workload whose first container is Redis.
 pub(crate) fn redis_workload(set: &mut ManifestSet) -> Option<&mut Value> {
-    set.objects.iter_mut().map(|object| &mut object.json).find(|json| {
-        json.pointer("/spec/template/spec/containers/0/image").and_then(Value::as_str).is_some_and(
-            |image| {
-                let name = image.rsplit('/').next().unwrap_or(image);
-                name.split([':', '@']).next() == Some("redis")
-            },
-        )
-    })
+    set.objects.iter_mut().map(|object| &mut object.json).find(|json| runs_redis_first(json))
 }
 
-/// Where the Redis container stands in its workload.
+fn runs_redis_first(workload: &Value) -> bool {
+    let image = workload.pointer("/spec/template/spec/containers/0/image").and_then(Value::as_str);
+    let Some(image) = image else { return false };
+    let name_and_version = image.rsplit('/').next().unwrap_or(image);
+    name_and_version.split([':', '@']).next() == Some("redis")
+}
+
+/// The JSON pointer to the Redis container in its workload.
 pub(crate) const CONTAINER: &str = "/spec/template/spec/containers/0";
 
 /// Sets a field of the Redis container.
-pub(crate) fn set_in_redis(set_: &mut ManifestSet, pointer: &str, to: Value) -> bool {
-    set(redis_workload(set_), &format!("{CONTAINER}{pointer}"), to)
+pub(crate) fn set_in_redis(manifests: &mut ManifestSet, pointer: &str, to: Value) -> bool {
+    set(redis_workload(manifests), &format!("{CONTAINER}{pointer}"), to)
 }
 
 /// Removes a field of the Redis container.
@@ -130,12 +137,12 @@ pub(crate) fn remove_in_redis(set: &mut ManifestSet, pointer: &str) -> bool {
     remove(redis_workload(set), &format!("{CONTAINER}{pointer}"))
 }
 
-/// Redis' arguments.
+/// The `args` of the Redis container.
 fn arguments(set: &mut ManifestSet) -> Option<&mut Vec<Value>> {
     redis_workload(set)?.pointer_mut(&format!("{CONTAINER}/args"))?.as_array_mut()
 }
 
-/// Replaces an option and its value by others; none is taken out.
+/// Replaces an option and its value by the words in `by`. An empty `by` removes the option.
 pub(crate) fn option(set: &mut ManifestSet, name: &str, by: &[&str]) -> bool {
     let Some(arguments) = arguments(set) else { return false };
     let Some(at) = arguments.iter().position(|argument| argument == name) else { return false };
@@ -158,10 +165,12 @@ pub(crate) fn configure(
     id: &ContainerId,
     settings: &[(&str, &str)],
 ) -> bool {
+    for (name, value) in settings {
+        if set.add_options(id, Runs::Redis, &[&format!("--{name}"), value]).is_none() {
+            return false;
+        }
+    }
     !settings.is_empty()
-        && settings.iter().all(|(name, value)| {
-            set.add_options(id, Runs::Redis, &[&format!("--{name}"), value]).is_some()
-        })
 }
 
 /// Adds an entry to a list such as `env` or `volumes`, replacing one of the same name.
@@ -197,12 +206,16 @@ pub(crate) fn data_on_empty_dir(set: &mut ManifestSet, redis: &Redis) -> bool {
     else {
         return false;
     };
+
     let name = json::text(&object.json, &format!("{}/name", redis.data.mount)).to_owned();
     if let Some(Value::Array(templates)) = object.json.pointer_mut("/spec/volumeClaimTemplates") {
         templates.retain(|template| template["metadata"]["name"] != name);
     }
-    let pod = Workload::of(object).map(|workload| workload.pod_spec());
-    let Some(pod) = pod.and_then(|pod| object.json.pointer_mut(&pod)) else { return false };
+
+    let pod_pointer = Workload::of(object).map(|workload| workload.pod_spec());
+    let Some(pod) = pod_pointer.and_then(|pointer| object.json.pointer_mut(&pointer)) else {
+        return false;
+    };
     if !matches!(redis.data.volume, Volume::EmptyDir { .. }) {
         put(&mut pod["volumes"], json!({ "name": name, "emptyDir": {} }));
     }
@@ -211,10 +224,7 @@ pub(crate) fn data_on_empty_dir(set: &mut ManifestSet, redis: &Redis) -> bool {
 
 /// Redis keeps its data in an emptyDir instead of a claim.
 pub(crate) fn claim_becomes_empty_dir(set: &mut ManifestSet) -> bool {
-    let has_claim = |redis: &&Redis| matches!(redis.data.volume, Volume::Claim { .. });
-    Roles::of(set)
-        .redis
-        .first()
-        .filter(has_claim)
-        .is_some_and(|redis| data_on_empty_dir(set, redis))
+    let roles = Roles::of(set);
+    let Some(redis) = roles.redis.first() else { return false };
+    matches!(redis.data.volume, Volume::Claim { .. }) && data_on_empty_dir(set, redis)
 }

@@ -1,5 +1,7 @@
-//! Mutants of the generic features, tried on the manifests of `mcp`; those of failover and of
-//! eviction in a cache on `aikernel`.
+//! The mutants of the generic features.
+//!
+//! Most are tried on the manifests of `mcp`. Those about failover and about eviction in a cache are
+//! tried on `aikernel`.
 
 use super::{
     Change, Killer, Mutant,
@@ -10,13 +12,13 @@ use super::{
 };
 use serde_json::json;
 
-/// All of them.
+/// One mutant for each generic guarantee, in the order of the ids.
 pub(crate) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "claim-beside-the-data",
         guarantee: "GEN-1",
         what: "--dir /tmp: the claim holds nothing",
-        change: Change::Objects(|all| more_options(all, &["--dir", "/tmp"])),
+        change: Change::Objects(|manifests| more_options(manifests, &["--dir", "/tmp"])),
         killer: Killer {
             step: "is kept as far as the manifests promise",
             message: "first: lost in database",
@@ -26,9 +28,9 @@ pub(crate) const MUTANTS: &[Mutant] = &[
         name: "data-beside-the-claim",
         guarantee: "GEN-2",
         what: "the claim is mounted at /elsewhere",
-        change: Change::Objects(|all| {
+        change: Change::Objects(|manifests| {
             set(
-                redis_workload(all),
+                redis_workload(manifests),
                 &format!("{CONTAINER}/volumeMounts/0/mountPath"),
                 json!("/elsewhere"),
             )
@@ -42,9 +44,9 @@ pub(crate) const MUTANTS: &[Mutant] = &[
         name: "claim-under-the-data",
         guarantee: "GEN-3",
         what: "the claim is mounted at /data/claim, a folder below the data directory",
-        change: Change::Objects(|all| {
+        change: Change::Objects(|manifests| {
             set(
-                redis_workload(all),
+                redis_workload(manifests),
                 &format!("{CONTAINER}/volumeMounts/0/mountPath"),
                 json!("/data/claim"),
             )
@@ -58,7 +60,7 @@ pub(crate) const MUTANTS: &[Mutant] = &[
         name: "data-of-the-container",
         guarantee: "GEN-4",
         what: "--dir /var/tmp: each new pod begins with an empty folder",
-        change: Change::Objects(|all| more_options(all, &["--dir", "/var/tmp"])),
+        change: Change::Objects(|manifests| more_options(manifests, &["--dir", "/var/tmp"])),
         killer: Killer {
             step: "is kept as far as the manifests promise",
             message: "first: lost in database",
@@ -68,9 +70,9 @@ pub(crate) const MUTANTS: &[Mutant] = &[
         name: "claim-of-another-folder",
         guarantee: "GEN-5",
         what: "the claim is mounted at /srv",
-        change: Change::Objects(|all| {
+        change: Change::Objects(|manifests| {
             set(
-                redis_workload(all),
+                redis_workload(manifests),
                 &format!("{CONTAINER}/volumeMounts/0/mountPath"),
                 json!("/srv"),
             )
@@ -84,12 +86,12 @@ pub(crate) const MUTANTS: &[Mutant] = &[
         name: "quorum-above-the-sentinels",
         guarantee: "GEN-6",
         what: "a quorum of 4 among three Sentinels, and no probe that notices",
-        change: Change::Objects(|all| {
+        change: Change::Objects(|manifests| {
             set(
-                redis_workload(all),
+                redis_workload(manifests),
                 "/spec/template/spec/containers/1/env",
                 json!([{ "name": "QUORUM", "value": "4" }]),
-            ) && remove(redis_workload(all), "/spec/template/spec/containers/1/startupProbe")
+            ) && remove(redis_workload(manifests), "/spec/template/spec/containers/1/startupProbe")
         }),
         killer: Killer {
             step: "is kept as far as the manifests promise",
@@ -100,8 +102,14 @@ pub(crate) const MUTANTS: &[Mutant] = &[
         name: "no-promotable-replica",
         guarantee: "GEN-7",
         what: "replica-priority 0: no replica may take over",
-        change: Change::Objects(|all| {
-            file(all, "redis-config", "redis.conf", "dir /data", "dir /data\nreplica-priority 0")
+        change: Change::Objects(|manifests| {
+            file(
+                manifests,
+                "redis-config",
+                "redis.conf",
+                "dir /data",
+                "dir /data\nreplica-priority 0",
+            )
         }),
         killer: Killer {
             step: "is kept as far as the manifests promise",
@@ -114,9 +122,9 @@ pub(crate) const MUTANTS: &[Mutant] = &[
         what: "the start script deletes the data files: the data lives only as long as one pod \
                does",
         // The pause lets the old master end before it can hand over to a new pod.
-        change: Change::Objects(|all| {
+        change: Change::Objects(|manifests| {
             file(
-                all,
+                manifests,
                 "redis-scripts",
                 "start-redis",
                 "umask 077",
@@ -132,8 +140,12 @@ pub(crate) const MUTANTS: &[Mutant] = &[
         name: "new-folder-on-the-claim",
         guarantee: "GEN-9",
         what: "the claim gets a subPath: every restart keeps the data, and this change does not",
-        change: Change::Objects(|all| {
-            set(redis_workload(all), &format!("{CONTAINER}/volumeMounts/0/subPath"), json!("redis"))
+        change: Change::Objects(|manifests| {
+            set(
+                redis_workload(manifests),
+                &format!("{CONTAINER}/volumeMounts/0/subPath"),
+                json!("redis"),
+            )
         }),
         killer: Killer {
             step: "is kept as far as the manifests promise",
@@ -144,8 +156,8 @@ pub(crate) const MUTANTS: &[Mutant] = &[
         name: "claim-above-no-data",
         guarantee: "GEN-10",
         what: "the claim is mounted at /mnt: what Redis syncs is on no volume",
-        change: Change::Objects(|all| {
-            set_in_redis(all, "/volumeMounts/0/mountPath", json!("/mnt"))
+        change: Change::Objects(|manifests| {
+            set_in_redis(manifests, "/volumeMounts/0/mountPath", json!("/mnt"))
         }),
         killer: Killer {
             step: "is kept as far as the manifests promise",
@@ -156,10 +168,10 @@ pub(crate) const MUTANTS: &[Mutant] = &[
         name: "limit-below-maxmemory",
         guarantee: "GEN-11",
         what: "a memory limit of half of maxmemory",
-        change: Change::Objects(|all| {
+        change: Change::Objects(|manifests| {
             // The API server refuses a request above the limit.
-            set_in_redis(all, "/resources/requests/memory", json!("256Mi"));
-            set_in_redis(all, "/resources/limits/memory", json!("256Mi"))
+            set_in_redis(manifests, "/resources/requests/memory", json!("256Mi"));
+            set_in_redis(manifests, "/resources/limits/memory", json!("256Mi"))
         }),
         killer: Killer { step: "is kept as far as the manifests promise", message: "OOM-killed" },
     },
@@ -167,9 +179,9 @@ pub(crate) const MUTANTS: &[Mutant] = &[
         name: "claim-below-maxmemory",
         guarantee: "GEN-12",
         what: "a claim of 32Mi for 512mb of data",
-        change: Change::Objects(|all| {
+        change: Change::Objects(|manifests| {
             set(
-                object(all, "PersistentVolumeClaim", "redis-data-pvc"),
+                object(manifests, "PersistentVolumeClaim", "redis-data-pvc"),
                 "/spec/resources/requests/storage",
                 json!("32Mi"),
             )
@@ -183,10 +195,10 @@ pub(crate) const MUTANTS: &[Mutant] = &[
         name: "no-time-for-the-snapshot",
         guarantee: "GEN-13",
         what: "only snapshots, and one second for the last one",
-        change: Change::Objects(|all| {
-            text(redis_workload(all), &format!("{CONTAINER}/args/2"), "yes", "no")
+        change: Change::Objects(|manifests| {
+            text(redis_workload(manifests), &format!("{CONTAINER}/args/2"), "yes", "no")
                 && set(
-                    redis_workload(all),
+                    redis_workload(manifests),
                     "/spec/template/spec/terminationGracePeriodSeconds",
                     json!(1),
                 )
@@ -200,12 +212,17 @@ pub(crate) const MUTANTS: &[Mutant] = &[
         name: "restore-of-a-snapshot",
         guarantee: "GEN-14",
         what: "an init container restores dump.rdb, and the append-only file is on",
-        change: Change::Objects(|all| {
+        change: Change::Objects(|manifests| {
             let script = "if [ -f /tmp/backup.rdb ]; then cp /tmp/backup.rdb /data/dump.rdb; fi";
-            let mounts = redis_workload(all)
+            let mounts = redis_workload(manifests)
                 .and_then(|redis| redis.pointer(&format!("{CONTAINER}/volumeMounts")).cloned());
-            let restore = json!({ "name": "restore", "image": "redis:7-alpine", "command": ["sh", "-c", script], "volumeMounts": mounts });
-            set(redis_workload(all), "/spec/template/spec/initContainers", json!([restore]))
+            let restore = json!({
+                "name": "restore",
+                "image": "redis:7-alpine",
+                "command": ["sh", "-c", script],
+                "volumeMounts": mounts,
+            });
+            set(redis_workload(manifests), "/spec/template/spec/initContainers", json!([restore]))
         }),
         killer: Killer {
             step: "is kept as far as the manifests promise",
@@ -216,8 +233,8 @@ pub(crate) const MUTANTS: &[Mutant] = &[
         name: "cache-that-refuses",
         guarantee: "GEN-15",
         what: "maxmemory-policy noeviction: a full cache refuses writes",
-        change: Change::Objects(|all| {
-            file(all, "redis-config", "redis.conf", "allkeys-lru", "noeviction")
+        change: Change::Objects(|manifests| {
+            file(manifests, "redis-config", "redis.conf", "allkeys-lru", "noeviction")
         }),
         killer: Killer { step: "cache-without-eviction", message: "would refuse writes" },
     },
@@ -225,10 +242,10 @@ pub(crate) const MUTANTS: &[Mutant] = &[
         name: "cache-that-starts-once",
         guarantee: "GEN-16",
         what: "the start script fails on a lock file that the killed Redis left",
-        change: Change::Objects(|all| {
+        change: Change::Objects(|manifests| {
             let script = "mkdir /data/lock && exec \"$@\"";
-            object(all, "PersistentVolumeClaim", "redis-data-pvc").is_some()
-                && set_in_redis(all, "/command", json!(["sh", "-c", script, "sh"]))
+            object(manifests, "PersistentVolumeClaim", "redis-data-pvc").is_some()
+                && set_in_redis(manifests, "/command", json!(["sh", "-c", script, "sh"]))
         }),
         killer: Killer { step: "Redis recovers within", message: "File exists" },
     },
@@ -236,8 +253,8 @@ pub(crate) const MUTANTS: &[Mutant] = &[
         name: "queue-that-evicts-locks",
         guarantee: "GEN-17",
         what: "maxmemory-policy volatile-lru",
-        change: Change::Objects(|all| {
-            option(all, "--maxmemory-policy", &["--maxmemory-policy", "volatile-lru"])
+        change: Change::Objects(|manifests| {
+            option(manifests, "--maxmemory-policy", &["--maxmemory-policy", "volatile-lru"])
         }),
         killer: Killer { step: "eviction-drops-data", message: "volatile-lru" },
     },
@@ -245,15 +262,17 @@ pub(crate) const MUTANTS: &[Mutant] = &[
         name: "queue-with-snapshots-only",
         guarantee: "GEN-18",
         what: "appendonly no: a kill loses the jobs since the last snapshot",
-        change: Change::Objects(|all| option(all, "--appendonly", &["--appendonly", "no"])),
+        change: Change::Objects(|manifests| {
+            option(manifests, "--appendonly", &["--appendonly", "no"])
+        }),
         killer: Killer { step: "no acknowledged writes are lost", message: "lost in database" },
     },
     Mutant {
         name: "store-that-evicts",
         guarantee: "GEN-19",
         what: "maxmemory-policy allkeys-lru",
-        change: Change::Objects(|all| {
-            option(all, "--maxmemory-policy", &["--maxmemory-policy", "allkeys-lru"])
+        change: Change::Objects(|manifests| {
+            option(manifests, "--maxmemory-policy", &["--maxmemory-policy", "allkeys-lru"])
         }),
         killer: Killer { step: "eviction-drops-data", message: "allkeys-lru" },
     },
@@ -261,9 +280,9 @@ pub(crate) const MUTANTS: &[Mutant] = &[
         name: "store-on-an-empty-dir",
         guarantee: "GEN-20",
         what: "an emptyDir replaces the claim",
-        change: Change::Objects(|all| {
-            object(all, "PersistentVolumeClaim", "redis-data-pvc").is_some()
-                && claim_becomes_empty_dir(all)
+        change: Change::Objects(|manifests| {
+            object(manifests, "PersistentVolumeClaim", "redis-data-pvc").is_some()
+                && claim_becomes_empty_dir(manifests)
         }),
         killer: Killer { step: "no acknowledged writes are lost", message: "lost in database" },
     },

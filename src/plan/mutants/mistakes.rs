@@ -1,5 +1,6 @@
-//! The general mistakes: mutants for any manifests, found by role. They name no guarantee, so every
-//! guarantee of a system is asked.
+//! The general mistakes: mutants that apply to any manifests, because they find objects by role.
+//!
+//! They name no guarantee, so every guarantee of a system gets the chance to detect them.
 
 use super::{
     Change, Killer, Mutant,
@@ -15,13 +16,16 @@ use crate::{
 };
 use serde_json::json;
 
+/// The first three nodes of a Redis Cluster are masters.
+const CLUSTER_MASTERS: u64 = 3;
+
 /// One mistake that a team can make with any Redis.
 pub(crate) struct Mistake {
     pub(crate) mutant: Mutant,
     /// Why it does not apply, if its change finds nothing to change.
     pub(crate) absent: &'static str,
-    /// What it sets for one Redis of the unchanged manifests. The running Redis is asked for these,
-    /// so none may be a secret.
+    /// The settings that it changes in one Redis of the unchanged manifests. They are read back
+    /// from the running Redis, so none may be a secret.
     pub(crate) settings: fn(&Roles, &Redis) -> Settings,
     /// Why this Redis behaves as before, although the change is made.
     pub(crate) harmless: fn(&Redis) -> Option<&'static str>,
@@ -70,7 +74,7 @@ impl Mutant {
     }
 }
 
-/// All of them.
+/// Every general mistake that `mutate` can make.
 pub(crate) const MISTAKES: &[Mistake] = &[
     Mistake {
         harmless: |redis| (!may_persist(redis)).then_some("Redis writes no files"),
@@ -161,7 +165,8 @@ pub(crate) const MISTAKES: &[Mistake] = &[
 ];
 
 fn configure_each(set: &mut ManifestSet, settings: fn(&Roles, &Redis) -> Settings) -> bool {
-    let (roles, mut changed) = (Roles::of(set), false);
+    let roles = Roles::of(set);
+    let mut changed = false;
     for redis in &roles.redis {
         changed |= configure(set, &redis.server.id, settings(&roles, redis));
     }
@@ -199,8 +204,7 @@ fn without_failover(roles: &Roles, redis: &Redis) -> Settings {
         .filter(|node| node.is_cluster())
         .map(|node| node.server.replicas.unwrap_or(1))
         .sum();
-    // The first three nodes of a Cluster are masters.
-    if redis.is_cluster() && nodes > 3 {
+    if redis.is_cluster() && nodes > CLUSTER_MASTERS {
         return &[("cluster-replica-no-failover", "yes")];
     }
     if redis.replicates && !roles.sentinels.is_empty() { &[("replica-priority", "0")] } else { &[] }
@@ -235,14 +239,15 @@ fn mounts(workload: &Workload<'_>, claim: &ObjectKey) -> bool {
 
 /// Scales each Redis to one pod, and deletes the workloads that only hold replicas of another.
 fn keep_one_pod(set: &mut ManifestSet) -> bool {
-    let (roles, mut changed) = (Roles::of(set), false);
+    let roles = Roles::of(set);
+    let mut changed = false;
     for server in roles.redis.iter().map(|redis| &redis.server) {
-        let is_its_master = |other: &Redis| {
-            !other.replicates
-                && other.server.id.workload != server.id.workload
-                && server.names_as_master(&other.server)
-        };
-        if roles.redis.iter().any(is_its_master) {
+        let mut masters = roles.redis.iter().filter(|other| !other.replicates);
+        let has_master_elsewhere = masters.any(|master| {
+            master.server.id.workload != server.id.workload
+                && server.names_as_master(&master.server)
+        });
+        if has_master_elsewhere {
             set.objects.retain(|object| object.key() != server.id.workload);
             changed = true;
         } else if server.replicas > Some(1)
@@ -252,20 +257,24 @@ fn keep_one_pod(set: &mut ManifestSet) -> bool {
             changed = true;
         }
     }
-    // A master that waits for replicas would only refuse to start.
-    for redis in roles
-        .redis
-        .iter()
-        .filter(|redis| changed && redis.server.config.setting("min-replicas-to-write").is_some())
-    {
-        configure(set, &redis.server.id, SINGLE);
+
+    if !changed {
+        return false;
     }
-    changed
+
+    // A master that waits for replicas would only refuse to start.
+    for redis in &roles.redis {
+        if redis.server.config.setting("min-replicas-to-write").is_some() {
+            configure(set, &redis.server.id, SINGLE);
+        }
+    }
+    true
 }
 
 fn remove_passwords(set: &mut ManifestSet) -> bool {
     const NO_PASSWORD: Settings =
         &[("requirepass", ""), ("masterauth", ""), ("protected-mode", "no")];
+
     let roles = Roles::of(set);
     let mut passwords = Vec::new();
     for redis in roles.redis.iter().filter(|redis| !has_acl_for_default_user(redis)) {
@@ -273,18 +282,17 @@ fn remove_passwords(set: &mut ManifestSet) -> bool {
         configure(set, &redis.server.id, NO_PASSWORD);
         passwords.push(password);
     }
-    let with_password =
+
+    let count_with_password =
         |roles: &Roles| roles.redis.iter().filter(|redis| redis.password.is_some()).count();
-    if with_password(&Roles::of(set)) == with_password(&roles) {
+    if count_with_password(&Roles::of(set)) == count_with_password(&roles) {
         return false;
     }
+
     // A Redis without a password refuses clients that send one, and that is not the mistake.
-    for id in roles
-        .clients
-        .iter()
-        .map(|client| &client.id)
-        .chain(roles.exporters.iter().map(|exporter| &exporter.id))
-    {
+    let clients = roles.clients.iter().map(|client| &client.id);
+    let exporters = roles.exporters.iter().map(|exporter| &exporter.id);
+    for id in clients.chain(exporters) {
         for password in &passwords {
             forget_password(set, id, password);
         }
@@ -310,15 +318,17 @@ fn forget_password(set: &mut ManifestSet, id: &ContainerId, password: &Password)
     });
     let variables =
         container.map(|container| Index::of(set).environment(&container)).unwrap_or_default();
+
     let in_url = password.value.as_ref().map(|password| format!(":{password}@"));
     for variable in variables {
         let has_same_source = variable.source.is_some() && variable.source == password.source;
         let has_same_value = variable.value.is_some() && variable.value == password.value;
         // A short password may equal a host name.
-        if has_same_source || has_same_value && holds(&variable.name, &[Kind::Password, Kind::Auth])
-        {
+        let holds_password = has_same_value && holds(&variable.name, &[Kind::Password, Kind::Auth]);
+        if has_same_source || holds_password {
             set_variable(set, id, &variable.name, "");
-        } else if let Some((url, in_url)) = variable.value.as_ref().zip(in_url.as_ref())
+        } else if let Some(url) = &variable.value
+            && let Some(in_url) = &in_url
             && url.contains(in_url)
         {
             set_variable(set, id, &variable.name, &url.replace(in_url, "@").replace("//@", "//"));
@@ -345,13 +355,16 @@ fn open_ports(set: &mut ManifestSet) -> bool {
 
 /// Makes its Service a `NodePort`, or adds one if it has only headless ones.
 fn add_node_port(set: &mut ManifestSet, redis: &Redis, index: usize) -> bool {
-    let (services, key) = (&redis.server.services, &redis.server.id.workload);
+    let services = &redis.server.services;
+    let key = &redis.server.id.workload;
+
     let is_open = |service: &Object| {
         matches!(service.str_at("/spec/type"), Some("NodePort" | "LoadBalancer"))
     };
     if services.iter().filter_map(|service| set.get(&service.key)).any(is_open) {
         return false;
     }
+
     let has_cluster_ip = |object: &&mut Object| {
         services.iter().any(|service| !service.headless && service.key == object.key())
     };
@@ -359,6 +372,7 @@ fn add_node_port(set: &mut ManifestSet, redis: &Redis, index: usize) -> bool {
         service.json["spec"]["type"] = json!("NodePort");
         return true;
     }
+
     let labels = set
         .get(key)
         .and_then(Workload::of)
@@ -367,10 +381,13 @@ fn add_node_port(set: &mut ManifestSet, redis: &Redis, index: usize) -> bool {
     if labels.is_empty() {
         return false;
     }
+    let name = format!("redis-conformance-open-{index}");
+    let port = redis.server.entrance().0;
     set.add(json!({
-        "apiVersion": "v1", "kind": "Service",
-        "metadata": { "name": format!("redis-conformance-open-{index}"), "namespace": key.namespace },
-        "spec": { "type": "NodePort", "selector": labels, "ports": [{ "port": redis.server.entrance().0 }] },
+        "apiVersion": "v1",
+        "kind": "Service",
+        "metadata": { "name": name, "namespace": key.namespace },
+        "spec": { "type": "NodePort", "selector": labels, "ports": [{ "port": port }] },
     }));
     true
 }

@@ -1,5 +1,5 @@
-//! What a mutant is: one change to a manifest set under which a named guarantee must fail. It holds
-//! those of the generic features, and the general mistakes for any system.
+//! Defines mutants: changes to a manifest set under which a named guarantee must fail. This module
+//! also holds the mutants of the generic features, and the general mistakes for any system.
 //!
 //! A mutant changes one field, key or line. Unless its guarantee is about starting, the changed set
 //! still becomes ready and acknowledges writes.
@@ -21,19 +21,19 @@ pub struct Mutant {
     pub name: &'static str,
     /// The guarantee that must fail.
     pub guarantee: &'static str,
-    /// What is changed, for a reader of the table.
+    /// A description of the change, for the report.
     pub what: &'static str,
     /// The change.
     pub change: Change,
-    /// What must kill it.
+    /// The failure that must detect the change.
     pub killer: Killer,
 }
 
-/// What is changed.
+/// The change that a mutant makes.
 pub enum Change {
-    /// The rendered objects; `false` where there was nothing to change.
+    /// Edits the rendered objects. Returns `false` if there was nothing to change.
     Objects(fn(&mut ManifestSet) -> bool),
-    /// The same, for a change that is worked out from a team's own check.
+    /// Like `Objects`, for a change that is derived from a user's own check.
     #[doc(hidden)]
     Computed(&'static (dyn Fn(&mut ManifestSet) -> bool + Sync)),
     /// Instead of the set or variant that a step asks for, this one is taken; `.` is the set
@@ -43,16 +43,16 @@ pub enum Change {
     File {
         /// Its name in the tree.
         name: &'static str,
-        /// What is replaced.
+        /// The text to replace.
         from: &'static str,
-        /// By what.
+        /// The replacement.
         to: &'static str,
     },
     /// From the runbook's block, every line that holds this text is left out.
     Runbook {
         /// The block's id.
         block: &'static str,
-        /// What the line holds.
+        /// The text that marks a line for removal.
         without: &'static str,
     },
 }
@@ -68,7 +68,7 @@ impl fmt::Debug for Change {
     }
 }
 
-/// The step that must fail, and what it must say: a death by anything else is no proof.
+/// The step that must fail under a mutant, and its message. Any other failure proves nothing.
 #[derive(Clone, Copy, Debug)]
 pub struct Killer {
     /// Part of the step's text.

@@ -11,16 +11,22 @@ use std::ops::Range;
 
 const MONITOR: &str = "sentinel monitor ";
 /// The settings that a Sentinel has for each master, besides the quorum.
-const OF_A_MASTER: [&str; 3] = ["down-after-milliseconds", "failover-timeout", "parallel-syncs"];
+const PER_MASTER_SETTINGS: [&str; 3] =
+    ["down-after-milliseconds", "failover-timeout", "parallel-syncs"];
+/// The assumed number of pods where the manifests give none: a DaemonSet has one for each node.
+const ASSUMED_PODS: u64 = 100;
+/// The distance from `--sentinel` to the quorum in `--sentinel monitor NAME HOST PORT QUORUM`.
+const QUORUM_OFFSET: usize = 5;
 
 /// Gives every Sentinel this setting; `false` if there is none to take it.
 pub(crate) fn configure_sentinels(set: &mut ManifestSet, name: &str, value: &str) -> bool {
     if name == "quorum" {
         return set_quorum(set, value);
     }
+
     let mut is_changed = false;
     for sentinel in Roles::of(set).sentinels {
-        let options: Vec<&str> = if OF_A_MASTER.contains(&name) {
+        let options: Vec<&str> = if PER_MASTER_SETTINGS.contains(&name) {
             sentinel
                 .monitors
                 .iter()
@@ -38,28 +44,21 @@ pub(crate) fn configure_sentinels(set: &mut ManifestSet, name: &str, value: &str
 /// Sets a quorum that the Sentinels cannot reach; `false` if no Sentinel reads it afterwards.
 pub(super) fn raise_quorum(set: &mut ManifestSet) -> bool {
     let sentinels = Roles::of(set).sentinels;
-    // A DaemonSet has one for each node.
-    let pods: u64 = sentinels.iter().map(|sentinel| sentinel.server.replicas.unwrap_or(100)).sum();
+    let pods: u64 =
+        sentinels.iter().map(|sentinel| sentinel.server.replicas.unwrap_or(ASSUMED_PODS)).sum();
     set_quorum(set, &(pods + 1).to_string())
 }
 
+/// Sets the quorum wherever it is written; `false` if that changes nothing for any Sentinel.
 fn set_quorum(set: &mut ManifestSet, quorum: &str) -> bool {
     let sentinels = Roles::of(set).sentinels;
-    let containers = |set: &ManifestSet| -> Vec<Option<Value>> {
-        sentinels
-            .iter()
-            .map(|sentinel| {
-                set.get(&sentinel.server.id.workload)?.at(&sentinel.server.id.pointer).cloned()
-            })
-            .collect()
-    };
-    let unchanged = containers(set);
-    for id in sentinels
-        .iter()
-        .map(|sentinel| &sentinel.server.id)
-        .filter(|id| id.image.family() == Some(Family::Bitnami))
-    {
-        if let Some(product) = id.image.base().strip_suffix("-sentinel") {
+    let containers_before = containers(set, &sentinels);
+
+    for sentinel in &sentinels {
+        let id = &sentinel.server.id;
+        if id.image.family() == Some(Family::Bitnami)
+            && let Some(product) = id.image.base().strip_suffix("-sentinel")
+        {
             set_variable(set, id, &format!("{}_SENTINEL_QUORUM", product.to_uppercase()), quorum);
         }
     }
@@ -68,68 +67,93 @@ fn set_quorum(set: &mut ManifestSet, quorum: &str) -> bool {
             replace_in(&mut object.json, quorum);
         }
     }
-    let quorums = |sentinels: &[Sentinel]| -> Vec<Option<u32>> {
-        sentinels
-            .iter()
-            .flat_map(|sentinel| &sentinel.monitors)
-            .map(|monitor| monitor.quorum)
-            .collect()
-    };
-    let (before, after) = (quorums(&sentinels), quorums(&Roles::of(set).sentinels));
+
+    let quorums_before = quorums(&sentinels);
+    if quorums(&Roles::of(set).sentinels) != quorums_before {
+        return true;
+    }
     // The roles show no monitor that only arguments or variables name.
-    after != before || before.is_empty() && containers(set) != unchanged
+    quorums_before.is_empty() && containers(set, &sentinels) != containers_before
 }
 
+/// Returns a copy of each Sentinel's container.
+fn containers(set: &ManifestSet, sentinels: &[Sentinel]) -> Vec<Option<Value>> {
+    let ids = sentinels.iter().map(|sentinel| &sentinel.server.id);
+    ids.map(|id| set.get(&id.workload)?.at(&id.pointer).cloned()).collect()
+}
+
+fn quorums(sentinels: &[Sentinel]) -> Vec<Option<u32>> {
+    sentinels.iter().flat_map(|sentinel| &sentinel.monitors).map(|monitor| monitor.quorum).collect()
+}
+
+/// Replaces the quorum in all texts and argument lists inside `value`.
 fn replace_in(value: &mut Value, quorum: &str) {
     match value {
-        Value::String(text) => {
-            let starts: Vec<usize> = text
-                .to_ascii_lowercase()
-                .match_indices(MONITOR)
-                .map(|(at, _)| at + MONITOR.len())
-                .collect();
-            for start in starts.into_iter().rev() {
-                if let Some(found) = quorum_in(&text[start..]) {
-                    text.replace_range(start + found.start..start + found.end, quorum);
-                }
-            }
-        }
+        Value::String(text) => replace_in_text(text, quorum),
         Value::Array(words) => {
             let monitor =
                 words.windows(2).position(|pair| pair[0] == "--sentinel" && pair[1] == "monitor");
-            if let Some(word) = monitor.and_then(|at| words.get_mut(at + 5)) {
+            if let Some(word) = monitor.and_then(|start| words.get_mut(start + QUORUM_OFFSET)) {
                 *word = quorum.into();
             }
-            words.iter_mut().for_each(|word| replace_in(word, quorum));
+            for word in words {
+                replace_in(word, quorum);
+            }
         }
-        Value::Object(fields) => fields.values_mut().for_each(|field| replace_in(field, quorum)),
+        Value::Object(fields) => {
+            for field in fields.values_mut() {
+                replace_in(field, quorum);
+            }
+        }
         Value::Null | Value::Bool(_) | Value::Number(_) => {}
     }
 }
 
-/// Where the quorum stands in a text that begins with `NAME HOST PORT QUORUM`.
-fn quorum_in(text: &str) -> Option<Range<usize>> {
-    let line = text.lines().next()?;
-    let mut words = Vec::new();
-    let mut at = 0;
-    for _ in 0..4 {
-        at += line[at..].find(|letter| letter != ' ')?;
-        words.push(at + usize::from(line[at..].starts_with(['"', '\''])));
-        at += length(&line[at..], |letter| letter != ' ');
+fn replace_in_text(text: &mut String, quorum: &str) {
+    let lowercase = text.to_ascii_lowercase();
+    // From the end, so that a replacement does not move the matches that remain.
+    for (index, _) in lowercase.rmatch_indices(MONITOR) {
+        let start = index + MONITOR.len();
+        if let Some(range) = quorum_in(&text[start..]) {
+            text.replace_range(start + range.start..start + range.end, quorum);
+        }
     }
-    // A script may also search for such a line.
-    let is_number = |start: usize| {
-        line[start..].starts_with(|letter: char| letter == '$' || letter.is_ascii_digit())
-    };
-    let (port, quorum) = (words[2], words[3]);
-    let end = quorum
-        + length(&line[quorum..], |letter| letter.is_ascii_alphanumeric() || "$_".contains(letter));
-    (is_number(port) && is_number(quorum)).then_some(quorum..end)
 }
 
-/// The length of the first word. What a shell expands, such as `$(hostname -i)` or `${QUORUM:-2}`,
-/// is a part of it.
-fn length(text: &str, is_of_word: fn(char) -> bool) -> usize {
+/// Returns the range of the quorum in a text that begins with `NAME HOST PORT QUORUM`.
+fn quorum_in(text: &str) -> Option<Range<usize>> {
+    let line = text.lines().next()?;
+
+    // Where each of the four words begins, after an opening quote.
+    let mut word_starts = [0; 4];
+    let mut offset = 0;
+    for start in &mut word_starts {
+        offset += line[offset..].find(|letter| letter != ' ')?;
+        *start = offset + usize::from(line[offset..].starts_with(['"', '\'']));
+        offset += word_length(&line[offset..], |letter| letter != ' ');
+    }
+    let [_name, _host, port, quorum] = word_starts;
+
+    // A script may also search for such a line.
+    if !starts_with_number_or_variable(&line[port..])
+        || !starts_with_number_or_variable(&line[quorum..])
+    {
+        return None;
+    }
+
+    let quorum_length = word_length(&line[quorum..], |letter| {
+        letter.is_ascii_alphanumeric() || "$_".contains(letter)
+    });
+    Some(quorum..quorum + quorum_length)
+}
+
+fn starts_with_number_or_variable(text: &str) -> bool {
+    text.starts_with(|letter: char| letter == '$' || letter.is_ascii_digit())
+}
+
+/// The length of the first word. A shell expansion, such as `$(hostname -i)` or `${QUORUM:-2}`,
+/// is a part of the word.
+fn word_length(text: &str, is_of_word: fn(char) -> bool) -> usize {
     let mut depth = 0;
     for (at, letter) in text.char_indices() {
         match letter {

@@ -33,17 +33,17 @@ pub(crate) struct CitedSection {
 }
 
 impl Guarantee {
-    /// `None` if its text names neither a document nor a section.
+    /// Returns the citation in the Rule's text; `None` if it names no document and no section.
     pub(crate) fn citation(&self) -> Option<Citation> {
         let headings = quoted_after(&self.reasoning, &["section", "sections"]);
         let sections =
             headings.into_iter().map(|heading| CitedSection { heading, place: None }).collect();
         let citation =
             Citation { document: document_title(&self.reasoning), sections, added_by_us: false };
-        Some(citation).filter(|citation| *citation != Citation::default())
+        if citation == Citation::default() { None } else { Some(citation) }
     }
 
-    /// The same for the failure of this step.
+    /// Returns the citation for a failure of this step, which may go beyond the document.
     pub(crate) fn citation_of(&self, step: &str) -> Option<Citation> {
         Some(Citation { added_by_us: is_added(&self.reasoning, step), ..self.citation()? })
     }
@@ -53,7 +53,7 @@ impl Guarantee {
         self.reasoning.lines().filter_map(|line| line.trim().strip_prefix(EXAMPLE)).map(str::trim)
     }
 
-    /// For a run on other manifests than the example's.
+    /// Removes the lines about the example, for a run on other manifests.
     pub(super) fn drop_departures(&mut self) {
         let others: Vec<&str> =
             self.reasoning.lines().filter(|line| !line.trim().starts_with(EXAMPLE)).collect();
@@ -61,20 +61,20 @@ impl Guarantee {
     }
 }
 
+/// Whether a line `Added by us:` quotes a part of this step.
 fn is_added(reasoning: &str, step: &str) -> bool {
     let lines = reasoning.lines().filter_map(|line| line.trim().strip_prefix(ADDED));
     let mut quotes = lines.flat_map(|line| line.split('"').skip(1).step_by(2));
     quotes.any(|words| !words.is_empty() && step.contains(words))
 }
 
-/// The text of a Rule. One that names no document takes that of its feature.
-pub(super) fn reasoning(of_rule: &str, of_feature: &str) -> String {
-    let inherited = document_title(of_feature).filter(|_| document_title(of_rule).is_none());
-    format!(
-        "{}{}",
-        of_rule.trim(),
-        inherited.map(|title| format!("\nDocument \"{title}\".")).unwrap_or_default()
-    )
+/// Returns the text of a Rule. A Rule that names no document inherits that of its feature.
+pub(super) fn reasoning(rule_text: &str, feature_text: &str) -> String {
+    let inherited = match document_title(feature_text) {
+        Some(title) if document_title(rule_text).is_none() => format!("\nDocument \"{title}\"."),
+        _ => String::new(),
+    };
+    format!("{}{inherited}", rule_text.trim())
 }
 
 fn document_title(text: &str) -> Option<String> {
@@ -83,43 +83,47 @@ fn document_title(text: &str) -> Option<String> {
 
 /// The quoted texts that follow one of these words, alone or in a list.
 fn quoted_after(text: &str, words: &[&str]) -> Vec<String> {
-    let (parts, mut found, mut is_in_list) =
-        (text.split(['"', '“', '”']).collect::<Vec<_>>(), Vec::new(), false);
+    // The parts are outside and inside quotes by turns.
+    let parts: Vec<&str> = text.split(['"', '“', '”']).collect();
+
+    let mut quotes = Vec::new();
+    let mut is_in_list = false;
     for pair in parts.chunks_exact(2) {
-        let last_word = pair[0]
-            .trim_end()
-            .trim_end_matches(':')
-            .rsplit(|letter: char| !letter.is_alphabetic())
-            .next()
-            .unwrap_or_default();
-        let continues = is_in_list && matches!(pair[0].replace(',', "").trim(), "" | "and");
-        is_in_list = continues || words.iter().any(|word| word.eq_ignore_ascii_case(last_word));
-        found.extend(is_in_list.then(|| pair[1].split_whitespace().collect::<Vec<_>>().join(" ")));
+        let before = pair[0];
+        let quoted = pair[1];
+        let continues_list = is_in_list && matches!(before.replace(',', "").trim(), "" | "and");
+        let begins_list = words.iter().any(|word| word.eq_ignore_ascii_case(last_word(before)));
+
+        is_in_list = continues_list || begins_list;
+        if is_in_list {
+            quotes.push(quoted.split_whitespace().collect::<Vec<_>>().join(" "));
+        }
     }
-    found
+    quotes
+}
+
+/// Returns the word at the end of the text, ignoring a colon after it.
+fn last_word(text: &str) -> &str {
+    let text = text.trim_end().trim_end_matches(':');
+    text.rsplit(|letter: char| !letter.is_alphabetic()).next().unwrap_or_default()
 }
 
 /// `"The cache", section "Backup" (docs/cache.md:12)`.
 impl fmt::Display for Citation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let sections = self.sections.iter().map(|CitedSection { heading, place }| {
-            format!(
-                "section \"{heading}\"{}",
-                place.as_ref().map(|place| format!(" ({place})")).unwrap_or_default()
-            )
-        });
+        let mut parts = Vec::new();
+        if let Some(title) = &self.document {
+            parts.push(format!("\"{title}\""));
+        }
+        for CitedSection { heading, place } in &self.sections {
+            let location = place.as_ref().map(|place| format!(" ({place})")).unwrap_or_default();
+            parts.push(format!("section \"{heading}\"{location}"));
+        }
+
         if self.added_by_us {
             f.write_str("this demand is ours; it goes beyond ")?;
         }
-        f.write_str(
-            &self
-                .document
-                .iter()
-                .map(|title| format!("\"{title}\""))
-                .chain(sections)
-                .collect::<Vec<_>>()
-                .join(", "),
-        )
+        f.write_str(&parts.join(", "))
     }
 }
 

@@ -19,38 +19,41 @@ pub(super) struct Conditions(BTreeSet<String>);
 impl Conditions {
     pub(super) fn of(tree: &Path, reference: &Path, root: &Root) -> Result<Self, SpecError> {
         let mut met = BTreeSet::new();
-        if matches!((tree.under(root).canonicalize(), reference.under(root).canonicalize()), (Ok(tree), Ok(reference)) if tree == reference)
-        {
+        let real_tree = tree.under(root).canonicalize().ok();
+        let real_reference = reference.under(root).canonicalize().ok();
+        if real_tree.is_some() && real_tree == real_reference {
             met.insert(REFERENCE.to_owned());
         }
-        if let Some(path) = [tree.join("README.md"), home_under(tree, root).join("README.md")]
-            .into_iter()
-            .find(|path| path.under(root).is_file())
-        {
+
+        let readmes = [tree.join("README.md"), home_under(tree, root).join("README.md")];
+        if let Some(path) = readmes.into_iter().find(|path| path.under(root).is_file()) {
             let bytes = fs::read(path.under(root))
                 .map_err(|cause| SpecError::Unreadable { path, cause })?;
-            let text = String::from_utf8_lossy(&bytes);
-            met.extend(
-                text.lines()
-                    .filter_map(|line| line.trim().strip_prefix("# runbook:"))
-                    .map(|id| format!("runbook:{}", id.trim())),
-            );
+            for line in String::from_utf8_lossy(&bytes).lines() {
+                if let Some(id) = line.trim().strip_prefix("# runbook:") {
+                    met.insert(format!("runbook:{}", id.trim()));
+                }
+            }
         }
         Ok(Self(met))
     }
 
     /// Removes the scenarios and the remarks that do not apply.
     pub(super) fn select(&self, documents: &mut [Document]) {
-        let allows = |tag: &String| match tag.split_once(':') {
-            Some(("if", condition)) => self.0.contains(condition),
-            Some(("unless", condition)) => !self.0.contains(condition),
-            _ => true,
-        };
         for guarantee in documents.iter_mut().flat_map(|document| &mut document.guarantees) {
-            guarantee.scenarios.retain(|scenario| scenario.tags.iter().all(allows));
+            guarantee.scenarios.retain(|scenario| scenario.tags.iter().all(|tag| self.allows(tag)));
             if !self.0.contains(REFERENCE) {
                 guarantee.drop_departures();
             }
+        }
+    }
+
+    /// Whether a scenario with this tag applies.
+    fn allows(&self, tag: &str) -> bool {
+        match tag.split_once(':') {
+            Some(("if", condition)) => self.0.contains(condition),
+            Some(("unless", condition)) => !self.0.contains(condition),
+            _ => true,
         }
     }
 }

@@ -4,9 +4,10 @@ use super::{Citation, Markdown, System};
 use crate::manifest::Place;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The places of a repeated heading that a message lists.
-const LISTED: usize = 3;
+/// A message lists at most this many locations of a repeated heading.
+const MAX_LISTED_PLACES: usize = 3;
 
+/// The sections of a system's documents that its guarantees cite.
 #[derive(Debug)]
 pub(crate) struct Coverage {
     pub(crate) system: String,
@@ -41,49 +42,56 @@ impl Coverage {
             citations: BTreeMap::new(),
             mismatches: BTreeMap::new(),
         };
+
         for (id, mut citation) in cited {
             let candidates = coverage.candidates(citation.document.as_deref(), &titles);
-            for section in citation.sections.iter_mut().filter(|_| !candidates.is_empty()) {
-                match coverage.link(id, &section.heading, &candidates) {
-                    Ok(place) => section.place = Some(place),
-                    Err(mismatch) => {
-                        coverage.mismatches.entry(id.clone()).or_default().push(mismatch);
-                    }
-                }
+            if !candidates.is_empty() {
+                coverage.link_sections(id, &mut citation, &candidates);
             }
             coverage.citations.insert(id.clone(), citation);
         }
         coverage
     }
 
-    /// The documents that a title can mean. If none has it, those with a title that no guarantee
-    /// cites: it may have changed.
+    /// Returns the indexes of the documents that a title can mean.
+    ///
+    /// If no document has the title, it may have changed. Then the candidates are the documents
+    /// whose title no guarantee cites.
     fn candidates(&self, title: Option<&str>, cited_titles: &BTreeSet<String>) -> Vec<usize> {
-        let all = 0..self.documents.len();
-        let titled: Vec<usize> = all
-            .clone()
-            .filter(|index| title.is_none_or(|title| self.documents[*index].has_title(title)))
-            .collect();
-        let is_uncited = |index: &usize| {
-            !cited_titles.iter().any(|title| self.documents[*index].has_title(title))
-        };
-        if titled.is_empty() { all.filter(is_uncited).collect() } else { titled }
+        let mut titled = Vec::new();
+        let mut uncited = Vec::new();
+        for (index, document) in self.documents.iter().enumerate() {
+            if title.is_none_or(|title| document.has_title(title)) {
+                titled.push(index);
+            } else if !cited_titles.iter().any(|cited| document.has_title(cited)) {
+                uncited.push(index);
+            }
+        }
+        if titled.is_empty() { uncited } else { titled }
     }
 
-    /// Enters the guarantee at the one section with this heading.
+    /// Gives each section of the citation its location, or records a mismatch.
+    fn link_sections(&mut self, id: &str, citation: &mut Citation, candidates: &[usize]) {
+        for section in &mut citation.sections {
+            match self.link(id, &section.heading, candidates) {
+                Ok(place) => section.place = Some(place),
+                Err(mismatch) => self.mismatches.entry(id.to_owned()).or_default().push(mismatch),
+            }
+        }
+    }
+
+    /// Records the guarantee at the one section with this heading, and returns its location.
     fn link(&mut self, id: &str, heading: &str, candidates: &[usize]) -> Result<Place, Mismatch> {
-        let sections = |&document: &usize| {
-            self.documents[document]
-                .find(heading)
-                .into_iter()
-                .map(move |section| (document, section))
-        };
-        let found: Vec<(usize, usize)> = candidates.iter().flat_map(sections).collect();
-        let places: Vec<Place> = found
-            .iter()
-            .map(|&(document, section)| self.documents[document].sections[section].place.clone())
-            .collect();
-        match found[..] {
+        let mut matches = Vec::new();
+        let mut places = Vec::new();
+        for &document in candidates {
+            for section in self.documents[document].find(heading) {
+                matches.push((document, section));
+                places.push(self.documents[document].sections[section].place.clone());
+            }
+        }
+
+        match matches[..] {
             [(document, section)] => {
                 self.documents[document].sections[section].guarantees.push(id.to_owned());
                 Ok(places[0].clone())
@@ -93,39 +101,45 @@ impl Coverage {
                     .iter()
                     .map(|index| self.documents[*index].path.display().to_string())
                     .collect();
-                Err(Mismatch {
-                    id: "section-not-found",
-                    text: format!(
-                        "{id} cites the section \"{heading}\", which is not in {}.",
-                        files.join(" or ")
-                    ),
-                    place: Place::of_file(&files[0]),
-                    fix: "Restore the heading, or cite the new one in the Rule. If the promise is \
-                          gone, remove the Rule."
-                        .into(),
-                })
+                Err(Mismatch::not_found(id, heading, &files))
             }
-            _ => {
-                let listed = places
-                    .iter()
-                    .take(LISTED)
-                    .map(ToString::to_string)
-                    .collect::<Vec<_>>()
-                    .join(", ");
-                Err(Mismatch {
-                    id: "section-ambiguous",
-                    text: format!(
-                        "{id} cites the section \"{heading}\", but that heading is repeated {} \
-                         times: {listed}.",
-                        found.len()
-                    ),
-                    place: places[1].clone(),
-                    fix: format!(
-                        "Give each section its own heading, or cite it with the heading above it: \
-                         \"PARENT > {heading}\"."
-                    ),
-                })
-            }
+            _ => Err(Mismatch::ambiguous(id, heading, &places)),
+        }
+    }
+}
+
+impl Mismatch {
+    /// None of the `files` has the heading. There must be at least one file.
+    fn not_found(id: &str, heading: &str, files: &[String]) -> Self {
+        Self {
+            id: "section-not-found",
+            text: format!(
+                "{id} cites the section \"{heading}\", which is not in {}.",
+                files.join(" or ")
+            ),
+            place: Place::of_file(&files[0]),
+            fix: "Restore the heading, or cite the new one in the Rule. If the promise is gone, \
+                  remove the Rule."
+                .into(),
+        }
+    }
+
+    /// The heading stands at two or more `places`.
+    fn ambiguous(id: &str, heading: &str, places: &[Place]) -> Self {
+        let listed: Vec<String> =
+            places.iter().take(MAX_LISTED_PLACES).map(ToString::to_string).collect();
+        Self {
+            id: "section-ambiguous",
+            text: format!(
+                "{id} cites the section \"{heading}\", but that heading is repeated {} times: {}.",
+                places.len(),
+                listed.join(", ")
+            ),
+            place: places[1].clone(),
+            fix: format!(
+                "Give each section its own heading, or cite it with the heading above it: \
+                 \"PARENT > {heading}\"."
+            ),
         }
     }
 }

@@ -1,4 +1,8 @@
-//! Steps that are written in Gherkin: a scenario with the tag `@step` gives a name to other steps.
+//! Step definitions that are written in Gherkin.
+//!
+//! A scenario with the tag `@step` gives a name to a list of other steps. The name may have
+//! parameters, such as `<count>`. This file reads and checks definitions; `expansion.rs` replaces
+//! each use of one by its steps.
 
 use super::{Document, STEP, SpecError, Written, files, parse, place_in};
 use crate::{base::root::Root, manifest::Place};
@@ -17,13 +21,29 @@ pub(crate) const BUILT_IN_FILE: &str = "src/plan/spec/aliases.feature";
 static PARAMETER: LazyLock<Regex> =
     LazyLock::new(|| Regex::new(r"<(\w(?:[\w -]*\w)?)(:int)?>").expect("a constant expression"));
 
-/// The Cucumber type of a parameter, and what it matches.
-const STRING: (&str, &str) = ("{string}", r#"("(?:[^"\\]|\\.)*"|'(?:[^'\\]|\\.)*')"#);
-const WORD: (&str, &str) = ("{word}", r"(\S+)");
-const INT: (&str, &str) = ("{int}", r"(-?[0-9]+)");
+/// The kind of value that a parameter takes.
+struct ParameterSyntax {
+    /// How a Cucumber expression writes it.
+    expression: &'static str,
+    /// The regular expression that matches a value, as one group.
+    pattern: &'static str,
+}
 
-/// What a definition advises if one of its checks is violated: a line `Fix: …` or `Unsafe fix: …`
-/// below its name.
+const STRING: ParameterSyntax =
+    ParameterSyntax { expression: "{string}", pattern: r#"("(?:[^"\\]|\\.)*"|'(?:[^'\\]|\\.)*')"# };
+const WORD: ParameterSyntax = ParameterSyntax { expression: "{word}", pattern: r"(\S+)" };
+const INT: ParameterSyntax = ParameterSyntax { expression: "{int}", pattern: r"(-?[0-9]+)" };
+
+/// A parameter in the name of a definition.
+#[derive(Clone, Debug)]
+struct StepParameter {
+    name: String,
+    /// Whether its value stands in quotes.
+    is_quoted: bool,
+}
+
+/// Advice for when a check of a definition fails: a line `Fix: …` or `Unsafe fix: …` below the
+/// definition's name.
 #[derive(Clone, Debug)]
 pub(crate) struct FixLine {
     pub(crate) text: String,
@@ -31,8 +51,9 @@ pub(crate) struct FixLine {
     pub(crate) is_safe: bool,
 }
 
-/// The explanation and the fixes in the text below a name. A fix goes on until the next one begins.
-fn described(description: &str) -> (String, Vec<FixLine>) {
+/// Splits the text below a name into the explanation and the fixes. A fix goes on until the next
+/// one begins.
+fn parse_description(description: &str) -> (String, Vec<FixLine>) {
     let mut explanation = String::new();
     let mut fixes = Vec::new();
     for mut line in description.lines().map(str::trim) {
@@ -41,9 +62,10 @@ fn described(description: &str) -> (String, Vec<FixLine>) {
             line = rest;
         }
         let text = fixes.last_mut().map_or(&mut explanation, |fix| &mut fix.text);
-        *text =
-            text.split_whitespace().chain(line.split_whitespace()).collect::<Vec<_>>().join(" ");
+        let words: Vec<&str> = text.split_whitespace().chain(line.split_whitespace()).collect();
+        *text = words.join(" ");
     }
+
     fixes.retain(|fix| !fix.text.is_empty());
     (explanation, fixes)
 }
@@ -59,26 +81,27 @@ pub(crate) struct Definition {
     pub(crate) explanation: String,
     fixes: Vec<FixLine>,
     pub(crate) place: Place,
-    /// Those that it can be used with. The first is that of its first step.
+    /// The keywords that it can be used with. The keyword of its first step comes first.
     pub(crate) keywords: Vec<&'static str>,
-    /// With their parameters, as they are written.
+    /// The steps that it stands for, with the parameters not yet filled in.
     pub(crate) steps: Vec<gherkin::Step>,
-    /// It has a group for each parameter.
+    /// Matches a use of the definition, with a group for each parameter.
     pub(crate) pattern: Regex,
-    /// Each name, and whether its value is in quotes.
-    parameters: Vec<(String, bool)>,
+    parameters: Vec<StepParameter>,
 }
 
-/// The released steps that only combine general ones.
+/// Returns the built-in definitions: released steps that only combine more general steps.
 pub(crate) fn built_in() -> &'static [Definition] {
     static ALL: LazyLock<Vec<Definition>> = LazyLock::new(|| {
         let feature =
             parse(include_str!("aliases.feature")).expect("the built-in definitions are Gherkin");
         let written = Written { file: Arc::new(PathBuf::from(BUILT_IN_FILE)), feature };
-        let mut all =
+        let mut definitions =
             Definition::all_in(&written).expect("the built-in definitions have their form");
-        all.iter_mut().for_each(|definition| definition.keywords.truncate(1));
-        all
+        for definition in &mut definitions {
+            definition.keywords.truncate(1);
+        }
+        definitions
     });
     &ALL
 }
@@ -88,13 +111,13 @@ pub(crate) fn built_in() -> &'static [Definition] {
 /// # Errors
 /// A file has changed since it was read, and cannot be used any more.
 pub(crate) fn of(documents: &[Document], root: &Root) -> Result<Vec<Definition>, SpecError> {
-    let mut all = Vec::new();
+    let mut definitions = Vec::new();
     for document in documents {
         if files::has_definitions(&files::read_text(&document.path, root)?) {
-            all.extend(Definition::all_in(&Written::read(&document.path, root)?)?);
+            definitions.extend(Definition::all_in(&Written::read(&document.path, root)?)?);
         }
     }
-    Ok(all)
+    Ok(definitions)
 }
 
 pub(super) fn is_definition(scenario: &gherkin::Scenario) -> bool {
@@ -123,17 +146,15 @@ impl Definition {
             .scenarios
             .iter()
             .filter(|scenario| is_definition(scenario))
-            .map(|one| Self::new(one, &written.file))
+            .map(|scenario| Self::new(scenario, &written.file))
             .collect()
     }
 
     fn new(scenario: &gherkin::Scenario, file: &Arc<PathBuf>) -> Result<Self, SpecError> {
         let name = &scenario.name;
-        let wrong = |at, problem: &str| SpecError::Form {
-            place: place_in(file, at),
-            problem: format!("the step `{name}` {problem}"),
-        };
-        let refuse = |problem: &str| Err(wrong(scenario.position, problem));
+        let refuse =
+            |problem: &str| Err(definition_error(name, place_in(file, scenario.position), problem));
+
         if let Some(tag) = scenario.tags.iter().find(|tag| *tag != STEP) {
             return refuse(&format!(
                 "has the tag @{tag}; put it on the scenarios that use the step"
@@ -147,48 +168,21 @@ impl Definition {
         if !PARAMETER.replace_all(name, "").contains(char::is_alphabetic) {
             return refuse("has no words of its own; name it as scenarios will write it");
         }
-        let Some(first) = scenario.steps.first() else {
+        let Some(first_step) = scenario.steps.first() else {
             return refuse("is empty; write the steps that it stands for below it");
         };
-        let (expression, pattern, parameters) = compile(name);
+
+        let CompiledName { expression, pattern, parameters } = compile(name);
         let Ok(pattern) = Regex::new(&pattern) else {
             return refuse("is too long; shorten its name");
         };
 
-        let mut used = Vec::new();
-        for step in &scenario.steps {
-            let mut step = step.clone();
-            let (position, value) = (step.position, step.value.clone());
-            for text in iter::once(value).chain(texts_below(&mut step).map(std::mem::take)) {
-                for found in PARAMETER.captures_iter(&text) {
-                    if !parameters.iter().any(|(known, _)| *known == found[1]) {
-                        return Err(wrong(
-                            position,
-                            &format!(
-                                "has no parameter <{}>; add it to the name, or correct it here",
-                                &found[1]
-                            ),
-                        ));
-                    }
-                    used.push(found[1].to_owned());
-                }
-            }
-        }
-        for (index, (parameter, _)) in parameters.iter().enumerate() {
-            if parameters[..index].iter().any(|(earlier, _)| earlier == parameter) {
-                return refuse(&format!("has two parameters <{parameter}>; rename one"));
-            }
-            if !used.contains(parameter) {
-                return refuse(&format!(
-                    "ignores its parameter <{parameter}>; use it in a step, or take it out of the \
-                     name"
-                ));
-            }
-        }
+        check_parameters(scenario, &parameters, file)?;
 
-        let (explanation, fixes) = described(scenario.description.as_deref().unwrap_or_default());
+        let (explanation, fixes) =
+            parse_description(scenario.description.as_deref().unwrap_or_default());
         let mut keywords = vec!["Given", "When", "Then"];
-        keywords.sort_by_key(|word| *word != keyword(first.ty));
+        keywords.sort_by_key(|word| *word != keyword(first_step.ty));
         Ok(Self {
             name: name.clone(),
             expression,
@@ -206,11 +200,13 @@ impl Definition {
         self.keywords.contains(&keyword(step.ty)) && self.pattern.is_match(&step.value)
     }
 
-    /// A use on the line of the definition, with `1` for each parameter.
+    /// Returns an example use, with `1` for each parameter, placed on the line of the definition.
     pub(crate) fn sample(&self) -> gherkin::Step {
-        let [line, col] = [self.place.line, self.place.column]
-            .map(|number| usize::try_from(number).unwrap_or_default());
-        let (ty, value) = (self.steps[0].ty, PARAMETER.replace_all(&self.name, "1").into_owned());
+        let line = usize::try_from(self.place.line).unwrap_or_default();
+        let col = usize::try_from(self.place.column).unwrap_or_default();
+        let ty = self.steps[0].ty;
+        let value = PARAMETER.replace_all(&self.name, "1").into_owned();
+
         gherkin::Step::builder()
             .keyword(keyword(ty).into())
             .ty(ty)
@@ -224,71 +220,142 @@ impl Definition {
         !PARAMETER.is_match(&step.value)
     }
 
-    /// Each parameter with its value in the text of a use.
+    /// Returns the name of each parameter with its value in `text`, a use of this definition.
     fn values_in(&self, text: &str) -> Vec<(&str, String)> {
-        let groups = self.pattern.captures(text);
-        let written = groups.iter().flat_map(Captures::iter).skip(1).flatten();
-        iter::zip(&self.parameters, written)
-            .map(|((name, is_quoted), value)| {
-                (
-                    name.as_str(),
-                    if *is_quoted { unquoted(value.as_str()) } else { value.as_str().into() },
-                )
-            })
-            .collect()
+        let Some(groups) = self.pattern.captures(text) else { return Vec::new() };
+        let arguments = groups.iter().skip(1).flatten();
+
+        let mut values = Vec::new();
+        for (parameter, argument) in iter::zip(&self.parameters, arguments) {
+            let argument = argument.as_str();
+            let value = if parameter.is_quoted { unquoted(argument) } else { argument.to_owned() };
+            values.push((parameter.name.as_str(), value));
+        }
+        values
     }
 
-    /// Its fixes with the values in the text of a use.
+    /// Returns the fixes, filled in with the values in `text`, a use of this definition.
     pub(super) fn fixes_for(&self, text: &str) -> Vec<FixLine> {
-        self.fixes
-            .iter()
-            .map(|fix| FixLine {
-                text: filled(&fix.text, &self.values_in(text), |_| None),
-                is_safe: fix.is_safe,
-            })
-            .collect()
+        let mut fixes = self.fixes.clone();
+        for fix in &mut fixes {
+            fix.text = fill_in(&fix.text, &self.values_in(text), |_| None);
+        }
+        fixes
     }
 
-    /// Its steps with the values in the text of a use.
+    /// Returns the steps, filled in with the values in `text`, a use of this definition.
     pub(super) fn steps_for(&self, text: &str) -> impl Iterator<Item = gherkin::Step> {
         let values = self.values_in(text);
-        self.steps.iter().cloned().map(move |mut step| {
-            step.value = filled(&step.value, &values, open_quote);
-            texts_below(&mut step).for_each(|text| *text = filled(text, &values, |_| None));
-            step
-        })
+        self.steps.iter().map(move |step| fill_in_step(step, &values))
     }
 }
 
-/// The Cucumber expression of a name, its regular expression, and its parameters.
-fn compile(name: &str) -> (String, String, Vec<(String, bool)>) {
-    let escaped = |words: &str| {
-        ['\\', '(', '{', '/']
-            .iter()
-            .fold(words.to_owned(), |text, sign| text.replace(*sign, &format!("\\{sign}")))
+fn definition_error(name: &str, place: Place, problem: &str) -> SpecError {
+    SpecError::Form { place, problem: format!("the step `{name}` {problem}") }
+}
+
+/// Checks that the steps of a definition use exactly the parameters in its name, and that the name
+/// has none twice.
+fn check_parameters(
+    scenario: &gherkin::Scenario,
+    parameters: &[StepParameter],
+    file: &Arc<PathBuf>,
+) -> Result<(), SpecError> {
+    let refuse = |position, problem: &str| {
+        Err(definition_error(&scenario.name, place_in(file, position), problem))
     };
-    let (mut expression, mut pattern, mut parameters, mut end) =
-        (String::new(), String::new(), Vec::new(), 0);
-    for found in PARAMETER.captures_iter(name) {
-        let whole = found.get_match();
-        let (before, after) = (&name[end..whole.start()], &name[whole.end()..]);
+
+    let mut used = Vec::new();
+    for step in &scenario.steps {
+        for name in parameters_used_by(step) {
+            if !parameters.iter().any(|parameter| parameter.name == name) {
+                let problem =
+                    format!("has no parameter <{name}>; add it to the name, or correct it here");
+                return refuse(step.position, &problem);
+            }
+            used.push(name);
+        }
+    }
+
+    for (index, StepParameter { name: parameter, .. }) in parameters.iter().enumerate() {
+        if parameters[..index].iter().any(|earlier| earlier.name == *parameter) {
+            let problem = format!("has two parameters <{parameter}>; rename one");
+            return refuse(scenario.position, &problem);
+        }
+        if !used.contains(parameter) {
+            let problem = format!(
+                "ignores its parameter <{parameter}>; use it in a step, or take it out of the name"
+            );
+            return refuse(scenario.position, &problem);
+        }
+    }
+    Ok(())
+}
+
+/// Returns the names of the parameters in the text, the doc string and the table of a step.
+fn parameters_used_by(step: &gherkin::Step) -> Vec<String> {
+    let cells = step.table.iter().flat_map(|table| table.rows.iter().flatten());
+    let texts = iter::once(&step.value).chain(&step.docstring).chain(cells);
+    texts
+        .flat_map(|text| PARAMETER.captures_iter(text))
+        .map(|groups| groups[1].to_owned())
+        .collect()
+}
+
+/// The name of a definition in the forms that are needed to list it and to match its uses.
+struct CompiledName {
+    /// The Cucumber expression.
+    expression: String,
+    /// The regular expression.
+    pattern: String,
+    parameters: Vec<StepParameter>,
+}
+
+fn compile(name: &str) -> CompiledName {
+    let mut expression = String::new();
+    let mut pattern = String::new();
+    let mut parameters = Vec::new();
+    let mut consumed = 0;
+
+    for groups in PARAMETER.captures_iter(name) {
+        let placeholder = groups.get_match();
+        let before = &name[consumed..placeholder.start()];
+        let after = &name[placeholder.end()..];
         let is_quoted =
             ['"', '\''].iter().any(|quote| before.ends_with(*quote) && after.starts_with(*quote));
-        let (words, kind) = match found.get(2) {
-            _ if is_quoted => (&before[..before.len() - 1], STRING),
-            Some(_) => (before, INT),
-            None => (before, WORD),
+        let is_int = groups.get(2).is_some();
+
+        // The pattern of a string includes both of its quotes.
+        let (words, syntax) = if is_quoted {
+            (&before[..before.len() - 1], STRING)
+        } else if is_int {
+            (before, INT)
+        } else {
+            (before, WORD)
         };
-        expression.extend([escaped(words).as_str(), kind.0]);
-        pattern.extend([regex::escape(words).as_str(), kind.1]);
-        parameters.push((found[1].to_owned(), is_quoted));
-        end = whole.end() + usize::from(is_quoted);
+        expression.push_str(&escape_for_cucumber(words));
+        expression.push_str(syntax.expression);
+        pattern.push_str(&regex::escape(words));
+        pattern.push_str(syntax.pattern);
+        parameters.push(StepParameter { name: groups[1].to_owned(), is_quoted });
+        consumed = placeholder.end() + usize::from(is_quoted);
     }
-    (
-        format!("{expression}{}", escaped(&name[end..])),
-        format!("^{pattern}{}$", regex::escape(&name[end..])),
+
+    let rest = &name[consumed..];
+    CompiledName {
+        expression: format!("{expression}{}", escape_for_cucumber(rest)),
+        pattern: format!("^{pattern}{}$", regex::escape(rest)),
         parameters,
-    )
+    }
+}
+
+/// Escapes the characters that have a meaning in a Cucumber expression.
+fn escape_for_cucumber(words: &str) -> String {
+    let mut escaped = words.to_owned();
+    for sign in ['\\', '(', '{', '/'] {
+        escaped = escaped.replace(sign, &format!("\\{sign}"));
+    }
+    escaped
 }
 
 fn unquoted(string: &str) -> String {
@@ -296,29 +363,42 @@ fn unquoted(string: &str) -> String {
     string[1..string.len() - 1].replace(&format!("\\{quote}"), quote)
 }
 
-/// The text with the values of its parameters. A value cannot close the quote that `quote_after`
-/// finds open.
-fn filled(text: &str, values: &[(&str, String)], quote_after: fn(&str) -> Option<char>) -> String {
-    let value = |found: &Captures<'_>| {
-        let value = values
-            .iter()
-            .find(|(name, _)| *name == &found[1])
-            .map_or(&found[0], |(_, value)| value.as_str());
-        quote_after(&text[..found.get_match().start()])
-            .map_or_else(|| value.to_owned(), |quote| value.replace(quote, &format!("\\{quote}")))
-    };
-    PARAMETER.replace_all(text, value).into_owned()
+fn fill_in_step(template: &gherkin::Step, values: &[(&str, String)]) -> gherkin::Step {
+    let mut step = template.clone();
+    step.value = fill_in(&step.value, values, open_quote);
+    for text in texts_below(&mut step) {
+        *text = fill_in(text, values, |_| None);
+    }
+    step
 }
 
-/// The quote that is open at the end of this part of a step. The apostrophe of `master's` opens
-/// none.
+/// Replaces the parameters in `text` by their values.
+///
+/// `quote_after` gets the text before a parameter and returns the quote that is open there. That
+/// quote is escaped in the value, so that the value cannot close it.
+fn fill_in(text: &str, values: &[(&str, String)], quote_after: fn(&str) -> Option<char>) -> String {
+    let filled = PARAMETER.replace_all(text, |groups: &Captures<'_>| {
+        let known = values.iter().find(|(name, _)| *name == &groups[1]);
+        let value = known.map_or(&groups[0], |(_, value)| value.as_str());
+        match quote_after(&text[..groups.get_match().start()]) {
+            Some(quote) => value.replace(quote, &format!("\\{quote}")),
+            None => value.to_owned(),
+        }
+    });
+    filled.into_owned()
+}
+
+/// Returns the quote that is open at the end of `text`. The apostrophe of `master's` opens none.
 fn open_quote(text: &str) -> Option<char> {
-    let (mut open, mut previous, mut letters) = (None, ' ', text.chars());
+    let mut open = None;
+    let mut previous = ' ';
+    let mut letters = text.chars();
     while let Some(letter) = letters.next() {
+        let opens_quote = letter == '"' || (letter == '\'' && previous == ' ');
         match open {
             Some(_) if letter == '\\' => _ = letters.next(),
             Some(quote) if letter == quote => open = None,
-            None if letter == '"' || letter == '\'' && previous == ' ' => open = Some(letter),
+            None if opens_quote => open = Some(letter),
             _ => {}
         }
         previous = letter;

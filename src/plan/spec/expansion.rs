@@ -17,10 +17,10 @@ use std::{
     sync::Arc,
 };
 
-/// What the definitions of one scenario may add to it.
-const MOST_STEPS: usize = 500;
-const MOST_BYTES: usize = 1 << 20;
-const DEEPEST: usize = 20;
+// Limits on how much the definitions may add to one scenario.
+const MAX_STEPS: usize = 500;
+const MAX_BYTES: usize = 1 << 20;
+const MAX_DEPTH: usize = 20;
 
 /// A step as it stands in a file, with the values of its parameters.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -39,7 +39,7 @@ impl Line {
         }
     }
 
-    /// `Given Redis runs`.
+    /// Returns the keyword and the text, such as `Given Redis runs`.
     pub(crate) fn step(&self) -> String {
         format!("{} {}", self.keyword, self.text)
     }
@@ -53,10 +53,12 @@ impl fmt::Display for Line {
 
 /// Where a step of a definition comes from.
 #[derive(Clone, Debug)]
-struct Origin {
+struct StepOrigin {
+    /// The line of the scenario, then one line for each user definition on the way to the step.
     lines: Vec<Line>,
+    /// See [`StepList::role`].
     role: StepType,
-    /// Those of the outermost definition that has any.
+    /// The fixes of the outermost definition that has any.
     fixes: Vec<FixLine>,
 }
 
@@ -66,17 +68,18 @@ struct Origin {
 pub struct StepList {
     steps: Vec<Step>,
     /// One for each step; `None` if the scenario itself has the step.
-    origins: Vec<Option<Origin>>,
+    origins: Vec<Option<StepOrigin>>,
 }
 
 impl StepList {
-    /// What a step is for in its scenario. All steps below a `Given` are preconditions, and none
-    /// below a `When` is a check of the guarantee.
+    /// Returns the purpose of a step in its scenario. All steps below a `Given` are preconditions,
+    /// and none below a `When` is a check of the guarantee.
     pub(crate) fn role(&self, index: usize) -> StepType {
         self.origins[index].as_ref().map_or(self.steps[index].ty, |origin| origin.role)
     }
 
-    /// What the definitions of a step advise. A step that only prepares a check gets none of it.
+    /// Returns the fixes that the definitions of a step advise. A step that only prepares a check
+    /// has none.
     pub(crate) fn fixes(&self, index: usize) -> &[FixLine] {
         match self.origins.get(index) {
             Some(Some(origin)) if self.steps[index].ty == StepType::Then => &origin.fixes,
@@ -159,125 +162,183 @@ impl Scenario {
     /// Whether the step with this index comes from the same line of the scenario as the one before
     /// it.
     pub(crate) fn continues(&self, index: usize) -> bool {
-        self.steps.origins[index].is_some()
-            && matches!(&self.steps[..=index], [.., previous, step] if step.position == previous.position)
+        let is_from_definition = self.steps.origins[index].is_some();
+        match &self.steps[..=index] {
+            [.., previous, step] => is_from_definition && step.position == previous.position,
+            _ => false,
+        }
     }
 }
 
-/// The plain steps that these steps of a file stand for. Each has the position of the step that it
-/// replaces.
+/// Replaces each use of a definition by its steps. Each resulting step has the position of the
+/// step that it replaces. `user_definitions` are those in the feature files of the system.
 pub(crate) fn expand<'s>(
     steps: impl IntoIterator<Item = &'s Step>,
     file: &Arc<PathBuf>,
-    own: &[Definition],
+    user_definitions: &[Definition],
 ) -> Result<StepList, SpecError> {
-    let mut expansion =
-        Expansion { own, plain: StepList::default(), open: Vec::new(), steps: 0, bytes: 0 };
-    for step in &as_meant(steps.into_iter().cloned(), own) {
-        let first = expansion.plain.len();
-        expansion.add(
-            step.clone(),
-            Origin { lines: vec![Line::of(step, file)], role: step.ty, fixes: Vec::new() },
-            false,
-        )?;
-        expansion.plain.steps[first..].iter_mut().for_each(|plain| plain.position = step.position);
+    let mut expander = StepExpander {
+        user_definitions,
+        expanded: StepList::default(),
+        call_stack: Vec::new(),
+        added_steps: 0,
+        added_bytes: 0,
+    };
+
+    for step in &as_meant(steps.into_iter().cloned(), user_definitions) {
+        let first_new = expander.expanded.len();
+        let origin =
+            StepOrigin { lines: vec![Line::of(step, file)], role: step.ty, fixes: Vec::new() };
+        expander.add(step.clone(), origin, DefinitionScope::UserThenBuiltIn)?;
+        for new_step in &mut expander.expanded.steps[first_new..] {
+            new_step.position = step.position;
+        }
     }
-    Ok(expansion.plain)
+    Ok(expander.expanded)
 }
 
-struct Expansion<'d> {
-    own: &'d [Definition],
-    plain: StepList,
-    /// The definitions that the present step is in.
-    open: Vec<&'d Definition>,
-    /// What definitions have added so far.
-    steps: usize,
-    bytes: usize,
+/// The definitions that a step may use.
+#[derive(Clone, Copy)]
+enum DefinitionScope {
+    UserThenBuiltIn,
+    /// For a step inside a built-in definition, which never uses a user's definition.
+    BuiltInOnly,
 }
 
-impl Expansion<'_> {
-    /// A step that `is_built_in` stands in a built-in definition, which uses none of the team's.
-    fn add(&mut self, step: Step, origin: Origin, is_built_in: bool) -> Result<(), SpecError> {
-        let wrong = |place: &Place, problem| Err(SpecError::Form { place: place.clone(), problem });
-        let (outermost, line) = (&origin.lines[0], &origin.lines[origin.lines.len() - 1]);
-        let own: Vec<&Definition> = self
-            .own
-            .iter()
-            .filter(|definition| !is_built_in && definition.matches(&step))
-            .collect();
-        let definition = match own[..] {
-            [first, second, ..] => {
-                let (text, name, place) = (&step.value, &first.name, &first.place);
-                return wrong(
-                    &second.place,
-                    format!(
-                        "the step `{}` hides `{name}` of {place}: both match `{text}`; rename one",
-                        second.name
-                    ),
-                );
+struct StepExpander<'d> {
+    user_definitions: &'d [Definition],
+    expanded: StepList,
+    /// The definitions that are being expanded, the outermost first.
+    call_stack: Vec<&'d Definition>,
+    added_steps: usize,
+    added_bytes: usize,
+}
+
+impl<'d> StepExpander<'d> {
+    /// Adds a step to the result. If it uses a definition, adds the steps of that instead.
+    fn add(
+        &mut self,
+        step: Step,
+        origin: StepOrigin,
+        scope: DefinitionScope,
+    ) -> Result<(), SpecError> {
+        let outermost = &origin.lines[0];
+        let innermost = &origin.lines[origin.lines.len() - 1];
+
+        let user_definition = match scope {
+            DefinitionScope::UserThenBuiltIn => {
+                self.find_user_definition(&step, &innermost.place)?
             }
-            [only] if step.docstring.is_some() || step.table.is_some() => {
-                return wrong(
-                    &line.place,
-                    format!(
-                        "the step `{}` takes no doc string and no table; pass a parameter instead",
-                        only.name
-                    ),
-                );
-            }
-            [only] => Some(only),
-            [] => built_in().iter().find(|definition| definition.matches(&step)),
+            DefinitionScope::BuiltInOnly => None,
         };
+        let is_built_in = user_definition.is_none();
+        let definition = user_definition
+            .or_else(|| built_in().iter().find(|definition| definition.matches(&step)));
         let Some(definition) = definition else {
-            self.plain.steps.push(step);
-            self.plain.origins.push((!self.open.is_empty()).then_some(origin));
+            let is_inside_definition = !self.call_stack.is_empty();
+            self.expanded.steps.push(step);
+            self.expanded.origins.push(is_inside_definition.then_some(origin));
             return Ok(());
         };
-        if let Some(first) = self.open.iter().position(|open| std::ptr::eq(*open, definition)) {
-            let through: String = self.open[first + 1..]
-                .iter()
-                .map(|open| format!(" through `{}`", open.name))
-                .collect();
-            return wrong(
-                &line.place,
-                format!(
-                    "the step `{}` calls itself{through}; change this line, or rename the step",
-                    definition.name
-                ),
-            );
-        }
-        self.open.push(definition);
-        for mut inner in as_meant(definition.steps_for(&step.value), self.own) {
+        self.require_no_recursion(definition, &innermost.place)?;
+
+        self.call_stack.push(definition);
+        for mut inner in as_meant(definition.steps_for(&step.value), self.user_definitions) {
             // A built-in definition hands the text or table below its use to its steps.
-            if own.is_empty() {
-                (inner.docstring, inner.table) = (step.docstring.clone(), step.table.clone());
+            if is_built_in {
+                inner.docstring.clone_from(&step.docstring);
+                inner.table.clone_from(&step.table);
             }
-            let cells = inner.table.iter().flat_map(|table| table.rows.iter().flatten());
-            self.bytes +=
-                cells.chain(&inner.docstring).chain([&inner.value]).map(String::len).sum::<usize>();
-            self.steps += 1;
-            if self.steps > MOST_STEPS || self.bytes > MOST_BYTES || self.open.len() > DEEPEST {
-                let limits =
-                    format!("{MOST_STEPS} steps, {} MiB or {DEEPEST} levels", MOST_BYTES >> 20);
-                return wrong(
-                    &outermost.place,
-                    format!(
-                        "`{}` expands to more than {limits}; use fewer definitions",
-                        outermost.text
-                    ),
-                );
+            self.count_against_limits(&inner, outermost)?;
+
+            let mut inner_origin = origin.clone();
+            if inner_origin.role == StepType::Then || inner.ty == StepType::Given {
+                inner_origin.role = inner.ty;
             }
-            let mut below = origin.clone();
-            if below.role == StepType::Then || inner.ty == StepType::Given {
-                below.role = inner.ty;
+            if inner_origin.fixes.is_empty() {
+                inner_origin.fixes = definition.fixes_for(&step.value);
             }
-            if below.fixes.is_empty() {
-                below.fixes = definition.fixes_for(&step.value);
+
+            if is_built_in {
+                self.add(inner, inner_origin, DefinitionScope::BuiltInOnly)?;
+            } else {
+                inner_origin.lines.push(Line::of(&inner, &definition.place.file));
+                self.add(inner, inner_origin, DefinitionScope::UserThenBuiltIn)?;
             }
-            below.lines.extend((!own.is_empty()).then(|| Line::of(&inner, &definition.place.file)));
-            self.add(inner, below, own.is_empty())?;
         }
-        self.open.pop();
+        self.call_stack.pop();
+        Ok(())
+    }
+
+    /// Returns the user's definition that matches the step, if there is one. Two are an error.
+    fn find_user_definition(
+        &self,
+        step: &Step,
+        used_at: &Place,
+    ) -> Result<Option<&'d Definition>, SpecError> {
+        let matching: Vec<&'d Definition> =
+            self.user_definitions.iter().filter(|definition| definition.matches(step)).collect();
+
+        match matching[..] {
+            [first, second, ..] => {
+                let Definition { name, place, .. } = first;
+                let text = &step.value;
+                let problem = format!(
+                    "the step `{}` hides `{name}` of {place}: both match `{text}`; rename one",
+                    second.name
+                );
+                Err(SpecError::Form { place: second.place.clone(), problem })
+            }
+            [only] if step.docstring.is_some() || step.table.is_some() => {
+                let problem = format!(
+                    "the step `{}` takes no doc string and no table; pass a parameter instead",
+                    only.name
+                );
+                Err(SpecError::Form { place: used_at.clone(), problem })
+            }
+            [only] => Ok(Some(only)),
+            [] => Ok(None),
+        }
+    }
+
+    fn require_no_recursion(
+        &self,
+        definition: &Definition,
+        used_at: &Place,
+    ) -> Result<(), SpecError> {
+        let earlier_call =
+            self.call_stack.iter().position(|caller| std::ptr::eq(*caller, definition));
+        let Some(earlier_call) = earlier_call else { return Ok(()) };
+
+        let through: String = self.call_stack[earlier_call + 1..]
+            .iter()
+            .map(|caller| format!(" through `{}`", caller.name))
+            .collect();
+        let problem = format!(
+            "the step `{}` calls itself{through}; change this line, or rename the step",
+            definition.name
+        );
+        Err(SpecError::Form { place: used_at.clone(), problem })
+    }
+
+    /// Counts a step that a definition adds, and fails at `outermost` if a limit is exceeded.
+    fn count_against_limits(&mut self, step: &Step, outermost: &Line) -> Result<(), SpecError> {
+        let cells = step.table.iter().flat_map(|table| table.rows.iter().flatten());
+        let texts = cells.chain(&step.docstring).chain([&step.value]);
+        self.added_bytes += texts.map(String::len).sum::<usize>();
+        self.added_steps += 1;
+
+        let is_too_large = self.added_steps > MAX_STEPS || self.added_bytes > MAX_BYTES;
+        let is_too_deep = self.call_stack.len() > MAX_DEPTH;
+        if is_too_large || is_too_deep {
+            let limits =
+                format!("{MAX_STEPS} steps, {} MiB or {MAX_DEPTH} levels", MAX_BYTES >> 20);
+            let problem = format!(
+                "`{}` expands to more than {limits}; use fewer definitions",
+                outermost.text
+            );
+            return Err(SpecError::Form { place: outermost.place.clone(), problem });
+        }
         Ok(())
     }
 }

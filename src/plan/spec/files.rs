@@ -1,4 +1,4 @@
-//! Finds a system's feature files below a folder, and tells them from those of other Cucumber
+//! Finds a system's feature files below a folder, and leaves out those of other Cucumber
 //! suites.
 
 use super::{STEP, SpecError, is_id, parse};
@@ -12,97 +12,91 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// What a folder of features holds.
+/// The feature files of a system below a folder.
 #[derive(Debug, Default)]
 pub(super) struct Listing {
     /// Each file once, sorted.
     pub(super) files: Vec<PathBuf>,
-    /// What was skipped, and why.
+    /// A message for each skipped path, with the reason.
     pub(super) remarks: BTreeSet<String>,
     unreadable: Vec<(PathBuf, io::Error)>,
 }
 
 impl Listing {
+    /// Lists the system's features below `top`.
+    ///
     /// The files directly in `top` always count. One in a subfolder counts if it names a guarantee
     /// or defines a step, even if it is broken.
     pub(super) fn of(top: &Path, root: &Root) -> Result<Self, SpecError> {
         let mut listing = Self::walk(top, root);
+
         let mut tagged = Vec::new();
-        for file in std::mem::take(&mut listing.files) {
-            match fs::read(file.under(root)) {
-                Ok(bytes) => tagged.push((file, IdTags::of(&bytes))),
-                Err(cause) => listing.unreadable.push((file, cause)),
+        for path in std::mem::take(&mut listing.files) {
+            match fs::read(path.under(root)) {
+                Ok(bytes) => tagged.push(TaggedFile { path, tags: IdTags::from_bytes(&bytes) }),
+                Err(cause) => listing.unreadable.push((path, cause)),
             }
         }
-        let families: BTreeSet<&String> =
-            tagged.iter().flat_map(|(_, tags)| &tags.of_rules).collect();
-        let with_guarantees: BTreeSet<Option<&Path>> = tagged
+
+        listing.files = own_files(&tagged, top);
+        let foreign_suites: BTreeSet<PathBuf> = tagged
             .iter()
-            .filter(|(_, tags)| !tags.of_rules.is_empty())
-            .map(|(file, _)| file.parent())
+            .filter(|file| !listing.files.contains(&file.path))
+            .map(|file| listing.outermost_without_own(top, &file.path))
             .collect();
-        // On a scenario the same prefix may be a ticket number. Beside guarantees, it is a
-        // misplaced id.
-        let is_own = |file: &Path, tags: &IdTags| {
-            let counted =
-                if with_guarantees.contains(&file.parent()) { &tags.all } else { &tags.like_rules };
-            file.parent() == Some(top)
-                || tags.defines_steps
-                || counted.iter().any(|family| families.contains(family))
-        };
-        // Without any guarantee, the error for the first file says what it lacks.
-        let has_own = tagged.iter().any(|(file, tags)| is_own(file, tags));
-        let (own, foreign): (Vec<_>, Vec<_>) =
-            tagged.iter().partition(|(file, tags)| !has_own || is_own(file, tags));
-        listing.files = own.into_iter().map(|(file, _)| file.clone()).collect();
-        let suites: BTreeSet<PathBuf> =
-            foreign.into_iter().map(|(file, _)| listing.outermost_without_own(top, file)).collect();
+
         for (path, cause) in std::mem::take(&mut listing.unreadable) {
             let folder = listing.outermost_without_own(top, &path);
-            // It may hold guarantees.
-            if folder == path || is_feature(&path) && !suites.contains(&folder) {
+            let is_own_feature = is_feature(&path) && !foreign_suites.contains(&folder);
+            let may_hold_guarantees = folder == path || is_own_feature;
+            if may_hold_guarantees {
                 return Err(SpecError::Unreadable { path, cause });
             }
             listing.skip(&path, &format!("it cannot be read: {cause}"));
         }
-        for suite in suites {
+        for suite in foreign_suites {
             listing.skip(&suite, "no Rule in it has an id such as @SHOP-1");
         }
         Ok(listing)
     }
 
+    /// Collects all feature files below `top`. Follows links, and visits each target once.
     fn walk(top: &Path, root: &Root) -> Self {
-        let (mut listing, mut open, guard) =
-            (Self::default(), BTreeSet::from([top.to_owned()]), Guard::default());
-        while let Some(path) = open.pop_first() {
-            let is_below = path != top;
-            let entries = match path.under(root).metadata() {
-                _ if is_below && path.ends_with("node_modules") => {
-                    listing.skip(&path, "it holds installed packages");
-                    continue;
-                }
-                found if is_below && is_loop(top, &path, &found, root) => {
-                    listing.skip(&path, "the link forms a loop");
-                    continue;
-                }
-                Ok(found) if !found.is_dir() => {
-                    listing.files.extend(
-                        (found.is_file()
-                            && is_feature(&path)
-                            && guard.is_first_visit(root.real(&path)))
-                        .then_some(path),
-                    );
+        let mut listing = Self::default();
+        let mut pending = BTreeSet::from([top.to_owned()]);
+        let guard = Guard::default();
+
+        while let Some(path) = pending.pop_first() {
+            let is_below_top = path != top;
+            let metadata = path.under(root).metadata();
+            if is_below_top && path.ends_with("node_modules") {
+                listing.skip(&path, "it holds installed packages");
+                continue;
+            }
+            if is_below_top && is_loop(top, &path, &metadata, root) {
+                listing.skip(&path, "the link forms a loop");
+                continue;
+            }
+
+            let entries = match metadata {
+                Ok(metadata) if !metadata.is_dir() => {
+                    let is_feature_file = metadata.is_file() && is_feature(&path);
+                    if is_feature_file && guard.is_first_visit(root.real(&path)) {
+                        listing.files.push(path);
+                    }
                     continue;
                 }
                 Ok(_) if !guard.is_first_visit(root.real(&path)) => continue,
                 Ok(_) => root.entries(&path),
                 // A broken link that is named neither like a feature nor like a folder.
-                Err(_) if is_below && !is_feature(&path) && path.extension().is_some() => continue,
+                Err(_) if is_below_top && !is_feature(&path) && path.extension().is_some() => {
+                    continue;
+                }
                 Err(cause) => Err(cause),
             };
             match entries {
                 Ok(entries) => {
-                    open.extend(entries.into_iter().filter(|entry| !is_of_a_tool(entry)));
+                    pending.extend(entries.into_iter().filter(|entry| !belongs_to_tool(entry)));
                 }
                 Err(cause) => listing.unreadable.push((path, cause)),
             }
@@ -123,19 +117,53 @@ impl Listing {
     }
 }
 
+struct TaggedFile {
+    path: PathBuf,
+    tags: IdTags,
+}
+
+/// Returns the files that belong to the system, and not to another Cucumber suite.
+fn own_files(files: &[TaggedFile], top: &Path) -> Vec<PathBuf> {
+    let guarantee_families: BTreeSet<&String> =
+        files.iter().flat_map(|file| &file.tags.on_rules).collect();
+    let folders_with_guarantees: BTreeSet<Option<&Path>> = files
+        .iter()
+        .filter(|file| !file.tags.on_rules.is_empty())
+        .map(|file| file.path.parent())
+        .collect();
+
+    let mut own = Vec::new();
+    for TaggedFile { path, tags } in files {
+        // On a scenario the same prefix may be a ticket number. Beside guarantees, it is a
+        // misplaced id.
+        let is_beside_guarantees = folders_with_guarantees.contains(&path.parent());
+        let families = if is_beside_guarantees { &tags.all } else { &tags.on_rules_in_any_case };
+        let names_guarantee = families.iter().any(|family| guarantee_families.contains(family));
+        if path.parent() == Some(top) || tags.defines_steps || names_guarantee {
+            own.push(path.clone());
+        }
+    }
+
+    // Without any guarantee, all files count, so that the error for the first says what it lacks.
+    if own.is_empty() {
+        return files.iter().map(|file| file.path.clone()).collect();
+    }
+    own
+}
+
 fn is_feature(path: &Path) -> bool {
     path.extension().is_some_and(|extension| extension.eq_ignore_ascii_case("feature"))
 }
 
-fn is_of_a_tool(entry: &Path) -> bool {
+fn belongs_to_tool(entry: &Path) -> bool {
     let name = entry.file_name().unwrap_or_default();
     // Editors lock a file by a link of this name.
     name == ".git" || name == ".redis-conformance" || name.to_string_lossy().starts_with(".#")
 }
 
 /// Whether a link leads to itself, or to a folder that holds `top`.
-fn is_loop(top: &Path, path: &Path, found: &io::Result<fs::Metadata>, root: &Root) -> bool {
-    match found {
+fn is_loop(top: &Path, path: &Path, metadata: &io::Result<fs::Metadata>, root: &Root) -> bool {
+    match metadata {
         Ok(_) => path.under(root).is_symlink() && root.real(top).starts_with(root.real(path)),
         Err(error) => !is_feature(path) && error.raw_os_error() == Some(nix::libc::ELOOP),
     }
@@ -147,52 +175,39 @@ fn is_loop(top: &Path, path: &Path, found: &io::Result<fs::Metadata>, root: &Roo
 struct IdTags {
     all: BTreeSet<String>,
     /// Without those on a feature, a scenario or examples, where other suites put ticket numbers.
-    of_rules: BTreeSet<String>,
+    on_rules: BTreeSet<String>,
     /// The same, and also those in lower case.
-    like_rules: BTreeSet<String>,
+    on_rules_in_any_case: BTreeSet<String>,
     defines_steps: bool,
 }
 
 impl IdTags {
-    fn of(bytes: &[u8]) -> Self {
-        let text =
-            text_of(bytes.to_vec()).unwrap_or_else(|_| String::from_utf8_lossy(bytes).into_owned());
-        // Only the parser knows the keywords of other languages.
-        let mut tickets = BTreeSet::new();
-        if let Ok(feature) = parse(&text) {
-            for scenario in
-                feature.rules.iter().flat_map(|rule| &rule.scenarios).chain(&feature.scenarios)
-            {
-                tickets.extend(
-                    scenario
-                        .examples
-                        .iter()
-                        .flat_map(|examples| &examples.tags)
-                        .chain(&scenario.tags)
-                        .cloned(),
-                );
+    fn from_bytes(bytes: &[u8]) -> Self {
+        let text = decode_text(bytes.to_vec())
+            .unwrap_or_else(|_| String::from_utf8_lossy(bytes).into_owned());
+        let tickets = tags_outside_rule_headings(&text);
+        let mut tags = Self { defines_steps: has_definitions(&text), ..Self::default() };
+
+        // Tags stand above their heading, so the file is read from its end.
+        let mut is_on_rule = true;
+        for line in text.lines().rev().map(str::trim) {
+            if line.is_empty() || line.starts_with('#') {
+                continue;
             }
-            tickets.extend(feature.tags);
-        }
-        let (mut tags, mut is_on_rule) =
-            (Self { defines_steps: has_definitions(&text), ..Self::default() }, true);
-        for line in text
-            .lines()
-            .rev()
-            .map(str::trim)
-            .filter(|line| !line.is_empty() && !line.starts_with('#'))
-        {
             if !line.starts_with('@') {
                 is_on_rule = !["Feature", "Scenario", "Example"]
                     .iter()
                     .any(|keyword| line.starts_with(keyword));
                 continue;
             }
+
             for tag in line.split(['@', ' ', '\t', ',']).filter(|tag| is_id(&tag.to_uppercase())) {
                 let family = tag.split('-').next().unwrap_or_default().to_uppercase();
                 if is_on_rule && !tickets.contains(tag) {
-                    tags.of_rules.extend(is_id(tag).then(|| family.clone()));
-                    tags.like_rules.insert(family.clone());
+                    if is_id(tag) {
+                        tags.on_rules.insert(family.clone());
+                    }
+                    tags.on_rules_in_any_case.insert(family.clone());
                 }
                 tags.all.insert(family);
             }
@@ -201,6 +216,24 @@ impl IdTags {
     }
 }
 
+/// Returns the tags of the feature, its scenarios and their examples; none if the text is not
+/// Gherkin. This uses the parser, because only the parser knows the keywords of other languages.
+fn tags_outside_rule_headings(text: &str) -> BTreeSet<String> {
+    let mut tags = BTreeSet::new();
+    let Ok(feature) = parse(text) else { return tags };
+
+    let in_rules = feature.rules.iter().flat_map(|rule| &rule.scenarios);
+    for scenario in in_rules.chain(&feature.scenarios) {
+        for examples in &scenario.examples {
+            tags.extend(examples.tags.iter().cloned());
+        }
+        tags.extend(scenario.tags.iter().cloned());
+    }
+    tags.extend(feature.tags);
+    tags
+}
+
+/// Whether the text has the tag `@step`.
 pub(super) fn has_definitions(text: &str) -> bool {
     text.lines()
         .filter(|line| line.trim_start().starts_with('@'))
@@ -213,12 +246,13 @@ pub(super) fn read_text(path: &Path, root: &Root) -> Result<String, SpecError> {
     let bytes = fs::read(path.under(root))
         .map_err(|cause| SpecError::Unreadable { path: path.into(), cause })?;
     let problem = "this line is not UTF-8 text; save the file as UTF-8".to_owned();
-    text_of(bytes)
+    decode_text(bytes)
         .map_err(|line| SpecError::Form { place: Place { line, ..Place::of_file(path) }, problem })
 }
 
-/// The error is the line of the first bytes that are no text.
-fn text_of(bytes: Vec<u8>) -> Result<String, u64> {
+/// Decodes a file and normalizes its line ends. The error is the number of the first line that
+/// cannot be decoded.
+fn decode_text(bytes: Vec<u8>) -> Result<String, u64> {
     Ok(decode(bytes)?.trim_start_matches('\u{feff}').replace("\r\n", "\n").replace('\r', "\n"))
 }
 

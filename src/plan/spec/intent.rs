@@ -1,4 +1,5 @@
-//! Reads steps as their author meant them, and finds those that Gherkin took for a description.
+//! Forgives harmless slips in how steps are written, and finds steps that would not run because
+//! Gherkin took them for a description.
 
 use super::{
     Property,
@@ -8,65 +9,93 @@ use super::{
 };
 use cucumber::gherkin::{Feature, Step, StepType};
 
-/// `*` continues the step before it, a request between two checks is a `When`, and pasted quotes
-/// and spaces are plain ones.
-pub(crate) fn as_meant(steps: impl IntoIterator<Item = Step>, own: &[Definition]) -> Vec<Step> {
+const NO_BREAK_SPACE: char = '\u{a0}';
+const ZERO_WIDTH_SPACE: char = '\u{200b}';
+
+/// Returns the steps as their author meant them:
+///
+/// - `*` continues the step before it, as `And` does.
+/// - A request between two checks is a `When`.
+/// - Typographic quotes and spaces in pasted text become plain ones.
+pub(crate) fn as_meant(
+    steps: impl IntoIterator<Item = Step>,
+    definitions: &[Definition],
+) -> Vec<Step> {
     let mut steps: Vec<Step> = steps.into_iter().collect();
     let count = steps.len();
-    let mut current = None;
+    let mut previous_type = None;
+
     for (index, step) in steps.iter_mut().enumerate() {
-        let parsed = step.ty;
-        let continued = current.filter(|_| ["*", "And", "But"].contains(&step.keyword.trim()));
-        step.ty = *current.insert(continued.unwrap_or(parsed));
+        let parsed_type = step.ty;
+        if let Some(previous_type) = previous_type
+            && ["*", "And", "But"].contains(&step.keyword.trim())
+        {
+            step.ty = previous_type;
+        }
+        previous_type = Some(step.ty);
+
         let tidy = tidied(&step.value);
-        if tidy != step.value && !is_any_step(&step.value, own) && is_any_step(&tidy, own) {
+        let is_untidy = tidy != step.value;
+        if is_untidy && !is_any_step(&step.value, definitions) && is_any_step(&tidy, definitions) {
             step.value = tidy;
         }
+
         // As the last step, a request may be meant as a check. So may a fault anywhere.
-        let action = Step { ty: StepType::When, ..step.clone() };
-        let is_request =
-            || Property::SendsRequest.is_of(&action) || Property::OnlyWaits.is_of(&action);
-        if step.ty == StepType::Then && index + 1 < count && is_request() {
+        let is_last = index + 1 == count;
+        if step.ty == StepType::Then && !is_last && is_request_or_wait(step) {
             step.ty = StepType::When;
-        } else if step.ty != parsed
-            && !is_defined(step, own)
-            && is_defined(&Step { ty: parsed, ..step.clone() }, own)
-        {
-            step.ty = parsed;
+        } else if step.ty != parsed_type && is_defined_only_as(parsed_type, step, definitions) {
+            step.ty = parsed_type;
         }
     }
     steps
 }
 
-fn is_defined(step: &Step, own: &[Definition]) -> bool {
-    own.iter().chain(built_in()).any(|definition| definition.matches(step)) || has_function(step)
+fn is_request_or_wait(step: &Step) -> bool {
+    let action = Step { ty: StepType::When, ..step.clone() };
+    Property::SendsRequest.is_of(&action) || Property::OnlyWaits.is_of(&action)
 }
 
-fn is_any_step(text: &str, own: &[Definition]) -> bool {
+/// Whether the step is undefined with its present keyword, but defined with `ty`.
+fn is_defined_only_as(ty: StepType, step: &Step, definitions: &[Definition]) -> bool {
+    !is_defined(step, definitions) && is_defined(&Step { ty, ..step.clone() }, definitions)
+}
+
+fn is_defined(step: &Step, definitions: &[Definition]) -> bool {
+    definitions.iter().chain(built_in()).any(|definition| definition.matches(step))
+        || has_function(step)
+}
+
+/// Whether the text is a defined step with any keyword.
+fn is_any_step(text: &str, definitions: &[Definition]) -> bool {
     let step = |ty| Step::builder().keyword(String::new()).ty(ty).value(text.into()).build();
     [StepType::Given, StepType::When, StepType::Then]
         .into_iter()
-        .any(|ty| is_defined(&step(ty), own))
+        .any(|ty| is_defined(&step(ty), definitions))
 }
 
-/// With straight quotes and single spaces. What stands between double quotes stays, except for
-/// no-break spaces between curly ones.
+/// Returns the text with straight quotes and single spaces. Text between double quotes stays,
+/// except for no-break spaces between curly quotes.
 fn tidied(text: &str) -> String {
     let mut tidy = String::new();
     let mut open = None;
     for letter in text.chars() {
-        let is_quote =
-            letter == '"' && !tidy.ends_with('\\') || "“”„".contains(letter) && open != Some('"');
+        let is_straight_quote = letter == '"' && !tidy.ends_with('\\');
+        let is_curly_quote = "“”„".contains(letter) && open != Some('"');
         match letter {
-            _ if is_quote => {
+            _ if is_straight_quote || is_curly_quote => {
                 open = open.xor(Some(letter));
                 tidy.push('"');
             }
-            '\u{a0}' if open.is_some_and(|quote| quote != '"') => tidy.push(' '),
+            NO_BREAK_SPACE if open.is_some_and(|quote| quote != '"') => tidy.push(' '),
             _ if open.is_some() => tidy.push(letter),
             '‘' | '’' => tidy.push('\''),
-            '\u{200b}' => {}
-            _ if letter.is_whitespace() => tidy.extend((!tidy.ends_with(' ')).then_some(' ')),
+            ZERO_WIDTH_SPACE => {}
+            _ if letter.is_whitespace() => {
+                if !tidy.ends_with(' ') {
+                    tidy.push(' ');
+                }
+            }
             _ => tidy.push(letter),
         }
     }
@@ -77,31 +106,59 @@ fn tidied(text: &str) -> String {
 pub(super) struct LostLine<'f> {
     pub(super) text: &'f str,
     /// The line of the heading above it.
-    pub(super) below: usize,
+    pub(super) heading_line: usize,
     pub(super) problem: &'static str,
 }
 
-pub(super) fn lost_line<'f>(feature: &'f Feature, own: &[Definition]) -> Option<LostLine<'f>> {
+/// The free text below a heading of a feature.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct DescriptionBlock<'f> {
+    heading_line: usize,
+    text: Option<&'f str>,
+    /// Steps follow below a Scenario or Background. Below a Feature or Rule, scenarios do.
+    precedes_steps: bool,
+}
+
+/// Returns the descriptions of a feature in the order of the file.
+fn descriptions(feature: &Feature) -> Vec<DescriptionBlock<'_>> {
     let rules = feature.rules.iter();
     let backgrounds = rules.clone().flat_map(|rule| &rule.background).chain(&feature.background);
     let scenarios = rules.clone().flat_map(|rule| &rule.scenarios).chain(&feature.scenarios);
-    let mut all = vec![(feature.position.line, &feature.description, false)];
-    all.extend(rules.map(|rule| (rule.position.line, &rule.description, false)));
-    all.extend(
-        backgrounds.map(|background| (background.position.line, &background.description, true)),
-    );
-    all.extend(scenarios.map(|scenario| (scenario.position.line, &scenario.description, true)));
-    all.sort();
-    for (below, description, has_steps) in all {
+
+    let above_scenarios =
+        |heading_line, text| DescriptionBlock { heading_line, text, precedes_steps: false };
+    let above_steps =
+        |heading_line, text| DescriptionBlock { heading_line, text, precedes_steps: true };
+
+    let mut blocks = vec![above_scenarios(feature.position.line, feature.description.as_deref())];
+    for rule in rules {
+        blocks.push(above_scenarios(rule.position.line, rule.description.as_deref()));
+    }
+    for background in backgrounds {
+        blocks.push(above_steps(background.position.line, background.description.as_deref()));
+    }
+    for scenario in scenarios {
+        blocks.push(above_steps(scenario.position.line, scenario.description.as_deref()));
+    }
+    blocks.sort();
+    blocks
+}
+
+/// Returns the first line of a description that looks like a step.
+pub(super) fn lost_line<'f>(
+    feature: &'f Feature,
+    definitions: &[Definition],
+) -> Option<LostLine<'f>> {
+    for block in descriptions(feature) {
         let mut begins_sentence = true;
-        for text in description.iter().flat_map(|description| description.lines()).map(str::trim) {
-            let problem = if has_steps {
-                above_steps(text, begins_sentence, own)
+        for text in block.text.unwrap_or_default().lines().map(str::trim) {
+            let problem = if block.precedes_steps {
+                problem_above_steps(text, begins_sentence, definitions)
             } else {
-                above_scenarios(text, own)
+                problem_above_scenarios(text, definitions)
             };
             if let Some(problem) = problem {
-                return Some(LostLine { text, below, problem });
+                return Some(LostLine { text, heading_line: block.heading_line, problem });
             }
             begins_sentence = text.ends_with(['.', ':', '!', '?']);
         }
@@ -109,20 +166,27 @@ pub(super) fn lost_line<'f>(feature: &'f Feature, own: &[Definition]) -> Option<
     None
 }
 
-fn above_steps(line: &str, begins_sentence: bool, own: &[Definition]) -> Option<&'static str> {
+fn problem_above_steps(
+    line: &str,
+    begins_sentence: bool,
+    definitions: &[Definition],
+) -> Option<&'static str> {
     let line = tidied(line);
     let (first, rest) = line.split_once(' ')?;
     let is_keyword = STEP_KEYWORDS
         .iter()
         .any(|keyword| keyword.eq_ignore_ascii_case(first.trim_end_matches(':')));
+
     let is_step = match rest.strip_suffix('.') {
-        Some(step) => begins_sentence && nearest_keyword(first).is_some() && is_any_step(step, own),
+        Some(step) => {
+            begins_sentence && nearest_keyword(first).is_some() && is_any_step(step, definitions)
+        }
         None if is_keyword && begins_sentence => true,
         // Its keyword may be missing, mistyped, or after the mark of a list.
         None => {
             is_any_step(&line, &[])
-                || is_any_step(rest, own)
-                || after_keyword(rest).is_some_and(|step| is_any_step(step, own))
+                || is_any_step(rest, definitions)
+                || after_keyword(rest).is_some_and(|step| is_any_step(step, definitions))
         }
     };
     is_step.then_some(
@@ -131,14 +195,16 @@ fn above_steps(line: &str, begins_sentence: bool, own: &[Definition]) -> Option<
     )
 }
 
+/// Returns the rest of a line that begins with a step keyword, even a mistyped one.
 fn after_keyword(line: &str) -> Option<&str> {
-    line.split_once(' ').filter(|(first, _)| nearest_keyword(first).is_some()).map(|(_, step)| step)
+    let (first, rest) = line.split_once(' ')?;
+    nearest_keyword(first).is_some().then_some(rest)
 }
 
-fn above_scenarios(line: &str, own: &[Definition]) -> Option<&'static str> {
+fn problem_above_scenarios(line: &str, definitions: &[Definition]) -> Option<&'static str> {
     let line = tidied(line);
     let step = after_keyword(&line).filter(|step| !step.ends_with('.'));
-    step.is_some_and(|step| is_any_step(step, own)).then_some(
+    step.is_some_and(|step| is_any_step(step, definitions)).then_some(
         "is a step outside a scenario and would not run; put `Scenario:` or `Background:` above \
          it, or # before it",
     )

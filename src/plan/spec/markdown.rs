@@ -10,8 +10,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// The HTML report holds the whole text.
-const MOST_BYTES: u64 = 1 << 20;
+/// The size limit of a document, because the HTML report includes its whole text.
+const MAX_BYTES: u64 = 1 << 20;
 
 #[derive(Debug)]
 pub(crate) struct Markdown {
@@ -19,6 +19,7 @@ pub(crate) struct Markdown {
     /// The text before the first heading.
     pub(crate) preamble: String,
     pub(crate) sections: Vec<Section>,
+    /// The indexes of the sections, by their normalized heading.
     by_key: HashMap<String, Vec<usize>>,
 }
 
@@ -40,17 +41,20 @@ impl Markdown {
         let name = path.display();
         ensure!(path.exists(), "the document {name} does not exist; name a Markdown file");
         ensure!(path.is_file(), "the document {name} is not a file; name each Markdown file");
+
         let unreadable = || format!("the document {name} cannot be read");
         let size = path.metadata().with_context(unreadable)?.len();
         ensure!(
-            size <= MOST_BYTES,
+            size <= MAX_BYTES,
             "the document {name} is too large: it has {size} bytes, and the limit is 1 MiB; split \
              it"
         );
+
         let text = String::from_utf8(fs::read(path).with_context(unreadable)?);
         let text = text.with_context(|| {
             format!("the document {name} is not UTF-8 text; save it as Markdown in UTF-8")
         })?;
+
         let document = Self::parse(text.trim_start_matches('\u{feff}'), path);
         ensure!(
             !document.sections.is_empty(),
@@ -61,24 +65,29 @@ impl Markdown {
     }
 
     fn parse(text: &str, path: &Path) -> Self {
-        let (headings, mut place, mut counted) =
-            (headings(text), Place { line: 1, ..Place::of_file(path) }, 0);
+        let headings = headings(text);
         let start =
-            |index: usize| headings.get(index).map_or(text.len(), |(.., range)| range.start);
+            |index: usize| headings.get(index).map_or(text.len(), |heading| heading.range.start);
         let mut document = Self {
             path: path.into(),
             preamble: text[..start(0)].into(),
             sections: Vec::new(),
             by_key: HashMap::new(),
         };
-        for (index, (heading, level, range)) in headings.iter().cloned().enumerate() {
-            place.line += text[counted..range.start].matches('\n').count() as u64;
-            counted = range.start;
+
+        let mut place = Place { line: 1, ..Place::of_file(path) };
+        let mut counted_bytes = 0;
+        for (index, MarkdownHeading { title: heading, level, range }) in
+            headings.iter().cloned().enumerate()
+        {
+            place.line += text[counted_bytes..range.start].matches('\n').count() as u64;
+            counted_bytes = range.start;
+
             let parent = document
                 .lineage(index.checked_sub(1))
                 .find(|above| document.sections[*above].level < level);
             let body = text[range.end..start(index + 1)].to_owned();
-            document.by_key.entry(key(&heading)).or_default().push(index);
+            document.by_key.entry(normalized(&heading)).or_default().push(index);
             document.sections.push(Section {
                 heading,
                 level,
@@ -91,7 +100,7 @@ impl Markdown {
         document
     }
 
-    /// A section and those that it is part of, the nearest first.
+    /// Returns the index of a section and those of its ancestors, the nearest first.
     pub(crate) fn lineage(&self, index: Option<usize>) -> impl Iterator<Item = usize> {
         std::iter::successors(index, |index| self.sections[*index].parent)
     }
@@ -104,12 +113,16 @@ impl Markdown {
     /// The section or its nearest parent, if a guarantee cites it. The title of the whole document
     /// covers only its own text.
     pub(crate) fn covering(&self, index: usize) -> Option<&Section> {
-        let spans_all = |above: usize| {
-            above == 0 && self.lineage(self.sections.len().checked_sub(1)).any(|top| top == 0)
-        };
-        let candidates =
-            self.lineage(Some(index)).filter(|above| *above == index || !spans_all(*above));
+        let candidates = self
+            .lineage(Some(index))
+            .filter(|above| *above == index || !self.spans_document(*above));
         candidates.map(|index| &self.sections[index]).find(|section| !section.guarantees.is_empty())
+    }
+
+    /// Whether this is the first section, and all others are part of it.
+    fn spans_document(&self, index: usize) -> bool {
+        let last = self.sections.len().checked_sub(1);
+        index == 0 && self.lineage(last).any(|ancestor| ancestor == 0)
     }
 
     /// Whether a section has text of its own that no guarantee covers.
@@ -117,58 +130,88 @@ impl Markdown {
         self.covering(index).is_none() && !self.sections[index].body.trim().is_empty()
     }
 
-    /// Whether this is the end of its path or a part of its first heading.
+    /// Whether `title` is the end of the document's path or a part of its first heading.
     pub(crate) fn has_title(&self, title: &str) -> bool {
         self.path.ends_with(title)
-            || self.sections.first().is_some_and(|first| key(&first.heading).contains(&key(title)))
+            || self
+                .sections
+                .first()
+                .is_some_and(|first| normalized(&first.heading).contains(&normalized(title)))
     }
 
     /// The sections that `Backup` or `Operations > Backup` can mean. Exact headings win over
     /// similar ones.
     pub(crate) fn find(&self, cited: &str) -> Vec<usize> {
-        let named = |heading: &str| self.by_key.get(&key(heading)).cloned().unwrap_or_default();
-        let (mut found, mut heading) = (named(cited), cited);
-        if let Some((parent, own)) = cited.rsplit_once(" > ").filter(|_| found.is_empty()) {
+        let mut heading = cited;
+        let mut similar = self.sections_named_like(cited);
+        if similar.is_empty()
+            && let Some((parent, child)) = cited.rsplit_once(" > ")
+        {
             let parents = self.find(parent);
-            (found, heading) = (named(own), own);
-            found.retain(|index| {
-                self.lineage(self.sections[*index].parent)
-                    .any(|above| parents.binary_search(&above).is_ok())
-            });
+            heading = child;
+            similar = self.sections_named_like(child);
+            similar.retain(|index| self.is_below_any(*index, &parents));
         }
-        let exact: Vec<usize> = found
+
+        let exact: Vec<usize> = similar
             .iter()
             .copied()
             .filter(|index| self.sections[*index].heading == heading)
             .collect();
-        if exact.is_empty() { found } else { exact }
+        if exact.is_empty() { similar } else { exact }
+    }
+
+    fn sections_named_like(&self, heading: &str) -> Vec<usize> {
+        self.by_key.get(&normalized(heading)).cloned().unwrap_or_default()
+    }
+
+    fn is_below_any(&self, index: usize, sorted_parents: &[usize]) -> bool {
+        let mut ancestors = self.lineage(self.sections[index].parent);
+        ancestors.any(|ancestor| sorted_parents.binary_search(&ancestor).is_ok())
     }
 }
 
-/// The headings outside lists, quotes and code.
-fn headings(text: &str) -> Vec<(String, HeadingLevel, Range<usize>)> {
-    let (mut found, mut depth) = (Vec::<(String, HeadingLevel, Range<usize>)>::new(), 0);
+#[derive(Clone)]
+struct MarkdownHeading {
+    title: String,
+    level: HeadingLevel,
+    /// The bytes of the heading in the document, with its markup.
+    range: Range<usize>,
+}
+
+/// Returns the headings outside lists, quotes and code.
+fn headings(text: &str) -> Vec<MarkdownHeading> {
     let mut options = Options::ENABLE_TABLES | Options::ENABLE_HEADING_ATTRIBUTES;
     options.set(Options::ENABLE_YAML_STYLE_METADATA_BLOCKS, text.starts_with("---"));
+
+    let mut headings: Vec<MarkdownHeading> = Vec::new();
+    let mut depth = 0;
     for (event, range) in Parser::new_ext(text, options).into_offset_iter() {
-        let open = found.last_mut().filter(|(.., whole)| whole.contains(&range.start));
-        match (event, open) {
-            (Event::Text(part) | Event::Code(part), Some((heading, ..))) => heading.push_str(&part),
-            (Event::Start(tag), _) => {
-                if let (Tag::Heading { level, .. }, 0) = (tag, depth) {
-                    found.push((String::new(), level, range));
+        match event {
+            Event::Text(part) | Event::Code(part) => {
+                if let Some(heading) = headings.last_mut()
+                    && heading.range.contains(&range.start)
+                {
+                    heading.title.push_str(&part);
+                }
+            }
+            Event::Start(tag) => {
+                if depth == 0
+                    && let Tag::Heading { level, .. } = tag
+                {
+                    headings.push(MarkdownHeading { title: String::new(), level, range });
                 }
                 depth += 1;
             }
-            (Event::End(_), _) => depth -= 1,
+            Event::End(_) => depth -= 1,
             _ => {}
         }
     }
-    found
+    headings
 }
 
 /// A heading without its number, case, punctuation and emoji.
-fn key(heading: &str) -> String {
+fn normalized(heading: &str) -> String {
     let words = heading.trim_start_matches(|letter: char| !letter.is_alphabetic());
     if words.is_empty() {
         heading.to_owned()

@@ -42,7 +42,7 @@ const STEP: &str = "step";
 /// The tag of a Rule that may have no scenario yet.
 const DRAFT: &str = "draft";
 
-/// One source text with promises: one `.feature` file.
+/// One `.feature` file with its guarantees.
 #[derive(Clone, Debug)]
 pub struct Document {
     /// The feature's name.
@@ -62,11 +62,11 @@ pub struct Guarantee {
     pub promise: String,
     /// The Rule's text: the document's section and the reasoning.
     pub reasoning: String,
-    /// Each way to hold it, outlines expanded.
+    /// The scenarios that test it, with outlines expanded.
     pub scenarios: Vec<Arc<Scenario>>,
 }
 
-/// One way to hold a guarantee, or to show a documented loss.
+/// A scenario that tests a guarantee, or shows a documented loss.
 #[derive(Clone, Debug)]
 pub struct Scenario {
     /// The name; an outline's has its row's values in it.
@@ -83,12 +83,12 @@ pub struct Scenario {
 /// A feature file cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum SpecError {
-    /// It is no Gherkin.
+    /// The file is not valid Gherkin.
     #[error("{} is not a feature", path.display())]
     Gherkin {
         /// The file.
         path: PathBuf,
-        /// The parser's words, with line and column.
+        /// The parser's error, with line and column.
         #[source]
         cause: Box<gherkin::ParseFileError>,
     },
@@ -101,18 +101,18 @@ pub enum SpecError {
         #[source]
         cause: Box<cucumber::feature::ExpandExamplesError>,
     },
-    /// Its form is not ours.
+    /// The file breaks a rule for features, such as one id for each Rule.
     #[error("{place}: {problem}")]
     Form {
-        /// Where.
+        /// The file and line.
         place: Place,
-        /// What is wrong and what to write instead.
+        /// The mistake, and how to correct it.
         problem: String,
     },
     /// A line that was meant as a step would not run.
     #[error("{place}: {problem}")]
     LostStep {
-        /// Where.
+        /// The file and line.
         place: Place,
         /// The line, and what to write instead.
         problem: String,
@@ -120,18 +120,18 @@ pub enum SpecError {
     /// A folder without any feature.
     #[error("{} holds no .feature file", .0.display())]
     Empty(PathBuf),
-    /// It cannot be read.
+    /// A file or folder cannot be read.
     #[error("{} cannot be read", path.display())]
     Unreadable {
         /// The file or folder.
         path: PathBuf,
-        /// The system's words.
+        /// The error of the operating system.
         #[source]
         cause: std::io::Error,
     },
 }
 
-/// A feature file as it is written.
+/// A parsed feature file, before outlines and definitions are expanded.
 struct Written {
     file: Arc<PathBuf>,
     feature: gherkin::Feature,
@@ -150,14 +150,19 @@ impl Written {
         Ok(Self { file: Arc::new(path.to_path_buf()), feature })
     }
 
-    fn require_no_lost_step(&self, own: &[Definition], root: &Root) -> Result<(), SpecError> {
-        let Some(lost) = intent::lost_line(&self.feature, own) else { return Ok(()) };
+    /// Fails if Gherkin took a line that was meant as a step for a description.
+    fn require_no_lost_step(
+        &self,
+        definitions: &[Definition],
+        root: &Root,
+    ) -> Result<(), SpecError> {
+        let Some(lost) = intent::lost_line(&self.feature, definitions) else { return Ok(()) };
         let text = files::read_text(&self.file, root)?;
         let offset = text
             .lines()
-            .skip(lost.below)
+            .skip(lost.heading_line)
             .position(|line| line.split_whitespace().eq(lost.text.split_whitespace()));
-        let line = lost.below + offset.map_or(0, |offset| offset + 1);
+        let line = lost.heading_line + offset.map_or(0, |offset| offset + 1);
         let problem = format!("{} {}", syntax::quoted(lost.text), lost.problem);
         Err(SpecError::LostStep {
             place: place_in(&self.file, gherkin::LineCol { line, col: 0 }),
@@ -184,145 +189,69 @@ impl Document {
     fn read_together(paths: &[PathBuf], root: &Root) -> Result<Vec<Self>, SpecError> {
         let files: Vec<Written> =
             paths.iter().map(|path| Written::read(path, root)).collect::<Result<_, _>>()?;
-        let own = files.iter().map(Definition::all_in).collect::<Result<Vec<_>, _>>()?.concat();
-        files.iter().try_for_each(|written| written.require_no_lost_step(&own, root))?;
-        // A definition must also work if no scenario uses it yet.
-        for definition in &own {
-            expand([&definition.sample()], &definition.place.file, &own)?;
+
+        let mut definitions = Vec::new();
+        for file in &files {
+            definitions.extend(Definition::all_in(file)?);
         }
-        files.into_iter().map(|written| Self::of(written, &own)).collect()
+        for file in &files {
+            file.require_no_lost_step(&definitions, root)?;
+        }
+        // A definition must also work if no scenario uses it yet.
+        for definition in &definitions {
+            expand([&definition.sample()], &definition.place.file, &definitions)?;
+        }
+
+        files.into_iter().map(|file| Self::from_file(file, &definitions)).collect()
     }
 
-    fn of(
-        Written { file, feature: written }: Written,
-        own: &[Definition],
+    fn from_file(
+        Written { file, feature }: Written,
+        definitions: &[Definition],
     ) -> Result<Self, SpecError> {
-        let place = |at: gherkin::LineCol| place_in(&file, at);
-        // On a scenario that proves its Rule, `@step` is a tag like any other.
-        let is_misplaced = |(rule, scenario): &(&gherkin::Rule, &gherkin::Scenario)| {
-            let has_parameter = scenario.examples.is_empty() && scenario.name.contains('<');
-            is_definition(scenario) && (has_parameter || rule.tags.iter().any(|tag| tag == DRAFT))
-        };
-        let mut scenarios = written
-            .rules
-            .iter()
-            .flat_map(|rule| rule.scenarios.iter().map(move |scenario| (rule, scenario)));
-        if let Some((_, late)) = scenarios.find(is_misplaced) {
-            let problem = format!(
-                "the step `{}` is defined inside a Rule; move it above the first Rule of the file",
-                late.name
-            );
-            return Err(SpecError::Form { place: place(late.position), problem });
-        }
-        if let Some(hollow) = written
-            .rules
-            .iter()
-            .flat_map(|rule| &rule.scenarios)
-            .chain(&written.scenarios)
-            .find(|outline| is_hollow(outline))
-        {
-            let problem = format!(
-                "the outline {:?} has no row of examples, so that it would never be tried",
-                hollow.name
-            );
-            return Err(SpecError::Form { place: place(hollow.position), problem });
-        }
-        let mut feature = written.expand_examples().map_err(|cause| SpecError::Outline {
+        require_definitions_outside_rules(&feature, &file)?;
+        require_rows_in_outlines(&feature, &file)?;
+
+        let mut feature = feature.expand_examples().map_err(|cause| SpecError::Outline {
             path: file.to_path_buf(),
             cause: Box::new(cause),
         })?;
-        feature.rules.iter_mut().for_each(number_rows);
-        Self::of_expanded(file, &feature, own)
+        for rule in &mut feature.rules {
+            number_rows(rule);
+        }
+
+        Self::from_expanded(file, &feature, definitions)
             .map_err(|error| passwords::hide_in_error(error, &feature))
     }
 
-    /// The document of a feature whose outlines are expanded.
-    fn of_expanded(
+    /// Builds the document from a feature whose outlines are expanded.
+    fn from_expanded(
         file: Arc<PathBuf>,
         feature: &gherkin::Feature,
-        own: &[Definition],
+        definitions: &[Definition],
     ) -> Result<Self, SpecError> {
-        let place = |at: gherkin::LineCol| place_in(&file, at);
         if let Some(stray) = feature.scenarios.iter().find(|scenario| !is_definition(scenario)) {
             let remedy =
                 "put it under the guarantee that it proves, or tag it @step if it defines a step";
             let problem = format!("the scenario {:?} stands outside a Rule; {remedy}", stray.name);
-            return Err(SpecError::Form { place: place(stray.position), problem });
+            return Err(form_error(&file, stray.position, problem));
         }
+
         let mut guarantees: Vec<Guarantee> = Vec::new();
         for rule in &feature.rules {
-            let ids = ids_of(rule, &feature.rules);
-            let [id] = ids[..] else {
-                let problem = format!(
-                    "the Rule {:?} needs exactly one id as its tag, such as @SHOP-1; it has {}",
-                    rule.name,
-                    ids.len()
-                );
-                return Err(SpecError::Form { place: place(rule.position), problem });
-            };
-            if guarantees.iter().any(|guarantee| guarantee.id == *id) {
+            let id = single_id(rule, feature, &file)?;
+            if guarantees.iter().any(|guarantee| guarantee.id == id) {
                 let problem = format!("the id {id} is used twice");
-                return Err(SpecError::Form { place: place(rule.position), problem });
+                return Err(form_error(&file, rule.position, problem));
             }
-            if rule.scenarios.is_empty() && !rule.tags.iter().any(|tag| tag == DRAFT) {
-                let problem = format!(
-                    "{id} has no scenario; add one that proves it, or tag the Rule @{DRAFT}"
-                );
-                return Err(SpecError::Form { place: place(rule.position), problem });
-            }
-            let background: Vec<gherkin::Step> = [&feature.background, &rule.background]
-                .into_iter()
-                .flatten()
-                .flat_map(|background| background.steps.clone())
-                .collect();
-            for (at, scenario) in rule.scenarios.iter().enumerate() {
-                if rule.scenarios[..at].iter().any(|earlier| earlier.name == scenario.name) {
-                    let problem =
-                        format!("{id} has two scenarios named {:?}; rename one", scenario.name);
-                    return Err(SpecError::Form { place: place(scenario.position), problem });
-                }
-            }
-            let tags = [&feature.tags[..], &rule.tags].concat();
-            let mut scenarios = Vec::new();
-            for scenario in &rule.scenarios {
-                let mut steps = expand(&background, &file, own)?;
-                let own_steps = expand(&scenario.steps, &file, own)?;
-                if !own_steps.with_roles().any(|(step, role)| {
-                    role == gherkin::StepType::Then && !Property::BeginsRecommendations.is_of(step)
-                }) {
-                    let problem = format!(
-                        "the scenario {:?} has no Then that checks something: whatever happens, \
-                         it would pass",
-                        scenario.name
-                    );
-                    return Err(SpecError::Form { place: place(scenario.position), problem });
-                }
-                steps.insert(steps.len(), own_steps);
-                let tags = [&tags[..], &scenario.tags].concat();
-                scenarios.push(Arc::new(Scenario {
-                    name: scenario.name.clone(),
-                    place: place(scenario.position),
-                    steps,
-                    tags,
-                }));
-            }
-            if scenarios.is_empty() {
-                scenarios.push(Arc::new(Scenario {
-                    name: "none yet".into(),
-                    place: place(rule.position),
-                    steps: StepList::default(),
-                    tags,
-                }));
-            }
-            guarantees.push(Guarantee {
-                id: id.clone(),
-                promise: rule.name.clone(),
-                reasoning: citation::reasoning(
-                    rule.description.as_deref().unwrap_or_default(),
-                    feature.description.as_deref().unwrap_or_default(),
-                ),
-                scenarios,
-            });
+            check_scenario_list(rule, &id, &file)?;
+
+            let scenarios = build_scenarios(rule, feature, &file, definitions)?;
+            let reasoning = citation::reasoning(
+                rule.description.as_deref().unwrap_or_default(),
+                feature.description.as_deref().unwrap_or_default(),
+            );
+            guarantees.push(Guarantee { id, promise: rule.name.clone(), reasoning, scenarios });
         }
         Ok(Self { name: feature.name.clone(), path: file, guarantees })
     }
@@ -336,7 +265,7 @@ impl Document {
         Ok(Self::read_all_with_remarks(path, Root::CURRENT)?.0)
     }
 
-    /// The same, with a remark on each thing that was skipped.
+    /// Like [`Self::read_all`], but also returns a remark on each path that was skipped.
     pub(crate) fn read_all_with_remarks(
         path: &Path,
         root: &Root,
@@ -359,25 +288,180 @@ impl Document {
     }
 }
 
-/// The ids among the tags of a Rule. Of several families, such as `SHOP` and `JIRA`, the one that
-/// most Rules have is no ticket.
-fn ids_of<'r>(rule: &'r gherkin::Rule, all: &[gherkin::Rule]) -> Vec<&'r String> {
-    let are_related = |one: &str, other: &str| one.split('-').next() == other.split('-').next();
-    let uses = |id: &&String| {
-        all.iter()
-            .filter_map(|rule| rule.tags.iter().find(|tag| is_id(tag) && are_related(tag, id)))
-            .collect::<BTreeSet<_>>()
-            .len()
-    };
-    let ids = rule.tags.iter().filter(|tag| is_id(tag));
-    let usual = ids.clone().rev().max_by_key(uses);
-    ids.filter(|id| usual.is_some_and(|usual| are_related(id, usual))).collect()
+fn form_error(file: &Arc<PathBuf>, position: gherkin::LineCol, problem: String) -> SpecError {
+    SpecError::Form { place: place_in(file, position), problem }
 }
 
-/// Numbers the rows of an outline that have the same name.
+fn is_draft(rule: &gherkin::Rule) -> bool {
+    rule.tags.iter().any(|tag| tag == DRAFT)
+}
+
+fn require_definitions_outside_rules(
+    feature: &gherkin::Feature,
+    file: &Arc<PathBuf>,
+) -> Result<(), SpecError> {
+    for rule in &feature.rules {
+        for scenario in rule.scenarios.iter().filter(|scenario| is_definition(scenario)) {
+            // On a scenario that proves its Rule, `@step` is a tag like any other.
+            let has_parameter = scenario.examples.is_empty() && scenario.name.contains('<');
+            if has_parameter || is_draft(rule) {
+                let problem = format!(
+                    "the step `{}` is defined inside a Rule; move it above the first Rule of the \
+                     file",
+                    scenario.name
+                );
+                return Err(form_error(file, scenario.position, problem));
+            }
+        }
+    }
+    Ok(())
+}
+
+fn require_rows_in_outlines(
+    feature: &gherkin::Feature,
+    file: &Arc<PathBuf>,
+) -> Result<(), SpecError> {
+    let in_rules = feature.rules.iter().flat_map(|rule| &rule.scenarios);
+    for scenario in in_rules.chain(&feature.scenarios) {
+        let is_outline = !scenario.examples.is_empty();
+        if is_outline && !scenario.examples.iter().any(has_rows_below_header) {
+            let problem = format!(
+                "the outline {:?} has no row of examples, so that it would never be tried",
+                scenario.name
+            );
+            return Err(form_error(file, scenario.position, problem));
+        }
+    }
+    Ok(())
+}
+
+fn has_rows_below_header(examples: &gherkin::Examples) -> bool {
+    examples.table.as_ref().is_some_and(|table| table.rows.len() > 1)
+}
+
+/// Checks that a Rule has a scenario or is a draft, and that its scenarios have different names.
+fn check_scenario_list(
+    rule: &gherkin::Rule,
+    id: &str,
+    file: &Arc<PathBuf>,
+) -> Result<(), SpecError> {
+    if rule.scenarios.is_empty() && !is_draft(rule) {
+        let problem =
+            format!("{id} has no scenario; add one that proves it, or tag the Rule @{DRAFT}");
+        return Err(form_error(file, rule.position, problem));
+    }
+
+    for (index, scenario) in rule.scenarios.iter().enumerate() {
+        if rule.scenarios[..index].iter().any(|earlier| earlier.name == scenario.name) {
+            let problem = format!("{id} has two scenarios named {:?}; rename one", scenario.name);
+            return Err(form_error(file, scenario.position, problem));
+        }
+    }
+    Ok(())
+}
+
+/// Builds the scenarios of a Rule. A draft without any gets a placeholder that has no steps.
+fn build_scenarios(
+    rule: &gherkin::Rule,
+    feature: &gherkin::Feature,
+    file: &Arc<PathBuf>,
+    definitions: &[Definition],
+) -> Result<Vec<Arc<Scenario>>, SpecError> {
+    let inherited_tags = [&feature.tags[..], &rule.tags].concat();
+    if rule.scenarios.is_empty() {
+        let placeholder = Scenario {
+            name: "none yet".into(),
+            place: place_in(file, rule.position),
+            steps: StepList::default(),
+            tags: inherited_tags,
+        };
+        return Ok(vec![Arc::new(placeholder)]);
+    }
+
+    let backgrounds = feature.background.iter().chain(&rule.background);
+    let background_steps: Vec<gherkin::Step> =
+        backgrounds.flat_map(|background| background.steps.clone()).collect();
+
+    let mut scenarios = Vec::new();
+    for scenario in &rule.scenarios {
+        let mut steps = expand(&background_steps, file, definitions)?;
+        let scenario_steps = expand(&scenario.steps, file, definitions)?;
+        if !has_check(&scenario_steps) {
+            let problem = format!(
+                "the scenario {:?} has no Then that checks something: whatever happens, it would \
+                 pass",
+                scenario.name
+            );
+            return Err(form_error(file, scenario.position, problem));
+        }
+        steps.insert(steps.len(), scenario_steps);
+
+        scenarios.push(Arc::new(Scenario {
+            name: scenario.name.clone(),
+            place: place_in(file, scenario.position),
+            steps,
+            tags: [&inherited_tags[..], &scenario.tags].concat(),
+        }));
+    }
+    Ok(scenarios)
+}
+
+fn has_check(steps: &StepList) -> bool {
+    steps.with_roles().any(|(step, role)| {
+        role == gherkin::StepType::Then && !Property::BeginsRecommendations.is_of(step)
+    })
+}
+
+/// Returns the id of a Rule, which must have exactly one.
+fn single_id(
+    rule: &gherkin::Rule,
+    feature: &gherkin::Feature,
+    file: &Arc<PathBuf>,
+) -> Result<String, SpecError> {
+    let ids = ids_of(rule, &feature.rules);
+    let [id] = ids[..] else {
+        let problem = format!(
+            "the Rule {:?} needs exactly one id as its tag, such as @SHOP-1; it has {}",
+            rule.name,
+            ids.len()
+        );
+        return Err(form_error(file, rule.position, problem));
+    };
+    Ok(id.clone())
+}
+
+/// Returns the ids among the tags of a Rule.
+///
+/// Ticket numbers look like ids. If the tags are of several families, such as `SHOP` and `JIRA`,
+/// the family that most Rules have is taken for the ids.
+fn ids_of<'r>(rule: &'r gherkin::Rule, all_rules: &[gherkin::Rule]) -> Vec<&'r String> {
+    let ids = rule.tags.iter().filter(|tag| is_id(tag));
+    // Reversed, so that the first tag wins a tie.
+    let most_common = ids.clone().rev().max_by_key(|id| family_size(id, all_rules));
+    let Some(most_common) = most_common else { return Vec::new() };
+    ids.filter(|id| is_same_family(id, most_common)).collect()
+}
+
+/// Counts the different ids in the family of `id`, taking at most one from each Rule.
+fn family_size(id: &str, rules: &[gherkin::Rule]) -> usize {
+    let mut members = BTreeSet::new();
+    for rule in rules {
+        if let Some(member) = rule.tags.iter().find(|tag| is_id(tag) && is_same_family(tag, id)) {
+            members.insert(member);
+        }
+    }
+    members.len()
+}
+
+fn is_same_family(id: &str, other: &str) -> bool {
+    id.split('-').next() == other.split('-').next()
+}
+
+/// Numbers the rows of an outline if some of them have the same name.
 fn number_rows(rule: &mut gherkin::Rule) {
-    for rows in rule.scenarios.chunk_by_mut(|one, other| one.span == other.span) {
-        if rows.iter().map(|row| &row.name).collect::<BTreeSet<_>>().len() < rows.len() {
+    for rows in rule.scenarios.chunk_by_mut(|row, next| row.span == next.span) {
+        let distinct_names = rows.iter().map(|row| &row.name).collect::<BTreeSet<_>>().len();
+        if distinct_names < rows.len() {
             for (row, number) in rows.iter_mut().zip(1..) {
                 row.name = format!("{} (row {number})", row.name);
             }
@@ -385,22 +469,13 @@ fn number_rows(rule: &mut gherkin::Rule) {
     }
 }
 
-/// Whether an outline has examples and none of them has a row.
-fn is_hollow(outline: &gherkin::Scenario) -> bool {
-    let rows = |examples: &gherkin::Examples| {
-        examples.table.as_ref().map_or(0, |table| table.rows.len().saturating_sub(1))
-    };
-    !outline.examples.is_empty() && outline.examples.iter().all(|examples| rows(examples) == 0)
-}
-
 /// Whether a tag is a guarantee's id: capitals, a hyphen, and an end such as `P5` or `12`.
 fn is_id(tag: &str) -> bool {
     let Some((family, number)) = tag.split_once('-') else { return false };
     let digits = number.trim_start_matches(|letter: char| letter.is_ascii_uppercase());
-    !family.is_empty()
-        && family.chars().all(|letter| letter.is_ascii_uppercase())
-        && !digits.is_empty()
-        && digits.chars().all(|digit| digit.is_ascii_digit())
+    let is_family = !family.is_empty() && family.chars().all(|letter| letter.is_ascii_uppercase());
+    let is_number = !digits.is_empty() && digits.chars().all(|digit| digit.is_ascii_digit());
+    is_family && is_number
 }
 
 #[cfg(test)]

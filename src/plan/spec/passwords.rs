@@ -10,13 +10,13 @@ impl Document {
         redactor.learn_names(self.path.iter().filter_map(|part| part.to_str()));
         for scenario in self.guarantees.iter().flat_map(|guarantee| &guarantee.scenarios) {
             for step in &scenario.steps {
-                teach_step(step, redactor);
+                register_step_secrets(step, redactor);
             }
         }
     }
 }
 
-fn teach_step(step: &gherkin::Step, redactor: &Redactor) {
+fn register_step_secrets(step: &gherkin::Step, redactor: &Redactor) {
     redactor.learn_from_step(&step.value);
     let rows = step.table.iter().flat_map(|table| &table.rows).map(|row| row.join(": "));
     for text in rows.chain(step.docstring.clone()) {
@@ -24,12 +24,15 @@ fn teach_step(step: &gherkin::Step, redactor: &Redactor) {
     }
 }
 
-/// The error about a feature without the passwords of its steps: it may quote a step or the name of
-/// an example.
+/// Redacts the passwords of a feature's steps in an error, which may quote a step or the name of an
+/// example.
 pub(super) fn hide_in_error(error: SpecError, feature: &gherkin::Feature) -> SpecError {
     let SpecError::Form { place, problem } = error else { return error };
+
     let redactor = Redactor::default();
     let scenarios = feature.rules.iter().flat_map(|rule| &rule.scenarios).chain(&feature.scenarios);
-    scenarios.flat_map(|scenario| &scenario.steps).for_each(|step| teach_step(step, &redactor));
+    for step in scenarios.flat_map(|scenario| &scenario.steps) {
+        register_step_secrets(step, &redactor);
+    }
     SpecError::Form { place, problem: redactor.text(&problem) }
 }

@@ -1,11 +1,14 @@
-//! What a built-in step declares about itself. Code that must know a step before it runs asks for a
-//! property, and never reads its text.
+//! The properties that built-in steps declare about themselves.
+//!
+//! Code that must know a step before it runs asks for a property, and never reads the step's text.
 
 use cucumber::gherkin::{Step, StepType};
 use cucumber_rs::codegen::{Regex, inventory};
 use std::{collections::BTreeMap, sync::LazyLock};
 
-/// Something that is true of a step. A `Given` or `When` without any may change its own deployment,
+/// A property of a step. In the description of each variant, "it" is the step.
+///
+/// A `Given` or `When` without any may change its own deployment,
 /// and nothing else.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Property {
@@ -56,13 +59,13 @@ pub(crate) enum Property {
     RunsRunbook,
     /// It runs the Job or Compose service that its first argument names.
     RunsJob,
-    /// It sends a Redis command to an addressee.
+    /// It sends a Redis command to the Redis that it names.
     SendsRedisCommand,
     /// Its first two arguments are the method and the path of an HTTP request.
     SendsHttpRequest,
-    /// It leaves answers for the checks that follow.
+    /// It leaves responses for the checks that follow.
     SendsRequest,
-    /// It keeps a part of the last answer under the name that is its last argument.
+    /// It keeps a part of the last response under the name that is its last argument.
     KeepsAnswer,
     /// The run knows each of its writes, and can read them back.
     RecordsWrites,
@@ -113,19 +116,25 @@ macro_rules! declare {
 }
 pub(crate) use declare;
 
-/// What `declare!` registers.
+/// The properties of one step function, registered by `declare!`.
 pub(crate) struct Declaration {
     /// The path of the step function.
     pub(crate) function: &'static str,
     pub(crate) properties: &'static [Property],
 }
 
-/// What `#[given]`, `#[when]` or `#[then]` registers about the text of a step.
+/// The keyword and pattern of a step function, registered by `#[given]`, `#[when]` or `#[then]`.
 pub(crate) struct Wording {
     /// The path of the step function.
     pub(crate) function: &'static str,
     pub(crate) keyword: StepType,
     pub(crate) pattern: &'static LazyLock<Regex>,
+}
+
+impl Wording {
+    fn matches(&self, step: &Step) -> bool {
+        self.keyword == step.ty && self.pattern.is_match(&step.value)
+    }
 }
 
 inventory::collect!(Declaration);
@@ -134,7 +143,7 @@ inventory::collect!(Wording);
 static WORDINGS: LazyLock<BTreeMap<Property, Vec<&Wording>>> = LazyLock::new(wordings_by_property);
 
 fn wordings_by_property() -> BTreeMap<Property, Vec<&'static Wording>> {
-    let mut all = BTreeMap::<_, Vec<_>>::new();
+    let mut by_property = BTreeMap::<_, Vec<_>>::new();
     for declaration in inventory::iter::<Declaration> {
         let wordings: Vec<_> = inventory::iter::<Wording>
             .into_iter()
@@ -146,17 +155,15 @@ fn wordings_by_property() -> BTreeMap<Property, Vec<&'static Wording>> {
             declaration.function
         );
         for property in declaration.properties {
-            all.entry(*property).or_default().extend(wordings.iter().copied());
+            by_property.entry(*property).or_default().extend(wordings.iter().copied());
         }
     }
-    all
+    by_property
 }
 
 /// Whether a built-in function has this step's keyword and text.
 pub(crate) fn has_function(step: &Step) -> bool {
-    inventory::iter::<Wording>
-        .into_iter()
-        .any(|wording| wording.keyword == step.ty && wording.pattern.is_match(&step.value))
+    inventory::iter::<Wording>.into_iter().any(|wording| wording.matches(step))
 }
 
 impl Property {
@@ -170,7 +177,7 @@ impl Property {
         self.arguments(step)?.first().copied()
     }
 
-    /// The same for the last one.
+    /// The last argument of a step that has this property.
     pub(crate) fn last_argument(self, step: &Step) -> Option<&str> {
         self.arguments(step)?.pop()
     }
@@ -180,10 +187,10 @@ impl Property {
     pub(crate) fn named_by(step: &Step) -> Vec<(&'static str, &str)> {
         let mut named = Vec::new();
         for &property in WORDINGS.keys() {
-            if let Self::Names(number, kind) = property {
-                named.extend(
-                    property.arguments(step).map(|arguments| (kind, arguments[number - 1])),
-                );
+            if let Self::Names(number, kind) = property
+                && let Some(arguments) = property.arguments(step)
+            {
+                named.push((kind, arguments[number - 1]));
             }
         }
         named
@@ -207,11 +214,7 @@ impl Property {
     }
 
     fn wording(self, step: &Step) -> Option<&'static Wording> {
-        WORDINGS
-            .get(&self)?
-            .iter()
-            .copied()
-            .find(|wording| wording.keyword == step.ty && wording.pattern.is_match(&step.value))
+        WORDINGS.get(&self)?.iter().copied().find(|wording| wording.matches(step))
     }
 }
 

@@ -1,4 +1,4 @@
-//! Parses the text of a feature, and says in plain words which line is no Gherkin.
+//! Parses the text of a feature, and says in plain words which line is not valid Gherkin.
 
 use cucumber::gherkin::{Feature, GherkinEnv, ParseError};
 
@@ -6,86 +6,109 @@ pub(super) const STEP_KEYWORDS: [&str; 5] = ["Given", "When", "Then", "And", "Bu
 const HEADINGS: [&str; 7] =
     ["Feature", "Rule", "Background", "Scenario Outline", "Scenario", "Examples", "Example"];
 
-/// A line of a feature.
-struct Line<'t> {
+/// A message quotes at most this many characters of a line.
+const MAX_QUOTED_CHARS: usize = 60;
+
+/// A line of a feature file.
+struct SourceLine<'t> {
     text: &'t str,
-    /// A doc string is open after it.
-    is_open: bool,
+    /// A doc string is open before this line.
     is_in_doc_string: bool,
+    /// A doc string is open after this line.
+    leaves_doc_string_open: bool,
 }
 
-fn lines(text: &str) -> Vec<Line<'_>> {
+impl SourceLine<'_> {
+    /// Whether a valid feature could end after this line.
+    fn can_end_feature(&self) -> bool {
+        let has_content = self.text.trim().starts_with(|first| first != '@' && first != '#');
+        has_content && !self.leaves_doc_string_open
+    }
+}
+
+fn source_lines(text: &str) -> Vec<SourceLine<'_>> {
     let mut fence: Option<&str> = None;
-    let mut all = Vec::new();
+    let mut lines = Vec::new();
     for text in text.lines() {
         let is_in_doc_string = fence.is_some();
         fence = match fence {
-            Some(open) => Some(open).filter(|open| !text.contains(open)),
-            None => ["\"\"\"", "```"].into_iter().find(|fence| {
-                text.trim_start().starts_with(fence) && text.matches(fence).count() == 1
-            }),
+            Some(open) if text.contains(open) => None,
+            Some(open) => Some(open),
+            None => opening_fence(text),
         };
-        all.push(Line { text, is_open: fence.is_some(), is_in_doc_string });
+        lines.push(SourceLine { text, is_in_doc_string, leaves_doc_string_open: fence.is_some() });
     }
-    all
+    lines
+}
+
+/// Returns the fence of the doc string that this line opens and does not close.
+fn opening_fence(line: &str) -> Option<&'static str> {
+    ["\"\"\"", "```"]
+        .into_iter()
+        .find(|fence| line.trim_start().starts_with(fence) && line.matches(fence).count() == 1)
 }
 
 pub(super) fn parse(text: &str) -> Result<Feature, ParseError> {
-    let plain = lines(text).into_iter().map(|line| {
-        if line.is_in_doc_string { line.text.to_owned() } else { with_plain_spaces(line.text) }
-    });
-    Feature::parse(plain.collect::<Vec<_>>().join("\n"), GherkinEnv::default())
+    let mut lines = Vec::new();
+    for line in source_lines(text) {
+        lines.push(if line.is_in_doc_string {
+            line.text.to_owned()
+        } else {
+            with_plain_spaces(line.text)
+        });
+    }
+    Feature::parse(lines.join("\n"), GherkinEnv::default())
 }
 
-/// Text from a wiki has no-break spaces in its indentation and after its keywords.
+/// Replaces the no-break spaces that text from a wiki has in its indentation and after keywords.
 fn with_plain_spaces(line: &str) -> String {
     let text = line.trim_start();
     let indentation = line[..line.len() - text.len()].replace(|space| space != '\t', " ");
     match text.split_once(char::is_whitespace) {
-        Some((first, rest))
-            if first == "*"
-                || STEP_KEYWORDS.contains(&first)
-                || HEADINGS.contains(&first.trim_end_matches(':')) =>
-        {
+        Some((first, rest)) if is_keyword(first) => {
             format!("{indentation}{first} {}", rest.trim_start())
         }
         _ => indentation + text,
     }
 }
 
-/// The number of the first line that cannot be parsed, and what is wrong with it. The parser's own
-/// position may be lines further on.
-pub(super) fn first_mistake(text: &str) -> (usize, String) {
-    let lines = lines(text);
-    let can_end = |index: &usize| {
-        !lines[*index].is_open
-            && lines[*index].text.trim().starts_with(|first| first != '@' && first != '#')
-    };
-    let ends: Vec<usize> = (0..lines.len()).filter(can_end).collect();
-    let valid = ends.partition_point(|end| {
-        parse(&text.lines().take(end + 1).collect::<Vec<_>>().join("\n")).is_ok()
-    });
-    let after = valid.checked_sub(1).map_or(0, |last| ends[last] + 1);
-    let is_suspect = |index: &usize| !is_tags_or_comment(lines[*index].text);
-    let last = || lines.iter().rposition(|line| line.text.trim().starts_with('@'));
-    match (after..lines.len()).find(is_suspect).or_else(last) {
-        Some(index) => {
-            let line = lines[index].text.trim();
-            (index + 1, format!("{} {}", quoted(line), remedy(line, valid == 0)))
-        }
-        None => (1, "the file has no feature; begin it with `Feature:` and a name".into()),
-    }
+fn is_keyword(word: &str) -> bool {
+    word == "*" || STEP_KEYWORDS.contains(&word) || HEADINGS.contains(&word.trim_end_matches(':'))
 }
 
-/// A line for a message, up to its first value. That may be a password, and none is known yet.
+/// Returns the number of the first line that cannot be parsed, and a message about it.
+///
+/// The position in the parser's own error may be several lines too late. So this searches for the
+/// longest beginning of the text that can be parsed, and blames the line after it.
+pub(super) fn first_mistake(text: &str) -> (usize, String) {
+    let lines = source_lines(text);
+    let possible_ends: Vec<usize> =
+        (0..lines.len()).filter(|index| lines[*index].can_end_feature()).collect();
+    let valid_ends = possible_ends.partition_point(|end| can_parse_first_lines(text, end + 1));
+    let valid_lines = valid_ends.checked_sub(1).map_or(0, |last| possible_ends[last] + 1);
+
+    // If only tags and comments follow, the last line of tags is to blame.
+    let culprit = (valid_lines..lines.len())
+        .find(|index| !is_tags_or_comment(lines[*index].text))
+        .or_else(|| lines.iter().rposition(|line| line.text.trim().starts_with('@')));
+    let Some(index) = culprit else {
+        return (1, "the file has no feature; begin it with `Feature:` and a name".into());
+    };
+
+    let line = lines[index].text.trim();
+    (index + 1, format!("{} {}", quoted(line), remedy(line, valid_ends == 0)))
+}
+
+fn can_parse_first_lines(text: &str, count: usize) -> bool {
+    let lines: Vec<&str> = text.lines().take(count).collect();
+    parse(&lines.join("\n")).is_ok()
+}
+
+/// Quotes a line for a message, up to its first value. The value may be a password, and passwords
+/// cannot be redacted yet.
 pub(super) fn quoted(line: &str) -> String {
-    let shown: String = line
-        .split_inclusive(['"', '“', '\'', '|', '='])
-        .next()
-        .unwrap_or_default()
-        .chars()
-        .take(60)
-        .collect();
+    let before_value = line.split_inclusive(['"', '“', '\'', '|', '=']).next().unwrap_or_default();
+    let shown: String = before_value.chars().take(MAX_QUOTED_CHARS).collect();
     format!("`{shown}{}`", if shown == line { "" } else { "…" })
 }
 
@@ -101,17 +124,18 @@ pub(super) fn nearest_keyword(word: &str) -> Option<&'static str> {
     let distances = STEP_KEYWORDS
         .into_iter()
         .map(|keyword| (strsim::osa_distance(&keyword.to_lowercase(), &word), keyword));
-    distances
-        .min()
-        .filter(|(distance, _)| *distance <= 1 && word != "the")
-        .map(|(_, keyword)| keyword)
+    let (distance, keyword) = distances.min()?;
+    (distance <= 1 && word != "the").then_some(keyword)
 }
 
+/// Explains why a line cannot be parsed, and how to correct it. `is_first` means that no valid
+/// beginning of a feature precedes the line.
 fn remedy(line: &str, is_first: bool) -> String {
     let first = line.split_whitespace().next().unwrap_or_default();
     let heading = HEADINGS
         .into_iter()
         .find(|heading| line.to_lowercase().starts_with(&heading.to_lowercase()));
+
     let remedy = match (heading, nearest_keyword(first)) {
         _ if line.starts_with('@') => {
             "is no line of tags above a Feature, Rule or Scenario; begin each tag with @, or \

@@ -1,4 +1,4 @@
-//! Which systems there are: a name, its features and its reference manifests.
+//! Resolves the name of a built-in system, or a path, to its features and manifests.
 
 use super::{Document, SpecError, conditions::Conditions};
 use crate::{
@@ -8,28 +8,28 @@ use crate::{
 };
 use std::path::{Path, PathBuf};
 
-/// Something that promises: a name with features and manifests.
+/// A system under test: its manifests, and the features that state its guarantees.
 #[derive(Clone, Debug)]
 pub struct System {
-    /// As the user says it: `mcp`, or the path of a manifest set.
+    /// As the user wrote it: `mcp`, or the path of a manifest set.
     pub name: String,
-    /// Its documents.
+    /// Its feature files.
     pub documents: Vec<Document>,
-    /// The tree with its manifests.
+    /// The folder with its manifests.
     pub tree: PathBuf,
-    /// What of the tree is applied.
+    /// The part of `tree` that is applied.
     pub manifests: PathBuf,
 }
 
 /// A system cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum SystemError {
-    /// Neither a system nor a path.
+    /// The name is neither a built-in system nor a path.
     #[error("there is no system and no path {name:?}; systems are {}", .known.join(", "))]
     Unknown {
-        /// What was asked for.
+        /// The name that the user gave.
         name: String,
-        /// What there is.
+        /// The names of the built-in systems.
         known: Vec<String>,
     },
     /// Its features cannot be used.
@@ -38,7 +38,7 @@ pub enum SystemError {
 }
 
 impl System {
-    /// A system that comes with the product, or any path with the generic features.
+    /// Loads the built-in system with this name, or else the path with the generic features.
     ///
     /// `home` holds `features/` and `k8s/`; `manifests` replaces the system's own tree.
     ///
@@ -52,16 +52,15 @@ impl System {
         root: &Root,
     ) -> Result<Self, SystemError> {
         if let Some(built_in) = built_ins.find(name) {
-            let tree = tree_at(
-                &manifests.map_or_else(|| home.join("k8s").join(name), Path::to_path_buf),
-                root,
-            );
-            let mut documents =
-                Document::read_all_with_remarks(&home.join("features").join(name), root)?.0;
-            Conditions::of(&tree, &home.join("k8s").join(name), root)?.select(&mut documents);
+            let reference = home.join("k8s").join(name);
+            let tree = tree_at(manifests.unwrap_or(&reference), root);
+            let features = home.join("features").join(name);
+            let (mut documents, _remarks) = Document::read_all_with_remarks(&features, root)?;
+            Conditions::of(&tree, &reference, root)?.select(&mut documents);
             let manifests = built_in.applied_part(&tree, root);
             return Ok(Self { name: name.into(), documents, tree, manifests });
         }
+
         let path = Path::new(name);
         if matches!(path.under(root).try_exists(), Ok(false)) && !name.contains('/') {
             return Err(SystemError::Unknown {
@@ -69,14 +68,16 @@ impl System {
                 known: built_ins.names().map(Into::into).collect(),
             });
         }
-        let documents = Document::read_all_with_remarks(&home.join("features/generic"), root)?.0;
+
+        let (documents, _remarks) =
+            Document::read_all_with_remarks(&home.join("features/generic"), root)?;
         Ok(Self { name: name.into(), documents, tree: path.into(), manifests: path.into() })
     }
 }
 
 impl BuiltIn {
-    /// The entry of its document, if these manifests have it. Another team's layout is taken as it
-    /// is.
+    /// Returns the kustomization that the system's document applies, if these manifests have it.
+    /// Manifests with another layout are applied as a whole.
     pub(crate) fn applied_part(&self, manifests: &Path, root: &Root) -> PathBuf {
         let tree = tree_at(manifests, root);
         let entry = tree.join(self.entry);
@@ -84,12 +85,12 @@ impl BuiltIn {
     }
 }
 
-/// At the top of a repository, the template and the other overlays are not meant to be applied.
+/// Returns the folder of the manifests. At the top of a repository that is `k8s/`: the template and
+/// the other overlays are not meant to be applied.
 fn tree_at(path: &Path, root: &Root) -> PathBuf {
-    let is_repository = ["template/k8s", "k8s/overlays/dev"]
-        .iter()
-        .any(|folder| path.join(folder).under(root).is_dir())
-        && path.join("k8s").under(root).is_dir()
-        && kustomization_in(path, root).is_none();
+    let has_folder = |folder: &str| path.join(folder).under(root).is_dir();
+    let has_other_variants = has_folder("template/k8s") || has_folder("k8s/overlays/dev");
+    let is_repository =
+        has_other_variants && has_folder("k8s") && kustomization_in(path, root).is_none();
     if is_repository { path.join("k8s") } else { path.to_owned() }
 }

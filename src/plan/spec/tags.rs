@@ -11,14 +11,14 @@ pub struct Tags {
 }
 
 impl Tags {
-    /// Whether a scenario with these tags (without `@`) is meant.
+    /// Whether a scenario with these tags (without `@`) is selected.
     #[must_use]
     pub fn take(&self, tags: &[String]) -> bool {
         self.operation.eval(tags)
     }
 }
 
-/// As it was written.
+/// Shows the expression as the user wrote it.
 impl fmt::Display for Tags {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.text)
